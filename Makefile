@@ -108,12 +108,12 @@ programs := $(addprefix $(B)/bin/,$(tools) $(if $(wildcard tests/sim/main.c),drm
 C := $(B)/completions
 completions := $(tools:%=$(C)/bash/%) $(tools:%=$(C)/zsh/_%) $(tools:%=$(C)/fish/%.fish)
 
-unit_tests := $(patsubst %.c,$(B)/%,$(sort $(wildcard tests/unit/test-*.c)))
+unit_tests := $(patsubst %.c,$(B)/%,$(sort $(wildcard tests/unit/*/test-*.c)))
 fuzz_names := $(patsubst tests/fuzz/fuzz-%.c,%,$(sort $(wildcard tests/fuzz/fuzz-*.c)))
 replays := $(addprefix $(B)/tests/fuzz/replay-,$(fuzz_names))
 sim_suites := $(sort $(wildcard tests/sim/*.bats))
-crash_suites := $(sort $(wildcard tests/crash-*.bats))
-tool_suites := $(filter-out $(crash_suites),$(sort $(wildcard tests/*.bats)))
+crash_suites := $(sort $(wildcard tests/crash/*.bats))
+tool_suites := $(sort $(wildcard tests/*.bats))
 manager := $(B)/tests/manager/manager
 benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench/*.c)))
 # Only this one needs the library of a peer: quorum.sh asks for it by name.
@@ -249,13 +249,13 @@ $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(test_lib) $(core_lib) $(private_lib
 	$(call say,LINK)$(link)
 
 # With the bugs that it must find.
-$(B)/tests/unit/test-raft-random: $(B)/obj/tests/unit/test-raft-random.o $(planted_lib)
+$(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random.o $(planted_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
 # A part of a tool, whose nodes the test makes up.
-$(B)/tests/unit/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
-$(B)/tests/unit/test-subscription: $(B)/obj/drmq-recv/subscription.o
+$(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
+$(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
@@ -290,8 +290,8 @@ check: deps-check tests
 	$(call run_tests,$(unit_tests) $(replays) $(sim_suites) $(tool_suites))
 check-unit: deps-check $(unit_tests) $(replays)
 	$(call run_tests,$(unit_tests) $(replays))
-check-raft: deps-check $(filter $(B)/tests/unit/test-raft%,$(unit_tests))
-	$(call run_tests,$(filter $(B)/tests/unit/test-raft%,$(unit_tests)))
+check-raft: deps-check $(filter $(B)/tests/unit/raft/%,$(unit_tests))
+	$(call run_tests,$(filter $(B)/tests/unit/raft/%,$(unit_tests)))
 check-sim: deps-check all
 	$(call run_tests,$(sim_suites))
 check-tools: deps-check all $(manager)
@@ -311,8 +311,8 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 # A build of its own, with the thread sanitizer.
 .PHONY: check-threads
 check-threads:
-	$(quiet)$(MAKE) --no-print-directory SANITIZE=thread build/sanitize-thread/tests/unit/test-api-threads
-	$(quiet)build/sanitize-thread/tests/unit/test-api-threads
+	$(quiet)$(MAKE) --no-print-directory SANITIZE=thread build/sanitize-thread/tests/unit/api/test-api-threads
+	$(quiet)build/sanitize-thread/tests/unit/api/test-api-threads
 # All but the test of the test harness, which starts itself anew to fail and crash on purpose.
 check-valgrind: deps-more $(unit_tests)
 	$(call run_tests,$(filter-out %/test-test,$(unit_tests)),DRMQ_TEST_TIMEOUT=600 DRMQ_TEST_WRAPPER='valgrind -q --error-exitcode=99 --leak-check=full')
@@ -359,7 +359,7 @@ fuzz: deps-more $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
 # ---- Lint: each script of tests/lint holds one rule of the house ----
 
 .PHONY: lint format
-sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch]))
+sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/unit/*/*.[ch]))
 
 lint: deps-more all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")

@@ -10,7 +10,7 @@
  * I1: the register after bytes A and B is (register after A, moved past B: times x^(8|B|) mod P)
  *     xor (register of B alone, begun at 0). So several stretches can be worked at the same time
  *     and joined at the end.
- * I2: both ways give the same for all input (tests/unit/test-crc32c.c).
+ * I2: both ways give the same for all input (tests/unit/base/test-crc32c.c).
  */
 
 #include "base/crc32c.h"

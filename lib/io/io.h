@@ -4,7 +4,7 @@
 /*
  * struct io: all that raft, log, client and the broker's core can see of the world. Files, time,
  * random numbers, jobs and byte streams; nothing else. Three implementations are held to one
- * contract by tests/unit/test-io.c:
+ * contract by tests/unit/io/test-io.c:
  *
  *     loop/io-loop.h     the daemon and the client library: sd-event, threads, sockets
  *     io/io-posix.h      blocking, for tools and tests that only want files; no streams

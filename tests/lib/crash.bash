@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Helpers of the crash tests: one daemon that is killed, or loses its power, under load, and the proof that nothing that
-# was acknowledged is lost, doubled or out of order. Sourced by tests/crash-*.bats.
+# was acknowledged is lost, doubled or out of order. Sourced by tests/crash/*.bats.
 #
 # The load is `drmq-send --offsets` of ascending numbers into one partition: the k-th line of its output says that number
 # k is acknowledged, so the log must begin with 1..k, each once.

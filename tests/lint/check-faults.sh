@@ -20,22 +20,22 @@ named() {
 
 {
         named case | while read -r name; do
-                grep -qE "^TEST\(${name}" tests/unit/*.c || echo "there is no case $name"
+                grep -qE "^TEST\(${name}" tests/unit/*/*.c || echo "there is no case $name"
         done
         named test | while read -r name; do
-                grep -qF "@test \"$name" tests/*.bats tests/sim/*.bats || echo "there is no test \"$name\""
+                grep -qF "@test \"$name" tests/*.bats tests/*/*.bats || echo "there is no test \"$name\""
         done
 } | rule "the cases that FAULTS.md names are there"
 
 {
         grep -oE '\b[a-z0-9-]+\.bats\b' "$page" | sort -u | while read -r name; do
-                [ -e "tests/$name" ] || [ -e "tests/sim/$name" ] || echo "there is no $name"
+                [ -e "tests/$name" ] || compgen -G "tests/*/$name" >/dev/null || echo "there is no $name"
         done
         grep -oE 'tests/[a-zA-Z0-9/._-]+\.(txt|sh)' "$page" | sort -u | while read -r name; do
                 [ -e "$name" ] || echo "there is no $name"
         done
         grep -oE '\btest-[a-z0-9-]+\b' "$page" | sort -u | while read -r name; do
-                [ -e "tests/unit/$name.c" ] || echo "there is no $name"
+                compgen -G "tests/unit/*/$name.c" >/dev/null || echo "there is no $name"
         done
 } | rule "the suites and scripts that FAULTS.md names are there"
 
