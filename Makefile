@@ -87,7 +87,7 @@ objects = $(patsubst %.c,$(B)/obj/%.o,$(1))
 lib_obj := $(call objects,$(sort $(wildcard lib/*/*.c))) $(proto_obj)
 # The daemon's configuration is tested and fuzzed as the core is.
 api_obj := $(call objects,$(sort $(wildcard lib/api/*.c)))
-core_obj := $(call objects,$(sort $(wildcard drmqd/core/*.c drmqd/config*.c)))
+core_obj := $(call objects,$(sort $(wildcard drmqd/core/*.c drmqd/core/*/*.c drmqd/config*.c)))
 test_obj := $(call objects,$(sort $(wildcard tests/lib/*.c) $(filter-out tests/sim/main.c,$(wildcard tests/sim/*.c))))
 
 private_lib := $(B)/lib/libdrmq-private.a
@@ -359,7 +359,7 @@ fuzz: deps-more $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
 # ---- Lint: each script of tests/lint holds one rule of the house ----
 
 .PHONY: lint format
-sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/unit/*/*.[ch]))
+sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/unit/*/*.[ch]))
 
 lint: deps-more all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")

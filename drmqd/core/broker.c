@@ -14,9 +14,9 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "drmqd/core/core.h"
-#include "drmqd/core/mend.h"
-#include "drmqd/core/ship.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/ship.h"
 #include "log/recovery.h"
 
 /* Answers that a client does not take at a stop are given up after this. */

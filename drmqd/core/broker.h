@@ -89,9 +89,9 @@ struct broker_config {
         usec_t heartbeat_usec;
         uint64_t feature_level; /* the highest that it offers; 0: that of this build */
         uint64_t
-                catch_up_bytes_per_second; /* files, to who is sent them (core/ship.h); 0: no limit */
+                catch_up_bytes_per_second; /* files, to who is sent them (core/repair/ship.h); 0: no limit */
         uint64_t peer_window_bytes;        /* appends to a follower that it has not answered */
-        uint32_t peer_whole_bytes;   /* an append that is longer travels in parts (core/peer.h) */
+        uint32_t peer_whole_bytes;   /* an append that is longer travels in parts (core/peer/peer.h) */
         uint64_t tail_bytes;         /* of a shard: entries that are kept in memory for followers */
         const struct tracer *tracer; /* borrows until broker_free(); may be NULL */
 };

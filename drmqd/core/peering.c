@@ -3,8 +3,8 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/core.h"
-#include "drmqd/core/drive.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/drive.h"
 #include "state/cluster.h"
 
 static void on_rows(void *userdata, const struct raft_message *rows, size_t n) {

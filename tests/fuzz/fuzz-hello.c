@@ -6,8 +6,8 @@
  */
 
 #include "base/alloc.h"
-#include "drmqd/core/peer-internal.h"
-#include "drmqd/core/raft-row.h"
+#include "drmqd/core/peer/peer-internal.h"
+#include "drmqd/core/peer/raft-row.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

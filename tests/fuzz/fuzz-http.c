@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-#include "drmqd/core/http.h"
+#include "drmqd/core/front/http.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/peer-internal.h"
+#include "drmqd/core/peer/peer-internal.h"
 #include "tests/sim/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

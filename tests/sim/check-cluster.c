@@ -20,7 +20,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "offline/walk.h"
 #include "tests/sim/image.h"
 

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/sim/clients.h"
 #include "tests/sim/image.h"
 

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "offline/verify.h"
 #include "tests/sim/admin.h"
 #include "tests/sim/auditor.h"

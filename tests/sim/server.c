@@ -12,7 +12,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "drmqd/config-cluster.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 
 /* How long a broker that ended by itself is down: as a service manager would wait. */
 #define RESTART_USEC (100 * USEC_PER_MSEC)

@@ -9,7 +9,7 @@
 #include "base/alloc.h"
 #include "client/call.h"
 #include "client/session.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 #include "tests/sim/check.h"

@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

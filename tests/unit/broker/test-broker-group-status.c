@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/core.h"
-#include "drmqd/core/report-groups.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/report/report-groups.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -3,7 +3,7 @@
 /* What clients see of retention, and of a disk that is nearly full. How segments are dropped is in
  * test-retention.c. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests drmqd/core/snapshot.h through frames: what is made is whole, whatever happens meanwhile;
+/* Tests drmqd/core/backup/snapshot.h through frames: what is made is whole, whatever happens meanwhile;
  * nothing but what belongs to a snapshot is read. */
 
 #include <stdio.h>
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "log/datadir.h"
 #include "log/hardstate.h"
 #include "log/recovery.h"

@@ -3,8 +3,8 @@
 /* What a node tells of its cluster, and who waits for it. */
 
 #include "base/alloc.h"
-#include "drmqd/core/core.h"
-#include "drmqd/core/watch.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/report/watch.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"

@@ -4,7 +4,7 @@
  * and stops. What misbehaving clients and disks do to it is in test-broker-limits.c. */
 
 #include "base/crc32c.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/chronicle.h"
+#include "drmqd/core/node/chronicle.h"
 
 #include "base/alloc.h"
 #include "tests/lib/test.h"

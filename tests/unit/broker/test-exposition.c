@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests drmqd/core/exposition.h: the text, to the byte. */
+/* Tests drmqd/core/report/exposition.h: the text, to the byte. */
 
-#include "drmqd/core/exposition.h"
+#include "drmqd/core/report/exposition.h"
 #include "tests/lib/test.h"
 
 static void expect(struct byte_writer *w, const char *text) {

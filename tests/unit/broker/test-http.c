@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests drmqd/core/http.h: what is a request, when it is whole, and what is answered to one that is
+/* Tests drmqd/core/front/http.h: what is a request, when it is whole, and what is answered to one that is
  * not as it should be. */
 
-#include "drmqd/core/http.h"
+#include "drmqd/core/front/http.h"
 #include "tests/lib/test.h"
 
 /* Parses what must be whole. */

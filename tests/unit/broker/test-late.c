@@ -4,7 +4,7 @@
  * over it comes to the broker later, behind what was said since. */
 
 #include "client/sharer.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests drmqd/core/metrics.h and what report.c makes of it: the figures are those of what was
+/* Tests drmqd/core/node/metrics.h and what report.c makes of it: the figures are those of what was
  * done. */
 
-#include "drmqd/core/metrics.h"
+#include "drmqd/core/node/metrics.h"
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

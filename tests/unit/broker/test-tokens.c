@@ -4,7 +4,7 @@
  * each token is given once, and all ends. */
 
 #include "client/sharer.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

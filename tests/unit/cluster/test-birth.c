@@ -7,8 +7,8 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/birth.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/cluster/birth.h"
+#include "drmqd/core/node/core.h"
 #include "log/datadir.h"
 #include "offline/walk.h"
 #include "tests/lib/test.h"

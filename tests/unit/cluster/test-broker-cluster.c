@@ -2,7 +2,7 @@
 
 /* What a node that leads a shard does where another one leads shard 0: of topics it hears later. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -3,7 +3,7 @@
 /* Readers of replicas to which nothing comes any more, while the others go on. */
 
 #include "client/consumer.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

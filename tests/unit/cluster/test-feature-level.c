@@ -6,8 +6,8 @@
 
 #include <stdlib.h>
 
-#include "drmqd/core/core.h"
-#include "drmqd/core/peer.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/peer/peer.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 #include "tests/sim/check.h"

@@ -3,7 +3,7 @@
 /* Members of consumer groups while the leader of their partition changes. */
 
 #include "client/sharer.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

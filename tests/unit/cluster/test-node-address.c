@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -2,7 +2,7 @@
 
 /* A node that was away while another one lost its disk and came back as the next incarnation of itself. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -3,8 +3,8 @@
 /* A node that is removed has nothing any more that others count on. */
 
 #include "base/alloc.h"
-#include "drmqd/core/core.h"
-#include "drmqd/core/drive.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/drive.h"
 #include "offline/recover.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"

@@ -2,7 +2,7 @@
 
 /* From what the cluster is to look like to the next step: members, placements, partitions. */
 
-#include "drmqd/core/plan.h"
+#include "drmqd/core/cluster/plan.h"
 #include "log/datadir.h"
 
 #include "base/alloc.h"

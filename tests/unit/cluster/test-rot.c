@@ -2,9 +2,9 @@
 
 /* Bits that flip on every node of a cluster, each time somewhere else: two of three have each entry. */
 
-#include "drmqd/core/core.h"
-#include "drmqd/core/drive.h"
-#include "drmqd/core/ship.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/repair/ship.h"
 #include "log/hold.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"

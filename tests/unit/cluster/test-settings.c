@@ -3,7 +3,7 @@
 /* Settings of the cluster, from the request to what each node does: whole brokers in the simulated
  * world. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

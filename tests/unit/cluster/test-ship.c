@@ -3,9 +3,9 @@
  * that a test can cut, delay and lie on. */
 #include "base/alloc.h"
 #include "base/random.h"
-#include "drmqd/core/shard.h"
-#include "drmqd/core/ship-sink.h"
-#include "drmqd/core/ship-source.h"
+#include "drmqd/core/shard/shard.h"
+#include "drmqd/core/repair/ship-sink.h"
+#include "drmqd/core/repair/ship-source.h"
 #include "log/checkpoint.h"
 #include "log/install.h"
 #include "log/segment.h"

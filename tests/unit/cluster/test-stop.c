@@ -3,7 +3,7 @@
 /* A node that stops hands its shards over, tells who needs a leader meanwhile where to go, and leaves
  * a checkpoint: whole brokers in the simulated world. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -4,7 +4,7 @@
  * Its replicas go on, and agree. */
 
 #include "base/random.h"
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

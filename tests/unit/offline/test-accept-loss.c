@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/random.h"
-#include "drmqd/core/shard.h"
+#include "drmqd/core/shard/shard.h"
 #include "log/appender.h"
 #include "offline/filler.h"
 #include "offline/walk.h"

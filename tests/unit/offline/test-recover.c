@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/birth-record.h"
+#include "drmqd/core/cluster/birth-record.h"
 #include "log/appender.h"
 #include "log/hardstate.h"
 #include "state/cluster.h"

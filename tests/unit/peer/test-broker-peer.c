@@ -2,8 +2,8 @@
 
 /* How a broker's connection becomes a link to another node; the rest of links is in test-peer.c. */
 
-#include "drmqd/core/core.h"
-#include "drmqd/core/peer-internal.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/peer/peer-internal.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -8,8 +8,8 @@
 #include <inttypes.h>
 
 #include "base/logging.h"
-#include "drmqd/core/peer-internal.h"
-#include "drmqd/core/raft-row.h"
+#include "drmqd/core/peer/peer-internal.h"
+#include "drmqd/core/peer/raft-row.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
 #include "tests/lib/test.h"

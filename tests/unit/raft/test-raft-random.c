@@ -37,7 +37,7 @@ static struct raft_membership random_members(struct world *w) {
                 unsigned flags = (unsigned) random_below(&w->random, 4);
 
                 flags = flags == 0 ? 0 : flags == 1 ? RAFT_LEARNER : RAFT_VOTER;
-                /* Nobody comes to be needed who does not vote: core/plan.h, I3. */
+                /* Nobody comes to be needed who does not vote: core/cluster/plan.h, I3. */
                 if (flags != 0 && (n->is_damaged || n->cannot_vote || n->disk_floor.is_blind))
                         flags = RAFT_LEARNER;
                 if (flags == 0)

@@ -2,7 +2,7 @@
 
 /* What is in flight, laid over the applied state. */
 
-#include "drmqd/core/head.h"
+#include "drmqd/core/shard/head.h"
 
 #include "base/random.h"
 #include "tests/lib/broker-fixture.h"

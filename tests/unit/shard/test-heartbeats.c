@@ -3,7 +3,7 @@
 /* What an idle cluster costs: the heartbeats of all shards between two nodes travel together. And that no disk
  * holds them up. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "log/datadir.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Entries that are read for who lags: some of them, or none. */
-#include "drmqd/core/load.h"
+#include "drmqd/core/shard/load.h"
 
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"

@@ -3,11 +3,11 @@
 /* Retention on a simulated disk: what is decided, what is logged, what goes when; and that after a
  * power cut at any moment all that was not dropped by decision is there. */
 
-#include "drmqd/core/retention.h"
+#include "drmqd/core/shard/retention.h"
 
 #include "base/alloc.h"
-#include "drmqd/core/checkpointer.h"
-#include "drmqd/core/shard.h"
+#include "drmqd/core/shard/checkpointer.h"
+#include "drmqd/core/shard/shard.h"
 #include "log/checkpoint.h"
 #include "log/ends.h"
 #include "log/segment.h"

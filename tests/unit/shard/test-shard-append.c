@@ -2,8 +2,8 @@
 
 /* What a follower makes of a leader that lacks what is committed here. */
 
-#include "drmqd/core/core.h"
-#include "drmqd/core/shard-internal.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/shard/shard-internal.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Three replicas of a shard, each on a disk of its own, and a wire that the test cuts: who counts
  * what, who is told what, and what is left after a change of leader. */
-#include "drmqd/core/shard.h"
+#include "drmqd/core/shard/shard.h"
 
 #include "base/alloc.h"
 #include "tests/lib/broker-fixture.h"

@@ -2,7 +2,7 @@
 
 /* Who leads a shard, and who is to. */
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

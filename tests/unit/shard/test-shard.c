@@ -2,7 +2,7 @@
 
 /* From a proposal to its outcome, on a disk alone: jobs run when the test says so. */
 
-#include "drmqd/core/shard.h"
+#include "drmqd/core/shard/shard.h"
 
 #include "base/alloc.h"
 #include "base/logging.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The end of a log in memory: what is sent from it is what the log would hold, and not a copy. */
-#include "drmqd/core/tail.h"
+#include "drmqd/core/shard/tail.h"
 
 #include "base/alloc.h"
 #include "tests/lib/log-fixture.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/vitals.h"
+#include "drmqd/core/shard/vitals.h"
 
 #include "tests/lib/test.h"
 

@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include "drmqd/core/core.h"
+#include "drmqd/core/node/core.h"
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/check-snapshots.h"
 #include "tests/sim/clients.h"

@@ -1,0 +1,1165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the cluster is to look like: decisions of shard 0's leader, asked for by people, by nodes
+ * that come, or following from what is decided already. drive.c carries them out.
+ *
+ *  I1  Decisions are judged against the applied state, one at a time: the next waits until the one
+ *      before is applied, or will never be. So an entry in the log always takes effect.
+ *  I2  Whatever is asked for twice is done once: what is so already is answered as done, and so is what comes
+ *      late (state_has_done()).
+ *  I3  Nothing is decided that would leave a group without a majority that is heard.
+ *  I4  A node comes back under its id with another incarnation only while its old one is not there:
+ *      else two nodes have one id. The old one may have been away for a moment, or its disk not mounted: so
+ *      it is displaced only where every shard has a majority without it, and is told to stop only then.
+ *      Whoever knows better says so (node replace).
+ */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/messages.h"
+#include "base/parse.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/cluster/plan.h"
+
+/* So long only one of two lives of a node is heard, where the other one has gone: while both are there each ends the
+ * other's links. */
+#define BACK_USEC (10 * USEC_PER_SEC)
+
+struct decision {
+        struct list link; /* broker.decisions */
+        struct waiter waiter;
+        struct broker *broker;
+        struct request *request; /* NULL: nobody asked, or the client is gone */
+        void *message;           /* as its type says; message_free() */
+        uint16_t type;
+        const char *id; /* of the event; NULL: it is told of elsewhere */
+        char text[512]; /* of the event; or why it is refused */
+        uint64_t shard; /* that was added */
+};
+
+static void decisions_go_on(struct broker *b);
+
+static struct decision *decision_free(struct decision *d) {
+        if (!d)
+                return NULL;
+
+        list_remove(&d->link);
+        message_free(d->message);
+        return mem_free(d);
+}
+DEFINE_CLEANUP(struct decision *, decision_free)
+
+static const struct cluster *cluster_of(const struct decision *d) {
+        return &broker_metadata(d->broker)->state->cluster;
+}
+
+static uint64_t my_id(const struct broker *b) {
+        return datadir_identity(b->datadir)->node_id;
+}
+
+_printf_(3, 4) static enum drmq_error
+        refuse(struct decision *d, enum drmq_error code, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(d->text, sizeof(d->text), format, ap);
+        va_end(ap);
+        return code;
+}
+
+_printf_(3, 4) static enum drmq_error
+        decide(struct decision *d, const char *id, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(d->text, sizeof(d->text), format, ap);
+        va_end(ap);
+        d->id = id;
+        return DRMQ_ERROR_NONE;
+}
+
+/* ---- Nodes ---- */
+
+static bool address_is_good(const char *address) {
+        struct address a;
+        bool is_good;
+
+        if (strlen(address) > NODE_ADDRESS_MAX ||
+            parse_address(address, /* default_port= */ 0, &a) < 0)
+                return false;
+
+        is_good = a.path || (a.port != 0 && !address_is_any(&a));
+        address_done(&a);
+        return is_good;
+}
+
+/* The port, where it is on the machine itself; NULL: elsewhere. */
+static const char *port_here(const char *address) {
+        static const char *const names[] = { "localhost:", "127.0.0.1:" };
+
+        for (size_t i = 0; i < ELEMENTSOF(names); i++)
+                if (strncmp(address, names[i], strlen(names[i])) == 0)
+                        return address + strlen(names[i]);
+        return NULL;
+}
+
+/* A node that was told no more than its port says 127.0.0.1, and people say localhost. */
+static bool is_same_address(const char *a, const char *b) {
+        return port_here(a) && port_here(b) ? streq(port_here(a), port_here(b)) : streq(a, b);
+}
+
+/* Who else has it. 0: nobody, by that name. */
+static uint64_t find_address(const struct cluster *c, const char *address, uint64_t but) {
+        MAP_FOREACH(&c->nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                if (n->id != but && n->state != NODE_REMOVED &&
+                    is_same_address(n->address, address))
+                        return n->id;
+        }
+        return 0;
+}
+
+static unsigned count_nodes(const struct cluster *c, enum node_state state) {
+        unsigned n = 0;
+
+        MAP_FOREACH(&c->nodes, i)
+                n += CONTAINER_OF(i, struct cluster_node, by_id)->state == state;
+        return n;
+}
+
+static enum drmq_error refuse_leaving(struct decision *d, uint64_t id) {
+        return refuse(d,
+                      DRMQ_ERROR_INVALID_ARGUMENT,
+                      "Node %" PRIu64 " is leaving the cluster; drmqctl node undrain %" PRIu64
+                      " keeps it",
+                      id,
+                      id);
+}
+
+static enum drmq_error
+judge_add(struct decision *d, uint64_t id, const char *address, struct byte_writer *w) {
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_node *n = cluster_node(c, id);
+
+        if (!address_is_good(address))
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "\"%.200s\" is not the address of a node (HOST:PORT)",
+                              address);
+        if (!address_is_good(d->broker->advertise))
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "Nobody who came in would find node %" PRIu64 " at %s: start it with "
+                              "its own address as node.advertise first",
+                              my_id(d->broker),
+                              d->broker->advertise);
+        if (n && n->state == NODE_LEAVING)
+                return refuse_leaving(d, id);
+        if (n && n->state != NODE_REMOVED && is_same_address(n->address, address))
+                return DRMQ_ERROR_NONE; /* I2 */
+        if (n && n->state != NODE_REMOVED)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "Node %" PRIu64 " is in the cluster already, at %s and %s; drmqctl "
+                              "node replace gives it another disk",
+                              id,
+                              n->address,
+                              node_state_name(n->state));
+        if (find_address(c, address, id) > 0)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "%s is the address of node %" PRIu64,
+                              address,
+                              find_address(c, address, id));
+        if (!n && c->nodes.n_nodes >= CLUSTER_NODES_MAX)
+                return refuse(d,
+                              DRMQ_ERROR_TOO_MANY,
+                              "There are as many nodes as a cluster may have had: %u",
+                              CLUSTER_NODES_MAX);
+        if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= RAFT_MEMBERS_MAX / 2)
+                return refuse(d,
+                              DRMQ_ERROR_TOO_MANY,
+                              "There are as many nodes as a cluster may have: %u",
+                              RAFT_MEMBERS_MAX / 2);
+
+        cluster_write_node(w, id, /* incarnation= */ 0, address, NODE_ACTIVE);
+        return decide(d,
+                      DRMQ_MESSAGE_NODE_CHANGED,
+                      "Node %" PRIu64 " at %s may come into the cluster",
+                      id,
+                      address);
+}
+
+/* I3: whether those of a shard's nodes that stay can go on without @gone. */
+static bool can_do_without(const struct broker *b, const struct cluster_shard *s, uint64_t gone) {
+        const struct cluster *c = &broker_metadata(b)->state->cluster;
+        unsigned n = 0, n_up = 0;
+
+        for (unsigned i = 0; i < s->n_nodes; i++) {
+                const struct cluster_node *node = cluster_node(c, s->nodes[i]);
+
+                if (s->nodes[i] == gone || !node || node->state == NODE_LEAVING ||
+                    node->state == NODE_REMOVED)
+                        continue;
+                n++;
+                n_up += peers_is_up(b->peers, s->nodes[i]);
+        }
+        return 2 * n_up > n;
+}
+
+bool decide_is_up(const struct broker *b, const struct cluster_shard *s) {
+        return can_do_without(b, s, /* gone= */ 0);
+}
+
+/* Whether a majority is heard of those that a shard has now: without it nobody can be taken out. Of one that has
+ * not begun its founders count; where there is but one, and he is away, another founds it. */
+static bool can_change(const struct broker *b, const struct cluster_shard *s) {
+        const bool is_made = cluster_shard_is_made(s);
+        const unsigned n = is_made ? s->n_nodes : s->n_founders;
+        unsigned n_up = 0;
+
+        for (unsigned i = 0; i < n; i++) {
+                const uint64_t id = is_made ? s->nodes[i] : s->founders[i].node_id;
+
+                n_up += peers_is_up(b->peers, id);
+        }
+        return 2 * n_up > n || (!is_made && n == 1);
+}
+
+static enum drmq_error judge_remove(struct decision *d, uint64_t id, struct byte_writer *w) {
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_node *n = cluster_node(c, id);
+        const struct raft_membership *m = raft_membership(broker_metadata(d->broker)->raft);
+        struct cluster_shard voters = {};
+
+        if (!n)
+                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "There is no node %" PRIu64, id);
+        if (n->state == NODE_REMOVED || n->state == NODE_LEAVING)
+                return DRMQ_ERROR_NONE; /* I2 */
+        if (count_nodes(c, NODE_ACTIVE) + count_nodes(c, NODE_DRAINING) == 1)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "Node %" PRIu64 " is the last one of the cluster: there would be "
+                              "nothing left",
+                              id);
+        if (count_nodes(c, NODE_LEAVING) > 0)
+                return refuse(d,
+                              DRMQ_ERROR_TIMED_OUT, /* who asks tries again for a while */
+                              "Another node is leaving the cluster: wait until it has, or let it "
+                              "stay (drmqctl nodes, drmqctl node undrain)");
+
+        for (unsigned i = 0; i < m->n; i++)
+                if (m->members[i].flags & RAFT_VOTER && voters.n_nodes < SHARD_REPLICAS_MAX)
+                        voters.nodes[voters.n_nodes++] = m->members[i].node_id;
+        if (!can_do_without(d->broker, &voters, id))
+                return refuse(d,
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "Without node %" PRIu64 " there would be no majority of shard 0's "
+                              "voters that is up: start the other nodes first, or add one",
+                              id);
+        MAP_FOREACH(&c->shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (s->number > 0 && !plan_is_stillborn(c, s) &&
+                    (cluster_shard_has(s, id) || cluster_shard_is_founder(s, id)) &&
+                    !can_change(d->broker, s))
+                        return refuse(d,
+                                      DRMQ_ERROR_NOT_PERMITTED,
+                                      "Shard %" PRIu64
+                                      " has no majority that is up, and cannot let "
+                                      "node %" PRIu64 " go: start its nodes first",
+                                      s->number,
+                                      id);
+                if (s->number > 0 && cluster_shard_has(s, id) && s->n_nodes > 1 &&
+                    !can_do_without(d->broker, s, id))
+                        return refuse(d,
+                                      DRMQ_ERROR_NOT_PERMITTED,
+                                      "Without node %" PRIu64 " shard %" PRIu64 " would have no "
+                                      "majority that is up: start its other nodes first",
+                                      id,
+                                      s->number);
+                if (s->number > 0 && cluster_shard_has(s, id) && s->n_nodes == 1 &&
+                    count_nodes(c, NODE_ACTIVE) == (n->state == NODE_ACTIVE))
+                        return refuse(d,
+                                      DRMQ_ERROR_INVALID_ARGUMENT,
+                                      "Node %" PRIu64 " has the only replica of shard %" PRIu64
+                                      ", and no other node can take it",
+                                      id,
+                                      s->number);
+        }
+
+        cluster_write_node(w, id, n->incarnation, n->address, NODE_LEAVING);
+        return decide(d,
+                      DRMQ_MESSAGE_NODE_CHANGED,
+                      "Node %" PRIu64 " at %s leaves the cluster",
+                      id,
+                      n->address);
+}
+
+static enum drmq_error
+judge_drain(struct decision *d, uint64_t id, bool drains, struct byte_writer *w) {
+        const struct cluster_node *n = cluster_node(cluster_of(d), id);
+
+        if (!n || n->state == NODE_REMOVED)
+                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "There is no node %" PRIu64, id);
+        if (n->state == (drains ? NODE_DRAINING : NODE_ACTIVE))
+                return DRMQ_ERROR_NONE; /* I2 */
+        if (n->state == NODE_LEAVING && drains)
+                return refuse_leaving(d, id);
+
+        cluster_write_node(w, id, n->incarnation, n->address, drains ? NODE_DRAINING : NODE_ACTIVE);
+        return decide(d,
+                      DRMQ_MESSAGE_NODE_CHANGED,
+                      drains ? "Node %" PRIu64 " at %s is drained"
+                             : "Node %" PRIu64 " at %s takes its part again",
+                      id,
+                      n->address);
+}
+
+static enum drmq_error
+judge_replace(struct decision *d, uint64_t id, const char *address, struct byte_writer *w) {
+        const struct cluster_node *n = cluster_node(cluster_of(d), id);
+
+        if (!address_is_good(address))
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "\"%.200s\" is not the address of a node (HOST:PORT)",
+                              address);
+        if (!n || n->state == NODE_REMOVED)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "There is no node %" PRIu64 "; drmqctl node add lets a new one in",
+                              id);
+        if (n->state == NODE_LEAVING) /* who came would not be let in */
+                return refuse_leaving(d, id);
+        if (n->incarnation == 0 && is_same_address(n->address, address))
+                return DRMQ_ERROR_NONE; /* I2 */
+        if (find_address(cluster_of(d), address, id) > 0)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "%s is the address of node %" PRIu64,
+                              address,
+                              find_address(cluster_of(d), address, id));
+        if (peers_is_up(d->broker->peers, id))
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "Node %" PRIu64 " at %s is up: stop it before another one takes its "
+                              "place",
+                              id,
+                              n->address);
+
+        cluster_write_node(w, id, /* incarnation= */ 0, address, n->state);
+        return decide(d,
+                      DRMQ_MESSAGE_NODE_CHANGED,
+                      "Node %" PRIu64 " is to be replaced by the one at %s",
+                      id,
+                      address);
+}
+
+static enum drmq_error judge_node_change(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__NodeChangeRequest *q = d->message;
+
+        if (q->node_id == 0 || q->node_id > NODE_ID_MAX)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "Nodes are numbered from 1 to %u",
+                              NODE_ID_MAX);
+
+        switch (q->change) {
+        case DRMQ__PROTO__NODE_CHANGE__NODE_ADD:
+                return judge_add(d, q->node_id, q->address, w);
+        case DRMQ__PROTO__NODE_CHANGE__NODE_REMOVE:
+                return judge_remove(d, q->node_id, w);
+        case DRMQ__PROTO__NODE_CHANGE__NODE_DRAIN:
+        case DRMQ__PROTO__NODE_CHANGE__NODE_UNDRAIN:
+                return judge_drain(
+                        d, q->node_id, q->change == DRMQ__PROTO__NODE_CHANGE__NODE_DRAIN, w);
+        case DRMQ__PROTO__NODE_CHANGE__NODE_REPLACE:
+                return judge_replace(d, q->node_id, q->address, w);
+        default:
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "This node does not know that change of a node");
+        }
+}
+
+/* I4: the shard that needs that life of a node. Return: 1; 0: none; -EAGAIN it is being asked for. */
+static int
+find_needing(const struct decision *d, uint64_t id, uint64_t incarnation, uint64_t *ret_shard) {
+        int result = 0;
+
+        MAP_FOREACH(&cluster_of(d)->shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+                int r = s->number > 0 && cluster_shard_is_made(s)
+                                ? drive_shard_needs(d->broker, s, id, incarnation)
+                                : 0;
+
+                if (r > 0) {
+                        *ret_shard = s->number;
+                        return r;
+                }
+                result = r < 0 ? r : result;
+        }
+        return result;
+}
+
+/* Whether who belongs to the cluster in another life than is expected may still have what it needs. */
+static bool
+is_needed(const struct decision *d, const struct cluster_node *n, uint64_t incarnation) {
+        uint64_t shard;
+
+        return membership_find(
+                       raft_membership(broker_metadata(d->broker)->raft), n->id, incarnation) ||
+               (n->state != NODE_REMOVED && find_needing(d, n->id, incarnation, &shard) != 0);
+}
+
+/* Whether the life of a node that is expected has gone again, and the one before it is back, which still votes. */
+static bool is_back(const struct decision *d, uint64_t id, uint64_t incarnation) {
+        const struct broker *b = d->broker;
+        const struct raft_member *m =
+                membership_find(raft_membership(broker_metadata(b)->raft), id, incarnation);
+        struct peer_status st = {};
+
+        for (size_t i = 0; i < peers_n(b->peers) && st.node_id != id; i++)
+                peers_status(b->peers, i, &st);
+        return m && m->flags & RAFT_VOTER && st.node_id == id && st.is_up &&
+               st.incarnation == incarnation && io_now(b->io) >= usec_add(st.up_usec, BACK_USEC);
+}
+
+/* I4: whether another life takes the place of the one that is known. */
+static enum drmq_error
+judge_displacement(struct decision *d, const struct cluster_node *n, uint64_t incarnation) {
+        uint64_t shard;
+        int r;
+
+        if (peers_is_up(d->broker->peers, n->id) && !is_back(d, n->id, incarnation))
+                return refuse(d,
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "node %" PRIu64 " is up already, at %s",
+                              n->id,
+                              n->address);
+        r = find_needing(d, n->id, n->incarnation, &shard);
+        if (r < 0)
+                return refuse(d,
+                              DRMQ_ERROR_BUSY,
+                              "the shards are asked whether they need the disk that node %" PRIu64
+                              " had",
+                              n->id);
+        if (r > 0)
+                return refuse(d,
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "shard %" PRIu64
+                              " has no majority without the disk that node %" PRIu64
+                              " had; where that is lost for ever, drmqctl node replace %" PRIu64
+                              " %s gives it up",
+                              shard,
+                              n->id,
+                              n->id,
+                              n->address);
+        return DRMQ_ERROR_NONE;
+}
+
+/* A node wants to come in, to come back, or has another address. */
+static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__JoinRequest *q = d->message;
+        const struct cluster_node *n = cluster_node(cluster_of(d), q->self->node_id);
+        const char *heard_at;
+        enum drmq_error code;
+
+        /* It has been in: whoever comes in under its id now is another one (cluster.h, I1). */
+        if (q->belongs && n && (n->state == NODE_REMOVED || n->incarnation != q->self->incarnation))
+                return is_needed(d, n, q->self->incarnation)
+                               ? refuse(d,
+                                        DRMQ_ERROR_BUSY,
+                                        "node %" PRIu64 " is still needed",
+                                        n->id)
+                       : n->state == NODE_REMOVED
+                               ? refuse(d,
+                                        DRMQ_ERROR_REMOVED,
+                                        "node %" PRIu64 " was removed from the cluster",
+                                        n->id)
+                       : n->incarnation == 0
+                               ? refuse(d,
+                                        DRMQ_ERROR_REMOVED,
+                                        "node %" PRIu64 " is awaited with an empty directory, at "
+                                        "%s: this one was removed, or replaced",
+                                        n->id,
+                                        n->address)
+                               : refuse(d,
+                                        DRMQ_ERROR_REMOVED,
+                                        "node %" PRIu64 " has another disk since, at %s: this one "
+                                        "was replaced",
+                                        n->id,
+                                        n->address);
+        if (!n || (n->state == NODE_REMOVED && n->incarnation != q->self->incarnation))
+                return refuse(d,
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "node %" PRIu64 " is not in the cluster; drmqctl node add %" PRIu64
+                              " %s lets it in",
+                              q->self->node_id,
+                              q->self->node_id,
+                              q->self->address);
+        if (n->state == NODE_REMOVED)
+                return refuse(d,
+                              DRMQ_ERROR_REMOVED,
+                              "node %" PRIu64 " was removed from the cluster",
+                              n->id);
+        if (n->incarnation == q->self->incarnation && streq(n->address, q->self->address))
+                return DRMQ_ERROR_NONE; /* I2 */
+        heard_at = peers_heard_at(d->broker->peers, n->id, q->self->incarnation);
+        if (heard_at && !streq(heard_at, q->self->address))
+                return refuse(d,
+                              DRMQ_ERROR_BUSY,
+                              "node %" PRIu64
+                              " is up at %s, with the same data directory or a copy of it",
+                              n->id,
+                              heard_at);
+        if (n->incarnation != q->self->incarnation && n->state == NODE_LEAVING)
+                return refuse(d,
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "node %" PRIu64 " is leaving the cluster",
+                              n->id);
+        if (n->incarnation != q->self->incarnation && n->incarnation != 0) {
+                code = judge_displacement(d, n, q->self->incarnation);
+                if (code != DRMQ_ERROR_NONE)
+                        return code;
+        }
+
+        cluster_write_node(w, n->id, q->self->incarnation, q->self->address, n->state);
+        return decide(d,
+                      DRMQ_MESSAGE_NODE_CHANGED,
+                      "Node %" PRIu64 " %s, at %s",
+                      n->id,
+                      n->incarnation == q->self->incarnation ? "has another address"
+                      : n->incarnation == 0                  ? "came into the cluster"
+                      : peers_is_up(d->broker->peers, n->id) ? "is back with the disk of before"
+                                                             : "came back with an empty disk",
+                      q->self->address);
+}
+
+/* ---- Shards ---- */
+
+/* Who is there. Return: how many. */
+static size_t find_up(const struct broker *b, uint64_t ret[static CLUSTER_NODES_MAX]) {
+        size_t n = 0;
+
+        MAP_FOREACH(&broker_metadata(b)->state->cluster.nodes, i) {
+                const uint64_t id = CONTAINER_OF(i, struct cluster_node, by_id)->id;
+
+                if (peers_is_up(b->peers, id))
+                        ret[n++] = id;
+        }
+        return n;
+}
+
+static enum drmq_error judge_shard_add(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__ShardAddRequest *q = d->message;
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_shard *first = cluster_shard(c, SHARD_FIRST);
+        unsigned n = q->replicas > 0 ? q->replicas : first ? first->n_replicas : 1;
+        uint64_t up[CLUSTER_NODES_MAX];
+        struct cluster_shard s;
+        int r;
+
+        if (q->token != 0)
+                MAP_FOREACH(&c->shards, i) {
+                        const struct cluster_shard *made =
+                                CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                        if (made->token == q->token) {
+                                d->shard = made->number;
+                                return DRMQ_ERROR_NONE; /* I2 */
+                        }
+                }
+        if (n > SHARD_REPLICAS_MAX)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "A shard has at most %u replicas",
+                              SHARD_REPLICAS_MAX);
+        MAP_FOREACH(&c->shards, i) {
+                const struct cluster_shard *other =
+                        CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (plan_is_stillborn(c, other))
+                        return refuse(d,
+                                      DRMQ_ERROR_NOT_PERMITTED,
+                                      "Shard %" PRIu64
+                                      " cannot begin any more: most of the disks that were to have "
+                                      "it are lost; drmqctl node recover --shard %" PRIu64
+                                      " lets it begin on one that is left",
+                                      other->number,
+                                      other->number);
+                if (!cluster_shard_is_made(other))
+                        return refuse(d,
+                                      DRMQ_ERROR_TIMED_OUT, /* as above */
+                                      "Another shard is being made; try again when it is there");
+        }
+
+        r = plan_new_shard(c,
+                           n,
+                           up,
+                           find_up(d->broker, up),
+                           shard_append_time_ms(broker_metadata(d->broker)),
+                           &s);
+        if (r == -ERANGE)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "There are not %u nodes that can take a replica",
+                              n);
+        if (r < 0)
+                return refuse(d, DRMQ_ERROR_TOO_MANY, "There are as many shards as there can be");
+        if (!can_do_without(d->broker, &s, /* gone= */ 0))
+                return refuse(d, /* I3: it would never begin, and be in the way of others */
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "Of %u nodes that would have a replica no majority is up: start them "
+                              "first",
+                              n);
+
+        s.token = q->token;
+        d->shard = s.number;
+        cluster_write_shard(w, &s);
+        return decide(d, NULL, "Shard %" PRIu64 " is to be made", s.number);
+}
+
+/* A shard is to have more replicas, or fewer. */
+static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__ShardChangeRequest *q = d->message;
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_shard *s = cluster_shard(c, q->shard);
+        struct cluster_shard next, placed;
+        bool is_up[SHARD_REPLICAS_MAX];
+        uint64_t up[CLUSTER_NODES_MAX];
+
+        if (!s)
+                return refuse(
+                        d, DRMQ_ERROR_INVALID_ARGUMENT, "There is no shard %" PRIu64, q->shard);
+        if (s->number == 0)
+                return refuse(
+                        d, DRMQ_ERROR_INVALID_ARGUMENT, "Shard 0 has a replica on every node");
+        if (q->replicas == 0 || q->replicas > SHARD_REPLICAS_MAX)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "A shard has from 1 to %u replicas",
+                              SHARD_REPLICAS_MAX);
+
+        next = *s;
+        next.n_replicas = q->replicas;
+        /* From now on somebody did ask for so many: it grows no more by itself. */
+        if (next.token == 0)
+                next.token = io_random_u64(d->broker->io) | 1;
+        if (s->n_replicas == q->replicas) {
+                if (s->token == 0)
+                        cluster_write_shard(w, &next);
+                return DRMQ_ERROR_NONE; /* I2 */
+        }
+        if (!cluster_shard_is_made(s))
+                return refuse(d,
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "Shard %" PRIu64 " is being made; try again when it is there",
+                              s->number);
+        for (unsigned i = 0; i < s->n_nodes; i++)
+                is_up[i] = s->nodes[i] == my_id(d->broker) ||
+                           peers_is_up(d->broker->peers, s->nodes[i]);
+        plan_shrink(c, &next, is_up);
+        if (next.n_nodes < s->n_nodes && !can_do_without(d->broker, &next, /* gone= */ 0))
+                return refuse(d, /* I3 */
+                              DRMQ_ERROR_NOT_PERMITTED,
+                              "With %u replicas shard %" PRIu64
+                              " would have no majority that is up: "
+                              "start its other nodes first",
+                              q->replicas,
+                              s->number);
+        if (plan_placement(c,
+                           &next,
+                           up,
+                           find_up(d->broker, up),
+                           shard_append_time_ms(broker_metadata(d->broker)),
+                           &placed))
+                next = placed;
+        if (next.n_nodes < next.n_replicas)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "There are not %u nodes that can have a replica, but %u",
+                              next.n_replicas,
+                              next.n_nodes);
+
+        cluster_write_shard(w, &next);
+        return decide(d,
+                      DRMQ_MESSAGE_SHARD_CHANGED,
+                      "Shard %" PRIu64 " is to have %u replica(s), not %u",
+                      s->number,
+                      next.n_replicas,
+                      s->n_replicas);
+}
+
+/* A node is to lead a shard from now on, where it can. */
+static enum drmq_error judge_preference(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__TransferLeaderRequest *q = d->message;
+        const struct cluster_shard *s = cluster_shard(cluster_of(d), q->shard);
+        struct cluster_shard next;
+        unsigned at = 0;
+
+        if (!s || s->number == 0 || !cluster_shard_has(s, q->to_node_id) ||
+            s->nodes[0] == q->to_node_id)
+                return DRMQ_ERROR_NONE; /* there is nothing to prefer; I2 */
+
+        next = *s;
+        while (next.nodes[at] != q->to_node_id)
+                at++;
+        for (; at > 0; at--)
+                next.nodes[at] = next.nodes[at - 1];
+        next.nodes[0] = q->to_node_id;
+        cluster_write_shard(w, &next);
+        return DRMQ_ERROR_NONE;
+}
+
+/* ---- Settings ---- */
+
+/* The highest level that every node can do; 0: not all are up. */
+static uint64_t common_level(const struct broker *b, const struct cluster *c) {
+        uint32_t level = peers_feature_level(b->peers, my_id(b));
+
+        MAP_FOREACH(&c->nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                if (n->state != NODE_REMOVED)
+                        level = peers_is_up(b->peers, n->id)
+                                        ? MIN(level, peers_feature_level(b->peers, n->id))
+                                        : 0;
+        }
+        return level;
+}
+
+/* Whether every node can read it. */
+static enum drmq_error judge_setting_level(struct decision *d) {
+        const struct cluster *c = cluster_of(d);
+
+        if (c->feature_level >= FEATURE_LEVEL_SETTINGS)
+                return DRMQ_ERROR_NONE;
+        if (common_level(d->broker, c) >= FEATURE_LEVEL_SETTINGS)
+                return refuse(
+                        d,
+                        DRMQ_ERROR_BUSY,
+                        "The cluster is about to use the feature level that settings need; try "
+                        "again");
+        return refuse(
+                d,
+                DRMQ_ERROR_NOT_PERMITTED,
+                "Not every node of the cluster knows settings of the cluster yet: they are there "
+                "when all run this version (drmqctl nodes)");
+}
+
+static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__ConfigChangeRequest *q = d->message;
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_setting *s = cluster_setting(c, q->key);
+        const bool is_set = q->value[0] != '\0';
+        _cleanup_(mem_freep) char *why = NULL;
+        const struct broker *b = d->broker;
+        enum drmq_error code;
+        int r = 0;
+
+        if (strlen(q->key) > SETTING_KEY_MAX || strlen(q->value) > SETTING_VALUE_MAX)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "A key has up to %u letters, and a value up to %u",
+                              SETTING_KEY_MAX,
+                              SETTING_VALUE_MAX);
+        /* What is there can go, also where this version does not know it. */
+        if (is_set || !s)
+                r = b->events->on_judge_setting
+                            ? b->events->on_judge_setting(b->userdata, q->key, q->value, &why)
+                            : -EINVAL;
+        if (r == -ENOMEM)
+                return refuse(d, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        if (r < 0)
+                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", why ?: "There are no settings");
+        if (is_set ? s && streq(s->value, q->value) : !s)
+                return DRMQ_ERROR_NONE; /* I2 */
+        code = judge_setting_level(d);
+        if (code != DRMQ_ERROR_NONE)
+                return code;
+        if (!s && c->settings.n_nodes >= CLUSTER_SETTINGS_MAX)
+                return refuse(d, DRMQ_ERROR_TOO_MANY, "There are as many settings as there can be");
+
+        cluster_write_setting(w, q->key, q->value);
+        return is_set ? decide(d,
+                               DRMQ_MESSAGE_SETTING_CHANGED,
+                               "The cluster sets %s to %s",
+                               q->key,
+                               q->value)
+                      : decide(d,
+                               DRMQ_MESSAGE_SETTING_CHANGED,
+                               "The cluster does not set %s any more",
+                               q->key);
+}
+
+/* ---- What follows by itself ---- */
+
+static void write_legacy(struct broker *b, struct byte_writer *w) {
+        struct cluster_shard shard = {
+                .n_replicas = 1,
+                .n_nodes = 1,
+                .nodes = { my_id(b) },
+        };
+
+        cluster_write_node(w,
+                           my_id(b),
+                           identity_incarnation(datadir_identity(b->datadir)),
+                           b->advertise,
+                           NODE_ACTIVE);
+        for (; shard.number < 2; shard.number++)
+                cluster_write_shard(w, &shard);
+        cluster_write_feature_level(w, FEATURE_LEVEL_MIN);
+}
+
+/* One thing that is to be decided because of what is so. */
+static void plan_one(struct decision *d, struct byte_writer *w) {
+        struct broker *b = d->broker;
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_node *self = cluster_node(c, my_id(b));
+        const uint64_t incarnation = identity_incarnation(datadir_identity(b->datadir));
+        uint64_t level, up[CLUSTER_NODES_MAX];
+        size_t n_up;
+
+        if (c->nodes.n_nodes == 0) {
+                write_legacy(b, w); /* an older build had no such thing */
+                (void) decide(d, NULL, "the cluster is this node");
+                return;
+        }
+
+        /* One that was to be replaced, and came back before, is there again. */
+        if (self && (self->incarnation == 0 ||
+                     (self->incarnation == incarnation && !streq(self->address, b->advertise)))) {
+                cluster_write_node(w, self->id, incarnation, b->advertise, self->state);
+                (void) decide(d,
+                              DRMQ_MESSAGE_NODE_CHANGED,
+                              "Node %" PRIu64 " is at %s now",
+                              self->id,
+                              b->advertise);
+                return;
+        }
+
+        level = common_level(b, c);
+        if (level > c->feature_level) {
+                cluster_write_feature_level(w, level);
+                (void) decide(d,
+                              DRMQ_MESSAGE_FEATURE_LEVEL,
+                              "All nodes have feature level %" PRIu64 ", which holds from now on",
+                              level);
+                return;
+        }
+
+        n_up = find_up(b, up);
+        MAP_FOREACH(&c->shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+                struct cluster_shard next;
+
+                if (s->number == 0)
+                        continue;
+                if (!cluster_shard_is_made(s) && drive_shard_is_led(b, s->number)) {
+                        next = *s;
+                        next.n_founders = 0;
+                        next.founded_ms = 0;
+                        cluster_write_shard(w, &next);
+                        (void) decide(d,
+                                      DRMQ_MESSAGE_SHARD_MADE,
+                                      "Shard %" PRIu64 " is there",
+                                      s->number);
+                        return;
+                }
+                if (plan_placement(
+                            c, s, up, n_up, shard_append_time_ms(broker_metadata(b)), &next)) {
+                        cluster_write_shard(w, &next);
+                        (void) decide(d, NULL, "shard %" PRIu64 " moves", s->number);
+                        return;
+                }
+        }
+
+        MAP_FOREACH(&c->nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                if (n->state != NODE_LEAVING || !drive_node_is_free(b, n->id))
+                        continue;
+                cluster_write_node_remove(w, n->id);
+                (void) decide(d,
+                              DRMQ_MESSAGE_NODE_CHANGED,
+                              "Node %" PRIu64 " at %s was removed from the cluster",
+                              n->id,
+                              n->address);
+                return;
+        }
+}
+
+/* ---- One after the other ---- */
+
+/* Names what was asked for, however often it is said; 0: it does not say. */
+static uint64_t decision_call(const struct decision *d) {
+        switch (d->type) {
+        case FRAME_NODE_CHANGE:
+                return ((const Drmq__Proto__NodeChangeRequest *) d->message)->call;
+        case FRAME_CONFIG_CHANGE:
+                return ((const Drmq__Proto__ConfigChangeRequest *) d->message)->call;
+        case FRAME_SHARD_CHANGE:
+                return ((const Drmq__Proto__ShardChangeRequest *) d->message)->call;
+        default:
+                return 0;
+        }
+}
+
+static void answer_join(struct decision *d) {
+        const struct cluster *c = cluster_of(d);
+        const struct node_identity *id = datadir_identity(d->broker->datadir);
+        Drmq__Proto__JoinResponse answer = DRMQ__PROTO__JOIN_RESPONSE__INIT;
+        _cleanup_(mem_freep) Drmq__Proto__BirthMember *nodes =
+                new (Drmq__Proto__BirthMember, c->nodes.n_nodes + 1);
+        _cleanup_(mem_freep) Drmq__Proto__BirthMember **pointers =
+                new (Drmq__Proto__BirthMember *, c->nodes.n_nodes + 1);
+
+        if (!nodes || !pointers) {
+                request_fail(
+                        TAKE_PTR(d->request), DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        MAP_FOREACH(&c->nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+                Drmq__Proto__BirthMember *m = nodes + answer.n_node;
+
+                if (n->state == NODE_REMOVED)
+                        continue;
+                drmq__proto__birth_member__init(m);
+                m->node_id = n->id;
+                m->incarnation = n->incarnation;
+                m->address = n->address;
+                pointers[answer.n_node++] = m;
+        }
+        answer.node = pointers;
+        answer.cluster_id.data = (uint8_t *) id->cluster_id;
+        answer.cluster_id.len = sizeof(id->cluster_id);
+        request_answer(TAKE_PTR(d->request), &answer, NULL, 0, NULL, 0);
+}
+
+static void answer(struct decision *d) {
+        Drmq__Proto__NodeChangeResponse changed = DRMQ__PROTO__NODE_CHANGE_RESPONSE__INIT;
+        Drmq__Proto__ShardAddResponse added = DRMQ__PROTO__SHARD_ADD_RESPONSE__INIT;
+        Drmq__Proto__TransferLeaderResponse preferred = DRMQ__PROTO__TRANSFER_LEADER_RESPONSE__INIT;
+        Drmq__Proto__ConfigChangeResponse set = DRMQ__PROTO__CONFIG_CHANGE_RESPONSE__INIT;
+        Drmq__Proto__ShardChangeResponse altered = DRMQ__PROTO__SHARD_CHANGE_RESPONSE__INIT;
+
+        if (!d->request)
+                return;
+        if (d->type == FRAME_JOIN)
+                answer_join(d);
+        else if (d->type == FRAME_SHARD_ADD) {
+                added.shard = d->shard;
+                request_answer(TAKE_PTR(d->request), &added, NULL, 0, NULL, 0);
+        } else if (d->type == FRAME_TRANSFER_LEADER)
+                request_answer(TAKE_PTR(d->request), &preferred, NULL, 0, NULL, 0);
+        else if (d->type == FRAME_CONFIG_CHANGE)
+                request_answer(TAKE_PTR(d->request), &set, NULL, 0, NULL, 0);
+        else if (d->type == FRAME_SHARD_CHANGE)
+                request_answer(TAKE_PTR(d->request), &altered, NULL, 0, NULL, 0);
+        else
+                request_answer(TAKE_PTR(d->request), &changed, NULL, 0, NULL, 0);
+}
+
+static void on_done(struct waiter *w, int error) {
+        struct decision *d = CONTAINER_OF(w, struct decision, waiter);
+        struct broker *b = d->broker;
+        const char *id = d->id;
+
+        if (error >= 0) {
+                if (id)
+                        trace(b->tracer, LOG_NOTICE, id, /* fields= */ NULL, "%s", d->text);
+                answer(d);
+        } else if (d->request) {
+                enum drmq_error code = drmq_error_from_errno(error);
+
+                request_fail_of(TAKE_PTR(d->request),
+                                SHARD_METADATA,
+                                code,
+                                "It was not decided: %s",
+                                drmq_error_text(code));
+        }
+        decision_free(d);
+        b->is_deciding = false;
+        decisions_go_on(b);
+        /* What follows was not looked at meanwhile. */
+        if (b->drive && error >= 0)
+                drive_touch(b->drive);
+        else if (b->drive) /* else all ends */
+                drive_look_later(b->drive);
+}
+
+static void decision_go(struct decision *d) {
+        _cleanup_(proposal_freep) struct proposal *p = NULL;
+        struct broker *b = d->broker;
+        struct shard *s = broker_metadata(b);
+        enum drmq_error code = broker_refusal(b, s);
+        bool is_repeated = false;
+        struct byte_writer w;
+
+        byte_writer_init(&w, ENTRY_BYTES_MAX / 2);
+        if (code != DRMQ_ERROR_NONE)
+                (void) refuse(d, code, "The cluster cannot be changed: %s", drmq_error_text(code));
+        else if (state_has_done(s->state, decision_call(d)))
+                is_repeated = true; /* I2: what was decided since stays */
+        else if (d->type == FRAME_NODE_CHANGE)
+                code = judge_node_change(d, &w);
+        else if (d->type == FRAME_JOIN)
+                code = judge_join(d, &w);
+        else if (d->type == FRAME_SHARD_ADD)
+                code = judge_shard_add(d, &w);
+        else if (d->type == FRAME_TRANSFER_LEADER)
+                code = judge_preference(d, &w);
+        else if (d->type == FRAME_CONFIG_CHANGE)
+                code = judge_setting(d, &w);
+        else if (d->type == FRAME_SHARD_CHANGE)
+                code = judge_shard_change(d, &w);
+        else
+                plan_one(d, &w);
+        /* Also where it is so already: what is decided next stays, too. */
+        if (code == DRMQ_ERROR_NONE && !is_repeated && broker_logs_call(b, decision_call(d)))
+                state_write_call(&w, decision_call(d));
+
+        p = proposal_new(ENTRY_ADMIN, 0);
+        if (code == DRMQ_ERROR_NONE && (!p || w.failed))
+                code = refuse(d, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        if (code != DRMQ_ERROR_NONE || w.size == 0) {
+                if (code == DRMQ_ERROR_NONE)
+                        answer(d);
+                else if (d->request)
+                        request_fail_of(TAKE_PTR(d->request), SHARD_METADATA, code, "%s", d->text);
+                byte_writer_done(&w);
+                decision_free(d);
+                return;
+        }
+
+        p->body = w.data;
+        p->entry.body = p->body;
+        p->entry.body_bytes = (uint32_t) w.size;
+        b->is_deciding = true; /* I1 */
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &d->waiter, on_done);
+}
+
+/* As changes_go_on() of topics.c. */
+static void decisions_go_on(struct broker *b) {
+        struct decision *d;
+
+        if (b->decisions_go_on)
+                return;
+
+        b->decisions_go_on = true;
+        while (!b->is_deciding && (d = list_pop(&b->decisions, struct decision, link)) != NULL)
+                decision_go(d);
+        b->decisions_go_on = false;
+}
+
+/* Takes @message. */
+static int decision_begin(struct broker *b, struct request *r, uint16_t type, void *message) {
+        struct decision *d = new0(struct decision, 1);
+
+        if (!d) {
+                message_free(message);
+                return -ENOMEM;
+        }
+
+        list_init(&d->link);
+        d->broker = b;
+        d->request = r;
+        d->message = message;
+        d->type = type;
+        list_append(&b->decisions, &d->link);
+        decisions_go_on(b);
+        return 0;
+}
+
+void decide_what_follows(struct broker *b) {
+        if (b->stage == BROKER_SERVING && !b->is_deciding && list_is_empty(&b->decisions) &&
+            shard_is_writable(broker_metadata(b)))
+                (void) decision_begin(b, NULL, /* type= */ 0, NULL); /* or the next time */
+}
+
+static void handle(struct request *r, const ProtobufCMessageDescriptor *descriptor) {
+        void *q = NULL;
+
+        if (!request_unpack(r, descriptor, &q))
+                return;
+        if (decision_begin(r->broker, r, r->type, q) < 0)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+}
+
+void handle_preference(struct request *r) {
+        handle(r, &drmq__proto__transfer_leader_request__descriptor);
+}
+
+void decide_preference(struct broker *b, uint64_t shard, uint64_t node_id) {
+        Drmq__Proto__TransferLeaderRequest *q = new0(Drmq__Proto__TransferLeaderRequest, 1);
+
+        if (!q)
+                return;
+        drmq__proto__transfer_leader_request__init(q);
+        q->shard = shard;
+        q->to_node_id = node_id;
+        (void) decision_begin(b, NULL, FRAME_TRANSFER_LEADER, q); /* it leads, for a while */
+}
+
+void handle_node_change(struct request *r) {
+        if (!request_await_lead(r, handle_node_change))
+                handle(r, &drmq__proto__node_change_request__descriptor);
+}
+
+void handle_shard_add(struct request *r) {
+        if (!request_await_lead(r, handle_shard_add))
+                handle(r, &drmq__proto__shard_add_request__descriptor);
+}
+
+void handle_shard_change(struct request *r) {
+        if (!request_await_lead(r, handle_shard_change))
+                handle(r, &drmq__proto__shard_change_request__descriptor);
+}
+
+void handle_config_change(struct request *r) {
+        if (!request_await_lead(r, handle_config_change))
+                handle(r, &drmq__proto__config_change_request__descriptor);
+}
+
+void handle_join(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__JoinRequest *q = NULL;
+        const uint64_t metadata = SHARD_METADATA;
+
+        if (!request_unpack(r, &drmq__proto__join_request__descriptor, (void **) &q))
+                return;
+        if (!q->self || q->self->node_id == 0 || q->self->incarnation == 0 ||
+            !address_is_good(q->self->address) || q->self->node_id != r->peer_node_id ||
+            q->self->incarnation != r->peer_incarnation) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
+                return;
+        }
+        if (cluster_is_unborn(r->broker)) {
+                request_fail(r,
+                             DRMQ_ERROR_UNBORN,
+                             "node %" PRIu64 " at %s belongs to no cluster yet",
+                             my_id(r->broker),
+                             r->broker->advertise);
+                return;
+        }
+        /* Nobody is sent away by who has been deposed, and does not know it. */
+        if (q->belongs && request_await(r, AWAITED_SHARDS, &metadata, 1, handle_join))
+                return;
+        if (decision_begin(r->broker, r, r->type, TAKE_PTR(q)) < 0)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+}
+
+void decisions_free_all(struct broker *b) {
+        LIST_FOREACH(&b->decisions, d, struct decision, link) {
+                if (d->request)
+                        request_drop(d->request);
+                decision_free(d);
+        }
+}

@@ -1,0 +1,244 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Who leads a shard hands it over because somebody asks for it, and answers when it is done. That it
+ * is to stay so is a preference, which shard 0's leader decides (decide.c). */
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/drive.h"
+
+#define TELL_USEC (3 * USEC_PER_SEC)
+
+struct hand_over {
+        struct list link; /* broker.hand_overs */
+        struct request *request;
+        uint64_t shard;
+        uint64_t to;   /* 0: whoever */
+        bool is_given; /* another term has begun: it is told who leads in it */
+};
+
+/* What is told to who decides. */
+struct telling {
+        struct peer_call call;
+};
+
+static void on_told(struct peer_call *c, int error, const struct frame *answer) {
+        (void) error; /* then it is so for a while only */
+        (void) answer;
+        mem_free(CONTAINER_OF(c, struct telling, call));
+}
+
+static void prefer(struct broker *b, uint64_t shard, uint64_t to) {
+        const struct shard *metadata = broker_metadata(b);
+        Drmq__Proto__TransferLeaderRequest q = DRMQ__PROTO__TRANSFER_LEADER_REQUEST__INIT;
+        struct telling *t;
+
+        if (shard == SHARD_METADATA)
+                return;
+        if (shard_is_writable(metadata)) {
+                decide_preference(b, shard, to);
+                return;
+        }
+
+        t = new0(struct telling, 1);
+        if (!t)
+                return;
+        t->call.on_done = on_told;
+        q.shard = shard;
+        q.to_node_id = to;
+        if (!metadata->raft || peers_call(b->peers,
+                                          raft_leader(metadata->raft),
+                                          &t->call,
+                                          FRAME_TRANSFER_LEADER,
+                                          &q,
+                                          /* table= */ NULL,
+                                          /* table_bytes= */ 0,
+                                          TELL_USEC) < 0)
+                mem_free(t);
+}
+
+static void answer(struct request *r, uint64_t leader) {
+        Drmq__Proto__TransferLeaderResponse m = DRMQ__PROTO__TRANSFER_LEADER_RESPONSE__INIT;
+
+        m.leader_node_id = leader;
+        request_answer(r, &m, NULL, 0, NULL, 0);
+}
+
+/* Return: whether it is answered. */
+static bool hand_over_answer(struct hand_over *h, const struct shard *s) {
+        const uint64_t leader = s->raft ? raft_leader(s->raft) : 0;
+
+        if (h->is_given && leader == 0)
+                return false;
+
+        if (h->is_given && (h->to == 0 || h->to == leader))
+                answer(h->request, leader);
+        else if (leader == 0)
+                request_fail(h->request,
+                             DRMQ_ERROR_TIMED_OUT,
+                             "Shard %" PRIu64 " has no leader any more",
+                             s->number);
+        else if (h->to == 0)
+                request_fail(h->request,
+                             DRMQ_ERROR_TIMED_OUT,
+                             "Nobody took shard %" PRIu64 " over in time: node %" PRIu64
+                             " leads it",
+                             s->number,
+                             leader);
+        else
+                request_fail(h->request,
+                             DRMQ_ERROR_TIMED_OUT,
+                             "Node %" PRIu64 " did not take shard %" PRIu64
+                             " over in time: node %" PRIu64 " leads it",
+                             h->to,
+                             s->number,
+                             leader);
+        return true;
+}
+
+void hand_overs_go_on(struct broker *b, struct shard *s, bool has_ended) {
+        LIST_FOREACH(&b->hand_overs, h, struct hand_over, link) {
+                if (h->shard != s->number || !(has_ended || h->is_given))
+                        continue;
+                h->is_given = h->is_given || s->transfer_result >= 0;
+                if (!hand_over_answer(h, s))
+                        continue;
+                list_remove(&h->link);
+                mem_free(h);
+        }
+}
+
+void hand_overs_on_gone(struct broker *b, uint64_t shard) {
+        LIST_FOREACH(&b->hand_overs, h, struct hand_over, link) {
+                if (h->shard != shard)
+                        continue;
+                request_fail(h->request,
+                             DRMQ_ERROR_TIMED_OUT,
+                             "Shard %" PRIu64
+                             " has gone from this node before its leader was known",
+                             shard);
+                list_remove(&h->link);
+                mem_free(h);
+        }
+}
+
+/* Else it would not take it, or give it back at once; and the request is answered, or waits. */
+static bool can_lead(struct request *r, uint64_t shard, uint64_t node_id) {
+        const struct broker *b = r->broker;
+        const struct cluster_node *n = cluster_node(&broker_metadata_state(b)->cluster, node_id);
+
+        if (n && n->state == NODE_ACTIVE && peers_is_up(b->peers, node_id))
+                return true;
+        if (request_await_metadata(r, handle_transfer_leader)) /* it may have changed */
+                return false;
+
+        if (!n || n->state == NODE_REMOVED)
+                request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "There is no node %" PRIu64, node_id);
+        else if (n->state == NODE_DRAINING)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "Node %" PRIu64 " is drained, and leads nothing: drmqctl node undrain "
+                             "%" PRIu64 " first",
+                             node_id,
+                             node_id);
+        else if (n->state == NODE_LEAVING)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "Node %" PRIu64 " is leaving the cluster",
+                             node_id);
+        else
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "Node %" PRIu64 " is down: it cannot lead shard %" PRIu64,
+                             node_id,
+                             shard);
+        return false;
+}
+
+static void begin(struct request *r, const Drmq__Proto__TransferLeaderRequest *q) {
+        struct broker *b = r->broker;
+        struct shard *s = broker_find_shard(b, q->shard);
+        enum drmq_error refusal;
+        struct hand_over *h;
+        int k;
+
+        if (!s && !cluster_shard(&broker_metadata_state(b)->cluster, q->shard)) {
+                if (!request_await_metadata(r, handle_transfer_leader)) /* it may be there by now */
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_ARGUMENT,
+                                     "There is no shard %" PRIu64,
+                                     q->shard);
+                return;
+        }
+        refusal = s ? broker_refusal(b, s) : DRMQ_ERROR_NOT_LEADER;
+        if (refusal != DRMQ_ERROR_NONE) {
+                request_fail_of(r,
+                                q->shard,
+                                refusal,
+                                "Shard %" PRIu64 " cannot be handed over: %s",
+                                q->shard,
+                                drmq_error_text(refusal));
+                return;
+        }
+        if (q->to_node_id > 0 && !can_lead(r, q->shard, q->to_node_id))
+                return;
+        if (q->to_node_id == s->node_id) {
+                prefer(b, q->shard, q->to_node_id);
+                answer(r, s->node_id);
+                return;
+        }
+
+        h = new0(struct hand_over, 1);
+        if (!h) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        list_init(&h->link);
+        h->request = r;
+        h->shard = q->shard;
+        h->to = q->to_node_id;
+        list_append(&b->hand_overs, &h->link); /* its end may come at once */
+        k = shard_transfer(s, q->to_node_id > 0 ? q->to_node_id : drive_heir(b, s));
+        if (k >= 0) {
+                if (q->to_node_id > 0)
+                        prefer(b, q->shard, q->to_node_id); /* not what is refused */
+                return;
+        }
+
+        list_remove(&h->link);
+        mem_free(h);
+        if (k == -EINVAL)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "Node %" PRIu64 " has no vote in shard %" PRIu64
+                             "; drmqctl shards shows which nodes have",
+                             q->to_node_id,
+                             q->shard);
+        else if (k == -ENOENT)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "There is nobody to hand shard %" PRIu64 " over to",
+                             q->shard);
+        else
+                request_fail(r,
+                             DRMQ_ERROR_BUSY,
+                             "Shard %" PRIu64 " is being handed over already",
+                             q->shard);
+}
+
+void handle_transfer_leader(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__TransferLeaderRequest *q = NULL;
+
+        if (!request_unpack(r, &drmq__proto__transfer_leader_request__descriptor, (void **) &q))
+                return;
+        begin(r, q);
+}
+
+void hand_overs_free_all(struct broker *b) {
+        struct hand_over *h;
+
+        while ((h = list_pop(&b->hand_overs, struct hand_over, link))) {
+                request_drop(h->request);
+                mem_free(h);
+        }
+}

@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * What the leader of a shard does for the groups on it (state/group.h): brings operations into the log,
+ * many requests in one entry; knows which connection a member has; ends leases whose time is up, and
+ * membership of who is gone; makes what was delayed come again; buries dead letters (dead-letter.c).
+ *
+ * Operations are written to the entry that goes next, and judged when it is applied. Those that are
+ * logged together with messages are judged here before, so nothing else may be on its way then: they
+ * wait for it (group_barrier), and what comes after them waits for them.
+ *
+ *  I1  An ask is told once, in the order in which they came.
+ *  I2  A barrier runs when nothing is in flight. While it waits nothing more is proposed, but where very
+ *      much has gathered, or others have run before that: they take turns. Else what is behind it is
+ *      behind it in the log.
+ *  I3  A member has at most one connection, the one that it joined by last: over no other it is sent
+ *      anything. A lease has a deadline from when it is assigned.
+ */
+
+#include "base/bytes.h"
+#include "base/list.h"
+#include "drmqd/core/shard/waiters.h"
+#include "io/io.h"
+#include "state/group.h"
+
+struct broker;
+struct conn;
+struct coordinator;
+struct shard;
+
+/* So long members have to come back: to who leads anew, or by another connection than they asked over. */
+#define GROUP_RETURN_USEC (2 * USEC_PER_SEC)
+
+/* Who waits for what becomes of his operations. Embedded in its owner. */
+struct group_ask {
+        struct list link;
+        size_t first; /* of the entry's operations */
+        /* @results: enum group_result of each, from the first on; NULL where there is an @error. */
+        void (*on_done)(struct group_ask *ask, int error, const uint8_t *results);
+};
+
+/* Told when nothing of the groups is in flight: it may judge, and propose at once. */
+struct group_barrier {
+        struct list link;
+        void (*run)(struct group_barrier *barrier, int error);
+};
+
+/* Where a member is connected. */
+struct seat {
+        struct list of_conn;
+        struct list of_coordinator;
+        struct coordinator *coordinator;
+        struct conn *conn;
+        struct member *member; /* NULL: it is none any more */
+        uint32_t lease_ms;     /* as it was told: it extends its leases by that */
+};
+
+int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret);
+struct coordinator *coordinator_free(struct coordinator *c);
+
+/* The entry that goes next: writes one operation into it, and counts it. */
+struct byte_writer *coordinator_write(struct coordinator *c);
+/* @ask waits for the operations that are written from here on, up to the next one. */
+void coordinator_ask(struct coordinator *c,
+                     struct group_ask *ask,
+                     void (*on_done)(struct group_ask *ask, int error, const uint8_t *results));
+void coordinator_wait(struct coordinator *c,
+                      struct group_barrier *barrier,
+                      void (*run)(struct group_barrier *barrier, int error));
+
+/**
+ * coordinator_claim() - before an acknowledgement is logged with messages: is it good?
+ *
+ * To be called when a barrier runs, which proposes it at once. Nobody else gets the same ones until
+ * that is applied.
+ *
+ * Return: 1; 0 its lease has ended, or somebody else has claimed it; -ENOMEM.
+ */
+int coordinator_claim(struct coordinator *c, const struct group_settle *q);
+
+/* Whether nothing is on its way to the log: of a lease that ends, its deadline does not tell. */
+bool coordinator_is_at_rest(const struct coordinator *c);
+
+/* We lead from now on, or no more. */
+void coordinator_on_leader(struct coordinator *c, bool is_leader);
+/* An entry was applied that touched groups. */
+void coordinator_on_applied(struct coordinator *c);
+/* At the end of every event: what has gathered goes into the log. */
+void coordinator_settle(struct coordinator *c);
+
+/* A member is at @conn from now on. What it was sent over another one is sent again: nobody knows what
+ * arrived. Return: 0; -ENOMEM. */
+int coordinator_seat(struct coordinator *c, struct member *m, struct conn *conn);
+/* Whether it joined over that connection. */
+bool member_is_at(const struct member *m, const struct conn *conn);
+/* It is gone. What it was never sent costs no try. */
+void coordinator_dismiss(struct coordinator *c, struct member *m);
+/* Some are at no connection, and may be about to come by another: who has not by GROUP_RETURN_USEC is gone. */
+void coordinator_await_return(struct coordinator *c);
+/* What is leased to it and was not sent goes to others, as if nothing had been. @is_all: also what it may have
+ * all the same, from the leader before or over another connection. */
+void coordinator_recall(struct coordinator *c, struct member *m, bool is_all);
+/* All members that are connected by it are gone, but those that ask to join (member.joining): they are if
+ * nobody is there for the answer. */
+void seats_on_conn_gone(struct list *seats);
+/* Some have left: forgets where they were. */
+void seats_forget_absent(struct list *seats);
+/* What was said of a lease counts from now on anew. */
+void coordinator_extend(struct coordinator *c, struct lease *l);

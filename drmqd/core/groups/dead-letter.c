@@ -1,0 +1,506 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ *  I1  One message is on its way at a time; what it came from is dying until the entry that has both is
+ *      applied.
+ *  I2  Only what is damaged on every replica is given up, and counted as lost.
+ *  I3  A batch is unpacked once, by a job, for all messages of it that are dying in a row: it may be
+ *      large, and the loop has other things to do.
+ */
+#include "drmqd/core/groups/dead-letter.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "base/messages.h"
+#include "batch/builder.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/groups/outcomes.h"
+
+/* Where something is in the way (no topic yet, a full disk) it is tried again after this. */
+#define RETRY_USEC (100 * USEC_PER_MSEC)
+#define CALL_USEC (5 * USEC_PER_SEC)
+#define HEADERS_MAX 8u
+/* Of those that it had: nobody sends so many, and a letter is made at once. */
+#define KEPT_HEADERS_MAX 10000u
+/* A message may be as long as a batch that is unpacked; what is added has room beside it. */
+#define LETTER_BYTES_MAX (BATCH_UNPACKED_BYTES_MAX + (64 << 10))
+/* That there is no room for a topic is said this often. */
+#define TOLD_USEC (10 * USEC_PER_MINUTE)
+
+struct dead_letters {
+        struct broker *broker;
+        struct shard *shard;
+        struct coordinator *coordinator;
+        bool is_leading;
+        bool is_busy; /* I1 */
+        uint64_t group_id;
+        uint32_t n_resets;
+        uint64_t offset;
+        struct io_job job;
+        /* What was read last, and goes on being read (I3). The job's as long as it runs. */
+        struct log_read *read; /* NULL: nothing */
+        uint64_t partition_id;
+        struct batch_view view;
+        struct batch_iterator records;
+        bool is_unpacked;
+        uint64_t next_offset; /* records before it are gone by */
+        struct io_timer retry;
+        struct waiter waiter;
+        struct group_ask ask;
+        struct peer_call call; /* to who makes topics */
+        uint64_t call_group_id;
+        usec_t told_usec; /* that there is no room; 0: never */
+};
+
+static void dead_letters_on_retry(struct io_timer *t, void *userdata);
+static int read_job_run(struct io_job *job);
+static void read_job_done(struct io_job *job, int r);
+
+int dead_letters_new(struct broker *b,
+                     struct shard *s,
+                     struct coordinator *c,
+                     struct dead_letters **ret) {
+        struct dead_letters *d = new0(struct dead_letters, 1);
+
+        if (!d)
+                return -ENOMEM;
+
+        d->broker = b;
+        d->shard = s;
+        d->coordinator = c;
+        d->retry = (struct io_timer){ .on_timer = dead_letters_on_retry, .userdata = d };
+        d->job.run = read_job_run;
+        d->job.done = read_job_done;
+        list_init(&d->waiter.link);
+        list_init(&d->ask.link);
+        *ret = d;
+        return 0;
+}
+
+static void forget_batch(struct dead_letters *d) {
+        if (d->is_unpacked)
+                batch_iterator_done(&d->records);
+        d->is_unpacked = false;
+        d->read = log_read_free(d->read);
+}
+
+/* Other groups go first then: what is in the way of one is not in theirs. It may take long, and what was
+ * read keeps the disk space of all segments that there were. */
+static void try_again(struct dead_letters *d) {
+        struct groups *gs = &d->shard->state->groups;
+        struct group *g = groups_find_id(gs, d->group_id);
+
+        forget_batch(d);
+        if (g && !list_is_empty(&g->dying)) {
+                list_remove(&g->dying);
+                list_append(&gs->dying, &g->dying);
+        }
+        d->is_busy = false;
+        (void) io_timer_set(d->broker->io, &d->retry, usec_add(io_now(d->broker->io), RETRY_USEC));
+}
+
+static void dead_letters_on_retry(struct io_timer *t, void *userdata) {
+        struct dead_letters *d = userdata;
+
+        (void) t;
+        dead_letters_go_on(d);
+        broker_settle(d->broker);
+}
+
+/* The group, while the message is still dying. */
+static struct group *dying_group(const struct dead_letters *d) {
+        struct group *g = groups_find_id(&d->shard->state->groups, d->group_id);
+        const struct waiting *w =
+                g && g->n_resets == d->n_resets ? group_waiting(g, d->offset) : NULL;
+
+        return w && w->state == WAITING_DYING ? g : NULL;
+}
+
+/* ---- Where it goes ---- */
+
+/* There are as many partitions as there may be: what is dying waits, and somebody has to know. */
+static void on_no_room(struct dead_letters *d, struct group *g) {
+        const usec_t now = io_now(d->broker->io);
+        const struct topic_partition *source =
+                state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
+
+        g->lacks_topic = true;
+        if (!source || (d->told_usec > 0 && usec_sub(now, d->told_usec) < TOLD_USEC))
+                return;
+        d->told_usec = now;
+        trace(d->broker->tracer,
+              LOG_WARNING,
+              DRMQ_MESSAGE_DEAD_LETTERS_WAIT,
+              FIELDS(FIELD_SHARD(d->shard->number),
+                     FIELD_TOPIC(source->topic->name),
+                     FIELD_GROUP(g->name)),
+              "Dead letters of group %s from %s wait: there are as many partitions as there may be "
+              "(limits.partitions), and topic " DEAD_LETTER_PREFIX "%s.%s cannot be made",
+              g->name,
+              source->topic->name,
+              g->name,
+              source->topic->name);
+}
+
+/* Whether it is there now is seen by the retry. */
+static void on_topic_made(struct peer_call *c, int error, const struct frame *answer) {
+        struct dead_letters *d = CONTAINER_OF(c, struct dead_letters, call);
+        _cleanup_(message_freep) Drmq__Proto__TopicCreateResponse *m = NULL;
+        struct group *g = groups_find_id(&d->shard->state->groups, d->call_group_id);
+
+        if (error >= 0 && g && answer->type == FRAME_TOPIC_CREATE &&
+            message_unpack(&drmq__proto__topic_create_response__descriptor,
+                           answer->header,
+                           (void **) &m) >= 0 &&
+            m->n_topic == 1 && m->topic[0]->error &&
+            m->topic[0]->error->code == DRMQ_ERROR_TOO_MANY)
+                on_no_room(d, g);
+}
+
+static void
+make_topic(struct dead_letters *d, struct group *g, const char *name, const struct topic *source) {
+        Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
+        Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &topic };
+        const struct shard *metadata = broker_metadata(d->broker);
+
+        if (shard_is_writable(metadata)) {
+                if (topics_make(d->broker, name, source->n_partitions, source->name) == -ENOSPC)
+                        on_no_room(d, g);
+                return; /* the retry sees whether it is there */
+        }
+        if (!metadata->raft || peer_call_is_pending(&d->call))
+                return;
+        topic.name = (char *) name;
+        topic.partitions = source->n_partitions;
+        topic.if_missing = true;
+        topic.with = source->name;
+        q.topic = topics;
+        q.n_topic = 1;
+        d->call.on_done = on_topic_made;
+        d->call_group_id = g->id;
+        (void) peers_call(d->broker->peers,
+                          raft_leader(metadata->raft),
+                          &d->call,
+                          FRAME_TOPIC_CREATE,
+                          &q,
+                          /* table= */ NULL,
+                          /* table_bytes= */ 0,
+                          CALL_USEC);
+}
+
+/* A partition of the dead-letter topic on this shard; 0: there is none yet. The topic may be older than
+ * the source, or than some of its partitions. */
+static uint64_t find_target(struct dead_letters *d, struct group *g) {
+        const struct state *metadata = broker_metadata(d->broker)->state;
+        const struct topic_partition *source = state_topic_partition(metadata, g->partition->id);
+        char name[TOPIC_NAME_MAX + 1];
+        const struct topic *t;
+
+        if (!source)
+                return 0; /* it is being deleted */
+        (void) snprintf(
+                name, sizeof(name), DEAD_LETTER_PREFIX "%s.%s", g->name, source->topic->name);
+        t = state_topic(metadata, name);
+        for (uint32_t i = 0; t && i < t->n_partitions; i++) {
+                const struct topic_partition *tp =
+                        t->partitions[(source->number + i) % t->n_partitions];
+
+                if (tp->shard == d->shard->number) {
+                        g->lacks_topic = false;
+                        return tp->id;
+                }
+        }
+        make_topic(d, g, name, source->topic);
+        return 0;
+}
+
+/* ---- The message ---- */
+
+struct letter {
+        struct record_header *headers; /* room for those of the message, and HEADERS_MAX */
+        size_t n;
+        char texts[HEADERS_MAX][64];
+        size_t n_texts;
+};
+
+static void letter_add(struct letter *l, const char *name, const void *value, size_t n) {
+        l->headers[l->n++] = (struct record_header){
+                .key = (const uint8_t *) name,
+                .key_size = strlen(name),
+                .value = value,
+                .value_size = n,
+        };
+}
+
+static void letter_add_number(struct letter *l, const char *name, uint64_t value) {
+        char *text = l->texts[l->n_texts++];
+        int n = snprintf(text, sizeof(l->texts[0]), "%" PRIu64, value);
+
+        letter_add(l, name, text, (size_t) n);
+}
+
+static void letter_fill(struct letter *l,
+                        const struct dead_letters *d,
+                        const struct group *g,
+                        const struct record *record) {
+        const struct topic_partition *source =
+                state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
+        const struct waiting *w = group_waiting(g, d->offset);
+        const char *why = w->n_failures >= g->settings.tries ? "failed" : "rejected";
+        struct header_iterator it;
+
+        header_iterator_init(&it, record);
+        while (l->n < MIN(record->n_headers, KEPT_HEADERS_MAX) &&
+               header_iterator_next(&it, l->headers + l->n))
+                l->n++;
+        letter_add(l, DEAD_HEADER_WHY, why, strlen(why));
+        letter_add(l, DEAD_HEADER_GROUP, g->name, strlen(g->name));
+        letter_add(l, DEAD_HEADER_TOPIC, source->topic->name, strlen(source->topic->name));
+        letter_add_number(l, DEAD_HEADER_PARTITION, source->number);
+        letter_add_number(l, DEAD_HEADER_OFFSET, d->offset);
+        letter_add_number(l, DEAD_HEADER_DELIVERIES, w->n_deliveries);
+        letter_add_number(l, DEAD_HEADER_FAILURES, w->n_failures);
+        letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) shard_append_time_ms(d->shard));
+}
+
+/* Return: 0 and returns new batch; -ENOMEM; -EBADMSG the record is not to be read. */
+static int pack_letter(const struct dead_letters *d,
+                       const struct group *g,
+                       const struct record *record,
+                       struct slice *ret) {
+        _cleanup_(mem_freep) struct record_header *headers =
+                new (struct record_header,
+                     (size_t) MIN(record->n_headers, KEPT_HEADERS_MAX) + HEADERS_MAX);
+        struct letter l = { .headers = headers };
+        struct batch_seal seal = SEAL_INIT;
+        struct builder b;
+        int r;
+
+        if (!headers)
+                return -ENOMEM;
+        letter_fill(&l, d, g, record);
+        builder_init(&b, LETTER_BYTES_MAX, LETTER_BYTES_MAX);
+        r = builder_append(&b,
+                           record->key,
+                           record->key_size,
+                           record->value,
+                           record->value_size,
+                           l.headers,
+                           l.n,
+                           record->timestamp_ms);
+        /* What came packed, or it would not have come. */
+        if (builder_size(&b) > REQUEST_BYTES_MAX)
+                seal.codec = CODEC_ZSTD;
+        if (r >= 0)
+                r = builder_seal(&b, &seal, ret);
+        builder_done(&b);
+        return r;
+}
+
+/* What was read, as a batch of its own. Return: as pack_letter(). */
+static int make_letter(struct dead_letters *d, const struct group *g, struct slice *ret) {
+        struct record record;
+
+        while (batch_iterator_next(&d->records, &record) > 0) {
+                d->next_offset = (uint64_t) record.offset + 1;
+                if ((uint64_t) record.offset >= d->offset)
+                        return (uint64_t) record.offset == d->offset
+                                       ? pack_letter(d, g, &record, ret)
+                                       : -EBADMSG;
+        }
+        return -EBADMSG;
+}
+
+/* ---- Reading ---- */
+
+static bool has_message(const struct dead_letters *d, uint64_t partition_id) {
+        return d->is_unpacked && d->partition_id == partition_id && d->offset >= d->next_offset &&
+               d->offset <= (uint64_t) batch_last_offset(&d->view);
+}
+
+/* Return: 0 the batch is unpacked; -ENOMEM; -EBADMSG it is not to be read, or not there. */
+static int read_job_run(struct io_job *job) {
+        struct dead_letters *d = CONTAINER_OF(job, struct dead_letters, job);
+        const struct log_read_slice *slices;
+        size_t n;
+        int r;
+
+        r = log_read_run(d->read, /* may_block= */ true);
+        if (r <= 0)
+                return r == -ENOMEM ? r : -EBADMSG;
+        slices = log_read_slices(d->read, &n);
+        if (n == 0 || batch_view_init(slices->batch.data, slices->batch.size, &d->view) < 0)
+                return -EBADMSG;
+        r = batch_iterator_init(
+                &d->records, &d->view, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        d->is_unpacked = r >= 0;
+        return r < 0 && r != -ENOMEM ? -EBADMSG : r;
+}
+
+/* ---- Both in one entry ---- */
+
+static void on_outcome(struct dead_letters *d, int error) {
+        if (error < 0)
+                try_again(d);
+        else {
+                d->is_busy = false;
+                dead_letters_go_on(d);
+        }
+}
+
+static void bury_on_done(struct waiter *w, int error) {
+        on_outcome(CONTAINER_OF(w, struct dead_letters, waiter), error);
+}
+
+static struct group_settle outcome(const struct dead_letters *d, enum group_outcome what) {
+        return (struct group_settle){
+                .outcome = what,
+                .group_id = d->group_id,
+                .n_resets = d->n_resets,
+                .first = d->offset,
+                .last = d->offset,
+        };
+}
+
+/* @batch: takes. Return: 0; -ENOMEM. */
+static int bury(struct dead_letters *d, uint64_t target, struct slice batch) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_PRODUCE, 2);
+        const uint64_t ticket = shard_next_ticket(d->shard);
+        const int64_t time_ms = shard_append_time_ms(d->shard);
+        const struct group_settle q = outcome(d, OUTCOME_BURY);
+        struct byte_writer w;
+        struct batch_view v;
+        int r;
+
+        if (!p) {
+                slice_done(&batch);
+                return -ENOMEM;
+        }
+        p->hold = batch;
+        p->slices[0] = (struct entry_slice){
+                .partition_id = target,
+                .base_offset = head_next_offset(&d->shard->head, target),
+                .batch = batch.data,
+                .batch_bytes = (uint32_t) batch.size,
+        };
+        r = batch_view_init(batch.data, batch.size, &v);
+        assert(r == 0); /* it was made here */
+        r = head_add(&d->shard->head, ticket, target, &v, p->slices[0].base_offset, time_ms);
+        if (r >= 0) {
+                byte_writer_init(&w, 0);
+                group_write_settle(BUG(LETTER_APART) ? coordinator_write(d->coordinator) : &w, &q);
+                r = outcomes_add(p, 1, d->shard, &w, ticket, time_ms);
+        }
+        if (r < 0) {
+                shard_forget_head(d->shard);
+                return r;
+        }
+        shard_propose(d->shard, TAKE_PTR(p), time_ms, &d->waiter, bury_on_done);
+        return 0;
+}
+
+static void give_up_on_done(struct group_ask *ask, int error, const uint8_t *results) {
+        (void) results;
+        on_outcome(CONTAINER_OF(ask, struct dead_letters, ask), error);
+}
+
+/* Until that is applied it is not read again: it may have been put back, and would have a letter, too. */
+static void give_up(struct dead_letters *d) {
+        const struct group_settle q = outcome(d, OUTCOME_LOSE);
+
+        forget_batch(d);
+        coordinator_ask(d->coordinator, &d->ask, give_up_on_done);
+        group_write_settle(coordinator_write(d->coordinator), &q);
+}
+
+/* @r: 0, or why there is no batch. */
+static void on_read(struct dead_letters *d, int r) {
+        struct slice batch = {};
+        struct group *g = d->is_leading ? dying_group(d) : NULL;
+        uint64_t target = g ? find_target(d, g) : 0;
+        bool is_lost;
+
+        if (target == 0)
+                r = -EAGAIN;
+        else if (r >= 0)
+                r = make_letter(d, g, &batch);
+        is_lost = r == -EBADMSG &&
+                  broker_unreadable(d->broker, g->partition->id, d->read) == DRMQ_ERROR_DAMAGED;
+        if (is_lost) {
+                give_up(d); /* I2 */
+                return;
+        }
+        if (r >= 0)
+                r = bury(d, target, batch);
+        if (r < 0)
+                try_again(d);
+}
+
+static void read_job_done(struct io_job *job, int r) {
+        struct dead_letters *d = CONTAINER_OF(job, struct dead_letters, job);
+
+        on_read(d, r);
+        broker_settle(d->broker);
+}
+
+void dead_letters_go_on(struct dead_letters *d) {
+        struct group *g = list_first(&d->shard->state->groups.dying, struct group, dying);
+        const struct waiting *w = g ? group_first_dying(g) : NULL;
+        int r;
+
+        if (d->is_busy)
+                return;
+        if (!w || d->broker->stage != BROKER_SERVING || !shard_is_writable(d->shard)) {
+                forget_batch(d);
+                return;
+        }
+
+        d->is_leading = d->is_busy = true;
+        d->group_id = g->id;
+        d->n_resets = g->n_resets;
+        d->offset = offsets_next_gap(&g->done, MAX(w->first, g->first_offset));
+        if (find_target(d, g) == 0) {
+                try_again(d);
+                return;
+        }
+        if (has_message(d, g->partition->id)) {
+                on_read(d, 0);
+                return;
+        }
+
+        forget_batch(d);
+        d->partition_id = g->partition->id;
+        d->next_offset = 0;
+        r = shard_log_read(d->shard->log,
+                           g->partition->id,
+                           d->offset,
+                           d->offset + 1,
+                           /* max_bytes= */ 1,
+                           /* hint= */ NULL,
+                           &d->read);
+        if (r < 0) {
+                try_again(d);
+                return;
+        }
+        io_submit(d->broker->io, IO_LANE_READ, &d->job);
+}
+
+void dead_letters_stop(struct dead_letters *d) {
+        d->is_leading = false;
+        io_timer_cancel(d->broker->io, &d->retry);
+}
+
+struct dead_letters *dead_letters_free(struct dead_letters *d) {
+        if (!d)
+                return NULL;
+
+        io_timer_cancel(d->broker->io, &d->retry);
+        io_cancel(d->broker->io, &d->job);
+        peers_call_cancel(&d->call);
+        list_remove(&d->waiter.link);
+        list_remove(&d->ask.link);
+        forget_batch(d);
+        return mem_free(d);
+}

@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Hellos, proofs and verdicts. */
+#include "drmqd/core/peer/handshake.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/format.h"
+#include "log/datadir.h"
+#include "proto/drmq.pb-c.h"
+#include "proto/message.h"
+
+#define LABEL "DRMQ peer 1 "
+#define CLUSTER_TEXT_MAX (8 + 2 * PEER_CLUSTER_ID_BYTES + 1)
+
+int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
+        Drmq__Proto__PeerHello m = DRMQ__PROTO__PEER_HELLO__INIT;
+
+        assert(h);
+        assert(w);
+
+        m.cluster_id = (ProtobufCBinaryData){ sizeof(h->cluster_id), (uint8_t *) h->cluster_id };
+        m.node_id = h->node_id;
+        m.incarnation = h->incarnation;
+        m.address = (char *) h->address;
+        m.lane = h->lane;
+        m.feature_level_min = h->feature_level_min;
+        m.feature_level_max = h->feature_level_max;
+        m.nonce = (ProtobufCBinaryData){ sizeof(h->nonce), (uint8_t *) h->nonce };
+        m.version = (char *) h->version;
+        if (h->has_proof)
+                m.proof = (ProtobufCBinaryData){ sizeof(h->proof), (uint8_t *) h->proof };
+        return message_pack(&m, w);
+}
+
+static bool take_text(char *dest, size_t n_max, const char *s) {
+        size_t n = strlen(s);
+
+        if (n > n_max)
+                return false;
+        /* What is printed later: no control characters, whoever says so. */
+        for (size_t i = 0; i < n; i++)
+                if ((unsigned char) s[i] <= ' ' || (unsigned char) s[i] >= 127)
+                        return false;
+        memcpy(dest, s, n + 1);
+        return true;
+}
+
+int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
+        Drmq__Proto__PeerHello *m = NULL;
+        struct peer_hello h = {};
+        bool is_good;
+        int r;
+
+        assert(ret);
+
+        r = message_unpack(&drmq__proto__peer_hello__descriptor, header, (void **) &m);
+        if (r < 0)
+                return r;
+
+        is_good = m->cluster_id.len == sizeof(h.cluster_id) && m->nonce.len == sizeof(h.nonce) &&
+                  (m->proof.len == 0 || m->proof.len == sizeof(h.proof)) && m->node_id > 0 &&
+                  m->lane < _PEER_LANE_MAX && m->feature_level_min > 0 &&
+                  m->feature_level_min <= m->feature_level_max &&
+                  take_text(h.address, PEER_ADDRESS_MAX, m->address) &&
+                  take_text(h.version, PEER_VERSION_MAX, m->version);
+        if (is_good) {
+                memcpy(h.cluster_id, m->cluster_id.data, sizeof(h.cluster_id));
+                memcpy(h.nonce, m->nonce.data, sizeof(h.nonce));
+                h.node_id = m->node_id;
+                h.incarnation = m->incarnation;
+                h.lane = (enum peer_lane) m->lane;
+                h.feature_level_min = m->feature_level_min;
+                h.feature_level_max = m->feature_level_max;
+                h.has_proof = m->proof.len > 0;
+                if (h.has_proof)
+                        memcpy(h.proof, m->proof.data, sizeof(h.proof));
+                *ret = h;
+        }
+        message_free(m);
+        return is_good ? 0 : -EBADMSG;
+}
+
+static void put_hello(struct byte_writer *w, const struct peer_hello *h) {
+        byte_writer_bytes(w, h->cluster_id, sizeof(h->cluster_id));
+        byte_writer_le64(w, h->node_id);
+        byte_writer_le64(w, h->incarnation);
+        byte_writer_u8(w, (uint8_t) h->lane);
+        byte_writer_le32(w, h->feature_level_min);
+        byte_writer_le32(w, h->feature_level_max);
+        byte_writer_string(w, h->address);
+        byte_writer_string(w, h->version);
+}
+
+int peer_proof_make(const void *secret,
+                    size_t secret_bytes,
+                    enum peer_side side,
+                    const struct peer_hello *dialing,
+                    const struct peer_hello *accepting,
+                    uint8_t ret[static AUTH_PROOF_BYTES]) {
+        const char *role = side == PEER_ACCEPTS ? LABEL "accepts" : LABEL "dials";
+        struct byte_writer w;
+        int r;
+
+        assert(secret);
+        assert(dialing);
+        assert(accepting);
+
+        byte_writer_init(&w, 0);
+        byte_writer_bytes(&w, role, strlen(role));
+        byte_writer_bytes(&w, dialing->nonce, sizeof(dialing->nonce));
+        byte_writer_bytes(&w, accepting->nonce, sizeof(accepting->nonce));
+        put_hello(&w, dialing);
+        put_hello(&w, accepting);
+        r = byte_writer_result(&w);
+        if (r >= 0)
+                r = auth_hmac_sha256(secret, secret_bytes, w.data, w.size, ret);
+        byte_writer_done(&w);
+        return r;
+}
+
+static const char *cluster_text(char dest[static CLUSTER_TEXT_MAX], const uint8_t *id) {
+        static const char digits[] = "0123456789abcdef";
+
+        if (cluster_id_is_null(id))
+                return "no cluster";
+
+        memcpy(dest, "cluster ", 8);
+        for (size_t i = 0; i < PEER_CLUSTER_ID_BYTES; i++) {
+                dest[8 + 2 * i] = digits[id[i] >> 4];
+                dest[9 + 2 * i] = digits[id[i] & 15];
+        }
+        dest[8 + 2 * PEER_CLUSTER_ID_BYTES] = '\0';
+        return dest;
+}
+
+static void _printf_(2, 3) say(char *dest, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(dest, PEER_REFUSAL_MAX, format, ap);
+        va_end(ap);
+}
+
+enum drmq_error peer_judge(const struct peer_hello *mine,
+                           const struct peer_hello *theirs,
+                           const struct peer_knowledge *known,
+                           char *dest) {
+        char my_cluster[CLUSTER_TEXT_MAX], their_cluster[CLUSTER_TEXT_MAX];
+        char its_text[FORMAT_MAX], known_text[FORMAT_MAX];
+        const char *mine_text, *theirs_text;
+        bool is_limited;
+
+        assert(mine);
+        assert(theirs);
+        assert(known);
+        assert(dest);
+
+        is_limited = cluster_id_is_null(mine->cluster_id) || cluster_id_is_null(theirs->cluster_id);
+        mine_text = cluster_text(my_cluster, mine->cluster_id);
+        theirs_text = cluster_text(their_cluster, theirs->cluster_id);
+
+        if (theirs->node_id == mine->node_id) {
+                say(dest,
+                    "Node %" PRIu64 " at %s has the same number as the one at %s: %s",
+                    theirs->node_id,
+                    theirs->address,
+                    mine->address,
+                    theirs->incarnation == mine->incarnation
+                            ? "it is that node itself"
+                            : "each node of a cluster has one of its own (--node-id)");
+                return DRMQ_ERROR_NOT_PERMITTED;
+        }
+
+        if (theirs->feature_level_max < mine->feature_level_min ||
+            theirs->feature_level_min > mine->feature_level_max) {
+                say(dest,
+                    "Node %" PRIu64 " (version %s) has the feature levels %u to %u, node %" PRIu64
+                    " (version %s) has %u to %u: there is none that both have",
+                    theirs->node_id,
+                    theirs->version,
+                    theirs->feature_level_min,
+                    theirs->feature_level_max,
+                    mine->node_id,
+                    mine->version,
+                    mine->feature_level_min,
+                    mine->feature_level_max);
+                return DRMQ_ERROR_NOT_PERMITTED;
+        }
+
+        if (is_limited && theirs->lane == PEER_CONTROL) {
+                say(dest,
+                    "Node %" PRIu64 " at %s belongs to %s, node %" PRIu64 " at %s to %s",
+                    theirs->node_id,
+                    theirs->address,
+                    theirs_text,
+                    mine->node_id,
+                    mine->address,
+                    mine_text);
+                return DRMQ_ERROR_UNBORN;
+        }
+        if (is_limited)
+                return DRMQ_ERROR_NONE;
+
+        if (memcmp(mine->cluster_id, theirs->cluster_id, PEER_CLUSTER_ID_BYTES) != 0) {
+                say(dest,
+                    "Node %" PRIu64 " at %s belongs to %s, node %" PRIu64 " at %s to %s",
+                    theirs->node_id,
+                    theirs->address,
+                    theirs_text,
+                    mine->node_id,
+                    mine->address,
+                    mine_text);
+                return DRMQ_ERROR_WRONG_CLUSTER;
+        }
+        if (theirs->lane == PEER_ASK)
+                return DRMQ_ERROR_NONE; /* who was removed, or replaced, is told so when he asks */
+
+        /* Of another life of that node we may not have heard yet: it was let in again, and may lead what we
+         * would hear of it from. */
+        if (known->is_removed &&
+            (known->incarnation == 0 || known->incarnation == theirs->incarnation)) {
+                say(dest,
+                    "Node %" PRIu64 " at %s was removed from %s, says node %" PRIu64 " at %s",
+                    theirs->node_id,
+                    theirs->address,
+                    mine_text,
+                    mine->node_id,
+                    mine->address);
+                return DRMQ_ERROR_REMOVED;
+        }
+        if (!known->is_removed && known->incarnation != 0 &&
+            known->incarnation != theirs->incarnation && !known->is_member) {
+                say(dest,
+                    "Node %" PRIu64 " at %s is of incarnation %s, and node %" PRIu64
+                    " at %s knows it as %s",
+                    theirs->node_id,
+                    theirs->address,
+                    format_incarnation(its_text, theirs->incarnation),
+                    mine->node_id,
+                    mine->address,
+                    format_incarnation(known_text, known->incarnation));
+                return DRMQ_ERROR_WRONG_INCARNATION;
+        }
+        /* Two that vote as one would undo what was acknowledged. */
+        if (known->address && !streq(known->address, theirs->address)) {
+                say(dest,
+                    "Node %" PRIu64
+                    " at %s has a copy of the data directory of the one that is up at "
+                    "%s: only one of them may run",
+                    theirs->node_id,
+                    theirs->address,
+                    known->address);
+                return DRMQ_ERROR_BUSY;
+        }
+        return DRMQ_ERROR_NONE;
+}

@@ -1,0 +1,838 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Receiving files and verifying them; invariants S1 to S5 are those of ship-sink.h. Not here:
+ * installing them. */
+#include "drmqd/core/repair/ship-sink.h"
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "base/bytes.h"
+#include "base/crc32c.h"
+#include "drmqd/core/repair/ship-source.h"
+#include "log/checkpoint.h"
+#include "log/install.h"
+#include "log/segment.h"
+#include "log/shard-log.h"
+#include "proto/message.h"
+#include "proto/table.h"
+#include "state/state.h"
+
+#define RECEIVED_NAME "received"
+#define ROW_BYTES 32u
+/* Synced after so much, and at the end of each file. */
+#define SYNC_BYTES (UINT64_C(16) << 20)
+/* One entry may be longer than a segment; a closed file ends in a footer. */
+#define SEGMENT_FILE_BYTES_MAX                                                                     \
+        (SEGMENT_BYTES_MAX + SEGMENT_HEADER_BYTES + GROUP_BYTES_MAX + LOG_SECTOR_BYTES +           \
+         SEGMENT_FOOTER_BYTES)
+#define CHECKPOINT_BYTES_MAX (UINT64_C(64) << 30)
+/* Jobs of a shard that is received run in a queue of their own: neither group writes nor zeroing
+ * ahead wait for them. */
+#define QUEUE_OF(shard) (UINT64_MAX - (shard))
+
+struct sink_file {
+        char *path;
+        uint64_t index;
+        uint64_t n_bytes;
+        uint64_t identity;
+        enum catch_up_kind kind;
+};
+
+/* A chunk, as "received" has it. */
+struct row {
+        uint64_t identity;
+        uint64_t pos;
+        uint32_t n_bytes;
+        uint32_t crc;
+};
+
+struct chunk {
+        struct slice bytes; /* shares; empty: none */
+        uint64_t pos;
+        uint32_t crc;
+};
+
+struct ship_sink {
+        struct ship_sink_config config;
+        const struct ship_sink_events *events;
+        void *userdata;
+        struct io *io;
+        char *incoming;
+        char *received_path;
+
+        uint64_t hold;
+        struct ship_received result;
+        struct sink_file *files;
+        size_t n_files;
+        uint64_t n_bytes, done_bytes;
+
+        struct row *rows; /* of a sink before this one: those that may still count */
+        size_t n_rows, n_rows_allocated, row_i;
+        bool has_begun;         /* something was, or is being, received by this one: they do not */
+        uint64_t received_pos;  /* end of "received" */
+        uint64_t file_rows_pos; /* where those of the file being received begin in it */
+
+        size_t file_i; /* being received … */
+        uint64_t pos;  /* … and written up to here */
+        uint64_t asked_pos;
+        struct io_file *file, *received; /* open; NULL: not */
+        struct row *unsynced;            /* rows of chunks that are written */
+        size_t n_unsynced, n_unsynced_allocated;
+        uint64_t unsynced_bytes;
+
+        struct peer_call call;
+        bool is_asking;
+        struct chunk chunk; /* arrived, waits to be written */
+        struct chunk writing;
+        struct io_job job; /* one at a time */
+        void (*then)(struct ship_sink *s, int r);
+        /* The wire failed: what has arrived is written and synced before that is told. */
+        int wire_error;
+        const char *wire_what;
+        bool has_ended;
+};
+
+static void sink_fail(struct ship_sink *s, int error, const char *what) {
+        if (s->has_ended)
+                return;
+
+        s->has_ended = true;
+        s->events->on_failed(s->userdata, error, what);
+}
+
+/* ---- What was received ---- */
+
+static void row_encode(const struct row *w, uint8_t p[static ROW_BYTES]) {
+        le32_store(p + 4, w->crc);
+        le64_store(p + 8, w->identity);
+        le64_store(p + 16, w->pos);
+        le32_store(p + 24, w->n_bytes);
+        le32_store(p + 28, 0);
+        le32_store(p, crc32c(0, p + 4, ROW_BYTES - 4));
+}
+
+static bool row_decode(const uint8_t p[static ROW_BYTES], struct row *ret) {
+        if (le32_load(p) != crc32c(0, p + 4, ROW_BYTES - 4))
+                return false;
+
+        *ret = (struct row){
+                .crc = le32_load(p + 4),
+                .identity = le64_load(p + 8),
+                .pos = le64_load(p + 16),
+                .n_bytes = le32_load(p + 24),
+        };
+        return true;
+}
+
+/* Reads "received", up to the first row that is none. */
+static int read_rows(struct ship_sink *s) {
+        const size_t n_max = 2 * s->n_files + (size_t) (s->n_bytes / SHIP_CHUNK_BYTES) + 1;
+        _cleanup_(mem_freep) uint8_t *bytes = NULL;
+        ssize_t n;
+
+        bytes = mem_alloc(n_max * ROW_BYTES);
+        if (!bytes)
+                return -ENOMEM;
+        n = io_pread(s->received, bytes, n_max * ROW_BYTES, 0, /* flags= */ 0);
+        if (n == -EIO)
+                n = 0; /* as good as none */
+        if (n < 0)
+                return (int) n;
+
+        for (size_t i = 0; i < (size_t) n / ROW_BYTES; i++) {
+                if (!grow(s->rows, s->n_rows_allocated, s->n_rows + 1))
+                        return -ENOMEM;
+                if (!row_decode(bytes + i * ROW_BYTES, s->rows + s->n_rows))
+                        break;
+                s->n_rows++;
+        }
+        return 0;
+}
+
+static bool is_wanted(const struct ship_sink *s, const char *path) {
+        size_t from = 0, to = s->n_files;
+
+        if (streq(path, s->received_path))
+                return true;
+        while (from < to) { /* S2: they are in the order of their names */
+                const size_t i = from + (to - from) / 2;
+                const int order = strcmp(path, s->files[i].path);
+
+                if (order == 0)
+                        return true;
+                if (order < 0)
+                        to = i;
+                else
+                        from = i + 1;
+        }
+
+        return false;
+}
+
+/* Makes incoming/, removes what does not belong to what is held, opens "received". */
+static int run_prepare(struct io_job *job) {
+        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+        uint64_t free_bytes, total_bytes, here_bytes = 0;
+        char **names;
+        size_t n;
+        int r;
+
+        r = io_mkdir(s->io, s->incoming);
+        if (r < 0 && r != -EEXIST)
+                return r;
+        r = io_list(s->io, s->incoming, &names, &n);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n && r >= 0; i++) {
+                _cleanup_(mem_freep) char *path = mem_asprintf("%s/%s", s->incoming, names[i]);
+
+                if (!path)
+                        r = -ENOMEM;
+                else if (is_wanted(s, path)) {
+                        struct io_stat st;
+
+                        r = io_stat(s->io, path, &st);
+                        if (r >= 0)
+                                here_bytes += st.size_bytes;
+                } else
+                        r = io_unlink(s->io, path);
+        }
+        io_names_free(names, n);
+        if (r < 0)
+                return r;
+
+        r = io_space(s->io, s->incoming, &free_bytes, &total_bytes);
+        if (r >= 0 &&
+            free_bytes + here_bytes < s->n_bytes + MIN(s->config.reserve_bytes, total_bytes / 8))
+                r = -ENOSPC;
+        if (r < 0)
+                return r;
+
+        r = io_open(s->io, s->received_path, IO_OPEN_READ | IO_OPEN_WRITE, &s->received);
+        if (r == -ENOENT)
+                r = io_open(s->io,
+                            s->received_path,
+                            IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
+                            &s->received);
+        if (r < 0)
+                return r;
+
+        return read_rows(s);
+}
+
+/* How far the file that is there counts. Return: 1 all of it does; 0 the rest is to be received. */
+static int check_chunks(struct ship_sink *s, const struct sink_file *f) {
+        _cleanup_(buf_unrefp) struct buf *buf = buf_new(SHIP_CHUNK_BYTES);
+
+        if (!buf)
+                return -ENOMEM;
+
+        while (s->pos < f->n_bytes && s->row_i < s->n_rows) {
+                const struct row *w = s->rows + s->row_i;
+                ssize_t n;
+
+                if (w->identity != f->identity || w->pos != s->pos || w->n_bytes == 0 ||
+                    w->n_bytes > MIN((uint64_t) SHIP_CHUNK_BYTES, f->n_bytes - s->pos))
+                        break;
+                n = io_pread(s->file, buf->data, w->n_bytes, w->pos, /* flags= */ 0);
+                if (n < 0 && n != -EIO)
+                        return (int) n;
+                if (n != (ssize_t) w->n_bytes || crc32c(0, buf->data, w->n_bytes) != w->crc)
+                        break;
+                s->pos += w->n_bytes;
+                s->row_i++;
+        }
+
+        return s->pos == f->n_bytes;
+}
+
+static int end_file(struct ship_sink *s);
+
+/* Opens the next file; what is there of it is held against the rows. Return: 1 all of it was there
+ * already; 0 it is to be received. */
+static int run_open(struct io_job *job) {
+        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+        const struct sink_file *f = s->files + s->file_i;
+        int r;
+
+        s->pos = 0;
+        s->file_rows_pos = s->has_begun ? s->received_pos : (uint64_t) s->row_i * ROW_BYTES;
+        r = io_open(s->io, f->path, IO_OPEN_READ | IO_OPEN_WRITE, &s->file);
+        if (r == -ENOENT) {
+                s->n_rows = s->row_i;
+                r = io_open(
+                        s->io, f->path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &s->file);
+        }
+        if (r >= 0)
+                r = check_chunks(s, f);
+        if (r < 0)
+                return r;
+
+        if (r == 0) {
+                if (!s->has_begun) { /* S2 */
+                        s->has_begun = true;
+                        s->n_rows = s->row_i;
+                        s->received_pos = (uint64_t) s->row_i * ROW_BYTES;
+                        r = io_truncate(s->received, s->received_pos);
+                        if (r < 0)
+                                return r;
+                }
+                return io_truncate(s->file, s->pos);
+        }
+
+        r = end_file(s);
+        return r < 0 ? r : 1;
+}
+
+/* Syncs what was written, then says that it is there. */
+static int sync_chunks(struct ship_sink *s) {
+        int r;
+
+        if (s->n_unsynced == 0)
+                return 0;
+        if (!BUG(TORN_CHUNK)) {
+                r = io_fdatasync(s->file);
+                if (r < 0)
+                        return r;
+        }
+
+        for (size_t i = 0; i < s->n_unsynced; i++) {
+                uint8_t p[ROW_BYTES];
+
+                row_encode(s->unsynced + i, p);
+                r = io_pwrite(s->received, p, sizeof(p), s->received_pos); /* S1 */
+                if (r < 0)
+                        return r;
+                s->received_pos += sizeof(p);
+        }
+        s->n_unsynced = 0;
+        s->unsynced_bytes = 0;
+        return 0;
+}
+
+/* What was received from there on does not count any more, where the next one made looks at it: it may
+ * be good at another leader, or at this one by then. That it still counts after a crash is found out
+ * again. Return: @r, what is wrong with it. */
+static int forget_rows(struct ship_sink *s, uint64_t pos, int r) {
+        if (r == -EBADMSG) /* S5 */
+                (void) io_truncate(s->received, pos);
+        return r;
+}
+
+/* The file is there to its end: S3. */
+static int end_file(struct ship_sink *s) {
+        const struct sink_file *f = s->files + s->file_i;
+        int r;
+
+        r = sync_chunks(s);
+        if (r < 0)
+                return r;
+        if (f->kind == CATCH_UP_SEGMENT)
+                return forget_rows(
+                        s,
+                        s->file_rows_pos,
+                        incoming_verify_segment(s->io, s->config.dir, s->config.shard, f->index));
+
+        return 0; /* incoming_look() reads it */
+}
+
+/* Return: 1 the file ends here; 0. */
+static int run_write(struct io_job *job) {
+        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+        const struct sink_file *f = s->files + s->file_i;
+        const struct chunk *c = &s->writing;
+        int r;
+
+        r = io_pwrite(s->file, c->bytes.data, c->bytes.size, c->pos);
+        if (r < 0)
+                return r;
+        if (!grow(s->unsynced, s->n_unsynced_allocated, s->n_unsynced + 1))
+                return -ENOMEM;
+        s->unsynced[s->n_unsynced++] = (struct row){
+                .identity = f->identity,
+                .pos = c->pos,
+                .n_bytes = (uint32_t) c->bytes.size,
+                .crc = c->crc,
+        };
+        s->unsynced_bytes += c->bytes.size;
+        s->pos = c->pos + c->bytes.size;
+
+        if (s->pos == f->n_bytes) {
+                r = end_file(s);
+                return r < 0 ? r : 1;
+        }
+        return s->unsynced_bytes >= SYNC_BYTES ? sync_chunks(s) : 0;
+}
+
+/* ---- The state that it leads to ---- */
+
+static int load_state(struct ship_sink *s, struct state *state) {
+        _cleanup_(checkpoint_done) struct checkpoint c = {};
+        int r;
+
+        r = checkpoint_load(s->io, s->incoming, s->config.shard, &c, NULL);
+        if (r <= 0)
+                return r;
+        r = state_decode(state, c.body, c.body_bytes);
+        if (r < 0)
+                return r;
+
+        state->index = c.index;
+        state->term = c.term;
+        state->time_ms = c.append_time_ms;
+        s->result.checkpoint_hash = checkpoint_hash(&c);
+        return 0;
+}
+
+/* What each file says is good: whether all of them are a log, and which state it leads to. */
+static int finish(struct ship_sink *s) {
+        _cleanup_(log_scan_freep) struct log_scan *scan = NULL;
+        _cleanup_(state_freep) struct state *state = NULL;
+        struct incoming in;
+        int r;
+
+        r = incoming_look(s->io, s->config.dir, s->config.shard, &in);
+        if (r < 0)
+                return r == -ENOENT ? -EBADMSG : r;
+        if (in.last_index < s->result.last_index)
+                return -EBADMSG;
+        r = io_sync_dir(s->io, s->incoming);
+        if (r < 0)
+                return r;
+
+        r = state_new(&state);
+        if (r >= 0)
+                r = load_state(s, state);
+        if (r < 0)
+                return r;
+        s->result.checkpoint_index = state->index;
+        s->result.checkpoint_log_start_index = state->log_start_index;
+        r = incoming_scan(s->io,
+                          s->config.dir,
+                          s->config.shard,
+                          state->index + 1,
+                          s->result.last_index,
+                          ENTRY_VERIFY_HEADER,
+                          &scan);
+        if (r < 0)
+                return r;
+        for (;;) {
+                struct entry e;
+
+                r = log_scan_next(scan, &e);
+                if (r <= 0)
+                        break;
+                if (e.index != state->index + 1)
+                        return -EBADMSG;
+                r = state_apply(state, &e);
+                if (r < 0)
+                        break;
+        }
+        if (r < 0)
+                return r;
+        if (state->index != s->result.last_index || state->term != s->result.last_term)
+                return -EBADMSG;
+
+        s->result.state = TAKE_PTR(state);
+        return 0;
+}
+
+static int run_finish(struct io_job *job) {
+        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+
+        return forget_rows(s, 0, finish(s)); /* which of them it is, nobody knows */
+}
+
+/* ---- The conversation ---- */
+
+static void sink_go_on(struct ship_sink *s);
+
+static void on_job_done(struct io_job *job, int r) {
+        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+        const struct ship_sink_events *events = s->events;
+        void *userdata = s->userdata;
+
+        s->then(s, r); /* may free it */
+        events->on_event_done(userdata);
+}
+
+static void start_job(struct ship_sink *s,
+                      int (*run)(struct io_job *job),
+                      void (*then)(struct ship_sink *s, int r)) {
+        s->then = then;
+        s->job = (struct io_job){
+                .run = run,
+                .done = on_job_done,
+                .queue = QUEUE_OF(s->config.shard),
+                .n_bytes = SHIP_CHUNK_BYTES,
+        };
+        io_submit(s->io, IO_LANE_LOG, &s->job);
+}
+
+/* The answer's header. Return: 0, and a new message; negative errno: what the leader said, or
+ * -EPROTO. */
+static int unpack_answer(int error,
+                         const struct frame *f,
+                         enum frame_type type,
+                         const ProtobufCMessageDescriptor *descriptor,
+                         void **ret) {
+        _cleanup_(message_freep) Drmq__Proto__ErrorResponse *e = NULL;
+        int r;
+
+        if (error < 0)
+                return error;
+        if (f->type == FRAME_ERROR) {
+                r = message_unpack(
+                        &drmq__proto__error_response__descriptor, f->header, (void **) &e);
+                if (r < 0 || !e->error)
+                        return r == -ENOMEM ? r : -EPROTO;
+                /* What is not held any more is held anew. */
+                return e->error->code == DRMQ_ERROR_UNKNOWN_SNAPSHOT ||
+                                       drmq_error_is_retriable(e->error->code)
+                               ? -EAGAIN
+                               : -EREMOTEIO;
+        }
+        if (f->type != type)
+                return -EPROTO;
+        r = message_unpack(descriptor, f->header, ret);
+        return r == -EBADMSG ? -EPROTO : r;
+}
+
+static void sink_wire_failed(struct ship_sink *s, int error, const char *what) {
+        s->wire_error = error;
+        s->wire_what = what;
+        sink_go_on(s);
+}
+
+static void close_file(struct ship_sink *s) {
+        s->file = io_file_unref(s->file);
+        s->pos = s->asked_pos = 0;
+}
+
+static void on_finished(struct ship_sink *s, int r) {
+        if (r < 0) {
+                sink_fail(s, r, "what was received is not a log");
+                return;
+        }
+        s->has_ended = true;
+        s->events->on_received(s->userdata, &s->result);
+}
+
+static void on_opened(struct ship_sink *s, int r) {
+        if (r < 0) {
+                sink_fail(s, r, "looking at what was received before");
+                return;
+        }
+        s->done_bytes += s->pos;
+        s->asked_pos = s->pos;
+        if (r > 0) {
+                close_file(s);
+                s->file_i++;
+        }
+        sink_go_on(s);
+}
+
+static void on_written(struct ship_sink *s, int r) {
+        slice_done(&s->writing.bytes);
+        if (r < 0) {
+                sink_fail(s, r, "writing what was received");
+                return;
+        }
+        if (r > 0) {
+                close_file(s);
+                s->file_i++;
+        }
+        sink_go_on(s);
+}
+
+static int run_sync(struct io_job *job) {
+        return sync_chunks(CONTAINER_OF(job, struct ship_sink, job));
+}
+
+static void on_synced(struct ship_sink *s, int r) {
+        if (r < 0)
+                sink_fail(s, r, "writing what was received");
+        else
+                sink_go_on(s);
+}
+
+static void on_prepared(struct ship_sink *s, int r) {
+        if (r < 0)
+                sink_fail(s, r, "making room for what is received");
+        else
+                sink_go_on(s);
+}
+
+static void on_chunk(struct peer_call *c, int error, const struct frame *answer) {
+        struct ship_sink *s = c->userdata;
+        _cleanup_(message_freep) Drmq__Proto__CatchUpReadResponse *m = NULL;
+        const struct sink_file *f = s->files + s->file_i;
+        int r;
+
+        s->is_asking = false;
+        r = unpack_answer(error,
+                          answer,
+                          FRAME_CATCH_UP_READ,
+                          &drmq__proto__catch_up_read_response__descriptor,
+                          (void **) &m);
+        if (r < 0) {
+                sink_wire_failed(s, r, "reading what the leader holds");
+                return;
+        }
+        if (answer->body.size != MIN((uint64_t) SHIP_CHUNK_BYTES, f->n_bytes - s->asked_pos) ||
+            crc32c(0, answer->body.data, answer->body.size) != m->crc32c) { /* S1 */
+                sink_fail(s, -EPROTO, "a chunk that is not what was asked for");
+                return;
+        }
+
+        s->chunk = (struct chunk){
+                .bytes = slice_ref(answer->body),
+                .pos = s->asked_pos,
+                .crc = m->crc32c,
+        };
+        s->asked_pos += answer->body.size;
+        s->done_bytes += answer->body.size;
+        sink_go_on(s);
+}
+
+static void on_closed(struct peer_call *c, int error, const struct frame *answer) {
+        struct ship_sink *s = c->userdata;
+
+        (void) error;
+        (void) answer;
+        s->is_asking = false;
+}
+
+/* All has arrived: the leader need not hold it any longer. Where it does not hear of it, its time
+ * ends. */
+static void ask_close(struct ship_sink *s) {
+        Drmq__Proto__CatchUpCloseRequest q = DRMQ__PROTO__CATCH_UP_CLOSE_REQUEST__INIT;
+
+        q.hold = s->hold;
+        s->call = (struct peer_call){ .on_done = on_closed, .userdata = s };
+        s->is_asking =
+                s->events->call(s->userdata, &s->call, FRAME_CATCH_UP_CLOSE, &q, SHIP_CALL_USEC) >=
+                0;
+}
+
+static void ask_chunk(struct ship_sink *s) {
+        Drmq__Proto__CatchUpReadRequest q = DRMQ__PROTO__CATCH_UP_READ_REQUEST__INIT;
+        int r;
+
+        q.hold = s->hold;
+        q.file = (uint32_t) s->file_i;
+        q.position = s->asked_pos;
+        q.max_bytes = SHIP_CHUNK_BYTES;
+        s->call = (struct peer_call){ .on_done = on_chunk, .userdata = s };
+        r = s->events->call(s->userdata, &s->call, FRAME_CATCH_UP_READ, &q, SHIP_CALL_USEC);
+        if (r < 0)
+                sink_wire_failed(s, r, "asking the leader");
+        else
+                s->is_asking = true;
+}
+
+/* One chunk is asked for while the one before is written. */
+static void sink_go_on(struct ship_sink *s) {
+        const struct sink_file *f = s->files + s->file_i;
+
+        if (s->has_ended)
+                return;
+        if (!io_job_is_pending(&s->job)) {
+                if (s->wire_error < 0 && s->chunk.bytes.size == 0) {
+                        if (s->n_unsynced > 0)
+                                start_job(s, run_sync, on_synced);
+                        else
+                                sink_fail(s, s->wire_error, s->wire_what);
+                        return;
+                }
+                if (s->file_i == s->n_files) {
+                        ask_close(s);
+                        start_job(s, run_finish, on_finished);
+                        return;
+                }
+                if (!s->file) {
+                        start_job(s, run_open, on_opened);
+                        return;
+                }
+                if (s->chunk.bytes.size > 0) {
+                        s->writing = s->chunk;
+                        s->chunk = (struct chunk){};
+                        start_job(s, run_write, on_written);
+                }
+        }
+        if (s->file && !s->is_asking && s->wire_error == 0 && s->chunk.bytes.size == 0 &&
+            s->asked_pos < f->n_bytes)
+                ask_chunk(s);
+}
+
+/* S4. Return: 0; -EPROTO; -ENOMEM. */
+static int take_files(struct ship_sink *s, const struct slice *table) {
+        const size_t n = table->size / sizeof(struct catch_up_file);
+
+        if (table->size % sizeof(struct catch_up_file) != 0 || n > SHIP_FILES_MAX)
+                return -EPROTO;
+        s->files = new0(struct sink_file, MAX(n, (size_t) 1));
+        if (!s->files)
+                return -ENOMEM;
+
+        for (size_t i = 0; i < n; i++) {
+                struct catch_up_file row;
+                struct sink_file *f = s->files + i;
+
+                memcpy(&row, table->data + i * sizeof(row), sizeof(row));
+                *f = (struct sink_file){
+                        .index = le64_get(row.index),
+                        .n_bytes = le64_get(row.n_bytes),
+                        .identity = le64_get(row.identity),
+                        .kind = (enum catch_up_kind) row.kind,
+                };
+                s->n_files++;
+                if (f->index == 0 || f->index > s->result.last_index)
+                        return -EPROTO;
+                if (f->kind == CATCH_UP_SEGMENT) {
+                        if (f->n_bytes < SEGMENT_HEADER_BYTES + SEGMENT_FOOTER_BYTES ||
+                            f->n_bytes > SEGMENT_FILE_BYTES_MAX ||
+                            (i > 0 && f->index <= s->files[i - 1].index))
+                                return -EPROTO;
+                        f->path = segment_path(s->incoming, f->index, ".log");
+                } else {
+                        if (f->kind != CATCH_UP_CHECKPOINT || i + 1 != n ||
+                            f->n_bytes < CHECKPOINT_HEADER_BYTES ||
+                            f->n_bytes > CHECKPOINT_BYTES_MAX)
+                                return -EPROTO;
+                        f->path = checkpoint_path(s->incoming, f->index);
+                }
+                if (!f->path)
+                        return -ENOMEM;
+                s->n_bytes += f->n_bytes;
+        }
+
+        if (n == 0)
+                return -EPROTO;
+        if (s->result.joins && (s->files[0].kind != CATCH_UP_SEGMENT || s->files[0].index == 1 ||
+                                s->files[0].index > s->config.has_index + 1))
+                return -EPROTO;
+        return 0;
+}
+
+static void on_hold(struct peer_call *c, int error, const struct frame *answer) {
+        struct ship_sink *s = c->userdata;
+        _cleanup_(message_freep) Drmq__Proto__CatchUpOpenResponse *m = NULL;
+        int r;
+
+        s->is_asking = false;
+        r = unpack_answer(error,
+                          answer,
+                          FRAME_CATCH_UP_OPEN,
+                          &drmq__proto__catch_up_open_response__descriptor,
+                          (void **) &m);
+        if (r >= 0) {
+                s->hold = m->hold;
+                s->result.last_index = m->last_index;
+                s->result.last_term = m->last_term;
+                s->result.joins = m->joins;
+                if (m->last_index <= s->config.has_index) {
+                        s->result.has_all = true;
+                        s->has_ended = true;
+                        s->events->on_received(s->userdata, &s->result);
+                        return;
+                }
+                r = take_files(s, &answer->table);
+        }
+        if (r < 0) {
+                sink_fail(s, r, "asking the leader what it has");
+                return;
+        }
+
+        start_job(s, run_prepare, on_prepared);
+}
+
+/* ---- Life ---- */
+
+int ship_sink_new(const struct ship_sink_config *config,
+                  const struct ship_sink_events *events,
+                  void *userdata,
+                  struct ship_sink **ret) {
+        _cleanup_(ship_sink_freep) struct ship_sink *s = NULL;
+        Drmq__Proto__CatchUpOpenRequest q = DRMQ__PROTO__CATCH_UP_OPEN_REQUEST__INIT;
+        int r;
+
+        assert(config);
+        assert(events);
+        assert(ret);
+
+        s = new0(struct ship_sink, 1);
+        if (!s)
+                return -ENOMEM;
+        s->config = *config;
+        s->events = events;
+        s->userdata = userdata;
+        s->io = config->io;
+        s->incoming = incoming_path(config->dir);
+        s->received_path = s->incoming ? mem_asprintf("%s/" RECEIVED_NAME, s->incoming) : NULL;
+        if (!s->received_path)
+                return -ENOMEM;
+
+        q.shard = config->shard;
+        q.term = config->term;
+        q.has_index = config->has_index;
+        q.commit_index = config->commit_index;
+        q.commit_term = config->commit_term;
+        s->call = (struct peer_call){ .on_done = on_hold, .userdata = s };
+        r = events->call(userdata, &s->call, FRAME_CATCH_UP_OPEN, &q, SHIP_CALL_USEC);
+        if (r < 0)
+                return r;
+        s->is_asking = true;
+
+        *ret = TAKE_PTR(s);
+        return 0;
+}
+
+struct ship_sink *ship_sink_free(struct ship_sink *s) {
+        if (!s)
+                return NULL;
+
+        s->has_ended = true;
+        if (s->is_asking)
+                s->events->cancel(s->userdata, &s->call);
+        io_cancel(s->io, &s->job);
+        slice_done(&s->chunk.bytes);
+        slice_done(&s->writing.bytes);
+        io_file_unref(s->file);
+        io_file_unref(s->received);
+        for (size_t i = 0; i < s->n_files; i++)
+                mem_free(s->files[i].path);
+        mem_free(s->files);
+        mem_free(s->rows);
+        mem_free(s->unsynced);
+        state_free(s->result.state);
+        mem_free(s->incoming);
+        mem_free(s->received_path);
+        return mem_free(s);
+}
+
+bool ship_sink_stop(struct ship_sink *s) {
+        assert(s);
+
+        if (!io_job_is_pending(&s->job))
+                return true;
+
+        if (s->is_asking)
+                s->events->cancel(s->userdata, &s->call);
+        s->is_asking = false;
+        if (s->wire_error == 0) {
+                s->wire_error = -ECANCELED;
+                s->wire_what = "another node leads";
+        }
+        return false;
+}
+
+void ship_sink_progress(const struct ship_sink *s,
+                        uint64_t *ret_done_bytes,
+                        uint64_t *ret_n_bytes) {
+        assert(s);
+
+        *ret_done_bytes = s->done_bytes;
+        *ret_n_bytes = s->n_bytes;
+}

@@ -1,0 +1,376 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a node reports of its cluster: of each shard, how it is led and how far its members lag,
+ * where this node leads it; of each link, what went over it, and who hears whom. Where a node is
+ * alone the families are there, without samples of others.
+ */
+#include "drmqd/core/report/report-cluster.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/peer/peer.h"
+
+#define GAUGE "gauge"
+#define COUNTER "counter"
+#define NUMBER_MAX 24u
+
+struct report {
+        struct exposition *e;
+        const struct broker *b;
+        usec_t now;
+};
+
+static const char *number(char dest[static NUMBER_MAX], uint64_t v) {
+        (void) snprintf(dest, NUMBER_MAX, "%" PRIu64, v);
+        return dest;
+}
+
+/* ---- Shards ---- */
+
+static void report_elections(struct report *r) {
+        char shard[NUMBER_MAX];
+
+        exposition_family(r->e,
+                          "drmq_elections_total",
+                          COUNTER,
+                          "Elections that this node began, by what made it.");
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                for (unsigned k = 0; k < s->vitals.n_causes; k++)
+                        exposition_number(
+                                r->e,
+                                (const struct label[]){ { "shard", number(shard, s->number) },
+                                                        { "cause", s->vitals.causes[k].cause } },
+                                2,
+                                s->vitals.causes[k].n);
+        }
+}
+
+static void report_quorum(struct report *r) {
+        char shard[NUMBER_MAX];
+
+        exposition_family(r->e,
+                          "drmq_no_quorum_seconds",
+                          GAUGE,
+                          "So long this node has known no leader of the shard, 0: it knows one.");
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                exposition_seconds(r->e,
+                                   &(struct label){ "shard", number(shard, s->number) },
+                                   1,
+                                   vitals_no_quorum_usec(&s->vitals, r->now));
+        }
+        exposition_family(r->e,
+                          "drmq_no_quorum_seconds_total",
+                          COUNTER,
+                          "The same in all, since the process began.");
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                exposition_seconds(r->e,
+                                   &(struct label){ "shard", number(shard, s->number) },
+                                   1,
+                                   vitals_no_quorum_total(&s->vitals, r->now));
+        }
+        exposition_family(r->e,
+                          "drmq_below_majority_messages_total",
+                          COUNTER,
+                          "Messages that were acknowledged before a majority had them.");
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                exposition_number(r->e,
+                                  &(struct label){ "shard", number(shard, s->number) },
+                                  1,
+                                  s->vitals.n_below_majority);
+        }
+}
+
+static void report_memory(struct report *r) {
+        char shard[NUMBER_MAX];
+
+        exposition_family(r->e,
+                          "drmq_tail_used_bytes",
+                          GAUGE,
+                          "The end of the log that is kept in memory for the other members.");
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                exposition_number(r->e,
+                                  &(struct label){ "shard", number(shard, s->number) },
+                                  1,
+                                  s->tail.n_bytes);
+        }
+        exposition_family(
+                r->e, "drmq_tail_limit_bytes", GAUGE, "What it may take (limits.tail_bytes).");
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                exposition_number(r->e,
+                                  &(struct label){ "shard", number(shard, s->number) },
+                                  1,
+                                  s->tail_bytes);
+        }
+        exposition_family(
+                r->e,
+                "drmq_member_window_limit_bytes",
+                GAUGE,
+                "What may be sent to a member and not answered (limits.peer_window_bytes).");
+        exposition_number(r->e, NULL, 0, r->b->shard_config.window_bytes);
+}
+
+/* A node may be a member in two lives of it, while it comes back with another disk. Return: whether
+ * this is the one that is reported: the one that the cluster knows, or else the first. */
+static bool is_reported(const struct broker *b, const struct shard *s, unsigned i) {
+        const struct raft_membership *m = raft_membership(s->raft);
+        const uint64_t node_id = m->members[i].node_id;
+        const struct cluster_node *n = cluster_node(&broker_metadata_state(b)->cluster, node_id);
+        unsigned reported = m->n;
+
+        for (unsigned k = m->n; k > 0; k--)
+                if (m->members[k - 1].node_id == node_id &&
+                    (reported == m->n || !n || m->members[reported].incarnation != n->incarnation))
+                        reported = k - 1;
+        return reported == i;
+}
+
+/* A family with one sample for each other node with a member of each shard that this node leads. */
+static void report_members(struct report *r,
+                           const char *name,
+                           const char *help,
+                           void (*sample)(struct report *r,
+                                          const struct label *labels,
+                                          const struct raft_member_status *m,
+                                          const struct vitals_lag *lag)) {
+        const uint64_t self = datadir_identity(r->b->datadir)->node_id;
+        char shard[NUMBER_MAX], node[NUMBER_MAX];
+        struct raft_member_status m;
+        struct shard_log_stats stats;
+        struct vitals_lag lag;
+
+        exposition_family(r->e, name, GAUGE, help);
+        for (size_t i = 0; i < r->b->n_shards; i++) {
+                const struct shard *s = r->b->shards[i];
+
+                if (!s->raft || raft_role(s->raft) != RAFT_LEADER)
+                        continue;
+                shard_log_stats(s->log, &stats);
+                for (unsigned k = 0; k < raft_n_members(s->raft); k++) {
+                        raft_member_status(s->raft, k, &m);
+                        if (m.member.node_id == self || !is_reported(r->b, s, k))
+                                continue;
+                        vitals_lag(&s->vitals,
+                                   r->now,
+                                   m.match_index,
+                                   shard_log_last_index(s->log),
+                                   stats.bytes_since_open,
+                                   &lag);
+                        sample(r,
+                               (const struct label[]){ { "shard", number(shard, s->number) },
+                                                       { "node", number(node, m.member.node_id) } },
+                               &m,
+                               &lag);
+                }
+        }
+}
+
+static void sample_entries(struct report *r,
+                           const struct label *labels,
+                           const struct raft_member_status *m,
+                           const struct vitals_lag *lag) {
+        (void) m;
+        exposition_number(r->e, labels, 2, lag->n_entries);
+}
+
+static void sample_bytes(struct report *r,
+                         const struct label *labels,
+                         const struct raft_member_status *m,
+                         const struct vitals_lag *lag) {
+        (void) m;
+        exposition_number(r->e, labels, 2, lag->n_bytes);
+}
+
+static void sample_seconds(struct report *r,
+                           const struct label *labels,
+                           const struct raft_member_status *m,
+                           const struct vitals_lag *lag) {
+        (void) m;
+        exposition_seconds(r->e, labels, 2, lag->usec);
+}
+
+static void sample_inflight(struct report *r,
+                            const struct label *labels,
+                            const struct raft_member_status *m,
+                            const struct vitals_lag *lag) {
+        (void) lag;
+        exposition_number(r->e, labels, 2, m->inflight_bytes);
+}
+
+static void sample_active(struct report *r,
+                          const struct label *labels,
+                          const struct raft_member_status *m,
+                          const struct vitals_lag *lag) {
+        (void) lag;
+        exposition_number(r->e, labels, 2, m->is_active);
+}
+
+static void sample_state(struct report *r,
+                         const struct label *labels,
+                         const struct raft_member_status *m,
+                         const struct vitals_lag *lag) {
+        static const enum raft_progress_state states[] = { RAFT_PROBE,
+                                                           RAFT_REPLICATE,
+                                                           RAFT_SNAPSHOT };
+
+        (void) lag;
+        for (size_t i = 0; i < ELEMENTSOF(states); i++) {
+                const struct label with_state[] = {
+                        labels[0],
+                        labels[1],
+                        { "state", raft_progress_state_name(states[i]) },
+                };
+
+                exposition_number(r->e, with_state, ELEMENTSOF(with_state), m->state == states[i]);
+        }
+}
+
+/* ---- Links ---- */
+
+static void report_links(struct report *r,
+                         const char *name,
+                         const char *type,
+                         const char *help,
+                         void (*sample)(struct report *r,
+                                        const struct label *label,
+                                        const struct peer_status *p)) {
+        char node[NUMBER_MAX];
+        struct peer_status p;
+
+        exposition_family(r->e, name, type, help);
+        for (size_t i = 0; i < peers_n(r->b->peers); i++) {
+                const struct cluster_node *n;
+
+                peers_status(r->b->peers, i, &p);
+                n = cluster_node(broker_cluster(r->b), p.node_id);
+                if (!n || n->state != NODE_REMOVED) /* else its link would be down for good */
+                        sample(r, &(struct label){ "node", number(node, p.node_id) }, &p);
+        }
+}
+
+static void sample_up(struct report *r, const struct label *label, const struct peer_status *p) {
+        exposition_number(r->e, label, 1, p->is_up);
+}
+
+/* By connection: one for Raft, one for what takes its time. */
+static void sample_lanes(struct report *r,
+                         const struct label *label,
+                         uint64_t control_bytes,
+                         uint64_t bulk_bytes) {
+        exposition_number(
+                r->e, (const struct label[]){ *label, { "lane", "control" } }, 2, control_bytes);
+        exposition_number(
+                r->e, (const struct label[]){ *label, { "lane", "bulk" } }, 2, bulk_bytes);
+}
+
+static void
+sample_received(struct report *r, const struct label *label, const struct peer_status *p) {
+        const uint64_t control_bytes = p->traffic[PEER_CONTROL].received_bytes;
+
+        sample_lanes(r, label, control_bytes, p->received_bytes - control_bytes);
+}
+
+static void sample_sent(struct report *r, const struct label *label, const struct peer_status *p) {
+        const uint64_t control_bytes = p->traffic[PEER_CONTROL].sent_bytes;
+
+        sample_lanes(r, label, control_bytes, p->sent_bytes - control_bytes);
+}
+
+static void sample_rtt(struct report *r, const struct label *label, const struct peer_status *p) {
+        exposition_seconds(r->e, label, 1, p->rtt_usec);
+}
+
+static void sample_links(struct report *r, const struct label *label, const struct peer_status *p) {
+        exposition_number(r->e, label, 1, p->n_links);
+}
+
+/* The link matrix: whom each node hears, by its own word. */
+static void report_hears(struct report *r) {
+        const uint64_t self = datadir_identity(r->b->datadir)->node_id;
+        char from[NUMBER_MAX], to[NUMBER_MAX];
+        struct peer_status p;
+
+        exposition_family(r->e,
+                          "drmq_link_hears",
+                          GAUGE,
+                          "1 where a node hears another one, by its own word.");
+        for (size_t i = 0; i < peers_n(r->b->peers); i++) {
+                peers_status(r->b->peers, i, &p);
+                if (p.is_up)
+                        exposition_number(
+                                r->e,
+                                (const struct label[]){ { "node", number(from, self) },
+                                                        { "hears", number(to, p.node_id) } },
+                                2,
+                                1);
+                for (size_t k = 0; p.has_hears && k < p.n_hears; k++)
+                        exposition_number(
+                                r->e,
+                                (const struct label[]){ { "node", number(from, p.node_id) },
+                                                        { "hears", number(to, p.hears[k]) } },
+                                2,
+                                1);
+        }
+}
+
+void report_cluster(struct exposition *e, const struct broker *b) {
+        struct report r = { .e = e, .b = b, .now = io_now(b->io) };
+
+        report_elections(&r);
+        report_quorum(&r);
+        report_memory(&r);
+        report_members(&r,
+                       "drmq_member_lag_entries",
+                       "Entries that a member of a shard that this node leads has not yet.",
+                       sample_entries);
+        report_members(
+                &r, "drmq_member_lag_bytes", "Bytes of the log that it has not yet.", sample_bytes);
+        report_members(&r,
+                       "drmq_member_lag_seconds",
+                       "Since when there is something that it has not.",
+                       sample_seconds);
+        report_members(&r,
+                       "drmq_member_inflight_bytes",
+                       "What was sent to it and it has not answered.",
+                       sample_inflight);
+        report_members(&r, "drmq_member_active", "Whether it answers.", sample_active);
+        report_members(&r,
+                       "drmq_member_state",
+                       "1 for how it is sent the log, 0 for the other ways.",
+                       sample_state);
+        report_links(&r, "drmq_link_up", GAUGE, "Whether the link to a node stands.", sample_up);
+        report_links(&r,
+                     "drmq_link_received_bytes_total",
+                     COUNTER,
+                     "Bytes that came from a node.",
+                     sample_received);
+        report_links(&r,
+                     "drmq_link_sent_bytes_total",
+                     COUNTER,
+                     "Bytes that went to a node.",
+                     sample_sent);
+        report_links(&r,
+                     "drmq_link_rtt_seconds",
+                     GAUGE,
+                     "From a word to a node to its answer, 0: not measured.",
+                     sample_rtt);
+        report_links(&r,
+                     "drmq_links_total",
+                     COUNTER,
+                     "How often a link to a node came to stand.",
+                     sample_links);
+        report_hears(&r);
+}

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* A fetch while it is under way: for fetch.c, which leads it through its stages, and fetch-member.c, which
+ * says what a member of groups reads. */
+
+#include "drmqd/core/node/core.h"
+
+enum fetch_stage {
+        FETCH_WAITING_TURN,   /* in conn.fetches */
+        FETCH_WAITING_BUDGET, /* in broker.waiting_fetches */
+        FETCH_READING,
+        FETCH_PARKED,
+};
+
+struct fetch_item {
+        struct watch watch;
+        struct fetch *fetch;
+        uint64_t partition_id;
+        uint64_t offset;
+        size_t max_bytes;
+        enum drmq_error error;
+        uint64_t next_good_offset;
+        struct log_read *read;
+        /* of a member */
+        uint64_t group_id;
+        uint64_t last; /* of the run that is read from offset on */
+        uint32_t n_resets, delivery, n_failures;
+        const char *why_paused; /* the group; empty: it is not; NULL: nobody looked */
+        int64_t time_ms; /* when it was begun: what is due then is sent, however long the rest takes */
+        int64_t wall_ms; /* the same by the clock: what has expired then is not; 0: that is in doubt */
+        bool looks_ahead; /* the last that was read was not to be sent: what follows may not be either */
+};
+
+struct fetch {
+        struct list all;
+        struct list queue;
+        struct request *request; /* NULL: the client is gone, a job still runs */
+        struct broker *broker;
+        bool from_leader; /* nobody else answers it */
+        uint64_t member;  /* of groups; 0: it reads by offsets */
+        enum fetch_stage stage;
+        struct io_timer timeout;
+        usec_t begun_usec; /* since when there is something to do for it: for metrics */
+        bool is_due;       /* answer with what there is, even nothing */
+        struct io_job job;
+        size_t max_bytes;
+        size_t share_bytes; /* of this reading: no more than max_bytes */
+        size_t n_bytes;
+        size_t charged_bytes;
+        size_t memory_bytes; /* of this struct */
+        bool waits_for_job;  /* queue is in broker.waiting_jobs */
+        bool has_waited;     /* for a job, since the first item was looked at */
+        bool is_poll;        /* they are charged to the polls (I3) */
+        size_t n_slices;
+        size_t at;        /* the item that is read next */
+        unsigned n_reads; /* on the loop, since others had their turn */
+        size_t n_items;
+        struct fetch_item items[];
+};
+
+static inline struct conn *fetch_conn(const struct fetch *f) {
+        return f->request ? f->request->conn : NULL;
+}
+
+/* ---- Of members of groups ---- */
+
+/* Whether a slice that was read goes into the answer; of who reads by offsets all do. */
+bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *slice);
+/* Nobody can read what comes next: its delivery has failed, and it is in nobody's way. Where that lasts
+ * it dies, and is counted as lost (dead-letter.c). */
+void fetch_member_on_damage(struct fetch *f, struct fetch_item *item);
+/* It was read: notes what is sent, and logs what is not to be; also of what nobody has been given yet, or
+ * many that wait would be passed by one window at a time. Return: how many slices are sent. */
+size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t next_offset);
+/* Leaves out what has ended while the rest was read: its member may have been told so, and know nothing of it
+ * any more. */
+void fetch_member_drop_ended(struct fetch *f);
+/* There is no answer: the next one has what was read for it. */
+void fetch_member_send_again(struct fetch *f);
+/* What an item has to read: from .offset up to *@ret_limit. Return: whether something was leased to the
+ * member and not sent; else .error says whether anything is wrong. */
+bool fetch_member_item_check(struct fetch *f,
+                             struct fetch_item *item,
+                             struct shard **ret_shard,
+                             uint64_t *ret_limit);
+/* What is delivered: a run for each stretch of an item that is sent, at most one a slice. Return: how many. */
+size_t fetch_member_fill_deliveries(const struct fetch *f,
+                                    Drmq__Proto__GroupDelivery *deliveries,
+                                    Drmq__Proto__GroupDelivery **pointers);
+/* What is wrong, and where the group is paused: a row for each partition of which there is anything to say, at
+ * most one an item. Return: how many. */
+size_t fetch_member_fill_partitions(const struct fetch *f,
+                                    Drmq__Proto__GroupFetchPartition *partitions,
+                                    Drmq__Proto__GroupFetchPartition **pointers,
+                                    Drmq__Proto__Error *errors);

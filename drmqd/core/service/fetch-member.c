@@ -1,0 +1,320 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Fetches of members of groups. What they read are their leases, run by run, as far as they were not
+ * sent (state/group.h); they park until they are given more. What turns out not to be due yet, or to
+ * have expired, is left out, and logged as such.
+ */
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/service/fetch-internal.h"
+
+/* Whoever sent it said so by the clock. The log's time may be far ahead of that: it never goes back. */
+static int64_t expiry_ms(const struct shard *s) {
+        return !s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0;
+}
+
+static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
+        return slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms;
+}
+
+static bool is_withheld(const struct fetch_item *item, const struct log_read_slice *slice) {
+        return item->fetch->member != 0 &&
+               (slice->not_before_ms > item->time_ms || has_expired(item, slice));
+}
+
+/* Where a slice ends; it was verified when it was read. */
+static uint64_t slice_last(const struct log_read_slice *slice) {
+        struct batch_view v;
+
+        return batch_view_init(slice->batch.data, slice->batch.size, &v) < 0
+                       ? slice->base_offset
+                       : slice->base_offset + (uint64_t) v.last_offset_delta;
+}
+
+/* What of a slice is in the item's run. Return: whether there is any. */
+static bool slice_run(const struct fetch_item *item,
+                      const struct log_read_slice *slice,
+                      uint64_t *ret_first,
+                      uint64_t *ret_last) {
+        *ret_first = MAX(item->offset, slice->base_offset);
+        *ret_last = MIN(item->last, slice_last(slice));
+        return *ret_first <= *ret_last;
+}
+
+bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *slice) {
+        uint64_t first, last;
+
+        return item->fetch->member == 0 ||
+               (!is_withheld(item, slice) && slice_run(item, slice, &first, &last));
+}
+
+/* What an item reads of, as long as that is to be sent to the member, over this connection. NULL: it has
+ * ended while it was read, or is about to (it was recalled), or goes another way. What others have of the
+ * run by now, perhaps under the same number, is the item's no more. */
+static struct lease *
+member_lease(const struct fetch *f, struct fetch_item *item, struct shard **ret_shard) {
+        uint64_t first, last;
+        struct lease *l;
+        struct group *g;
+
+        if (broker_route(f->broker, item->partition_id, ret_shard) != DRMQ_ERROR_NONE)
+                return NULL;
+        g = groups_find_id(&(*ret_shard)->state->groups, item->group_id);
+        l = g && g->n_resets == item->n_resets ? group_lease(g, item->offset) : NULL;
+        if (!l || l->delivery != item->delivery || l->member->id != f->member ||
+            !member_is_at(l->member, fetch_conn(f)) || !lease_next_run(l, &first, &last) ||
+            first != item->offset)
+                return NULL;
+        item->last = MIN(item->last, last);
+        return l;
+}
+
+void fetch_member_on_damage(struct fetch *f, struct fetch_item *item) {
+        struct shard *s;
+        struct lease *l = member_lease(f, item, &s);
+        struct group_settle q = {
+                .outcome = OUTCOME_NACK,
+                .group_id = item->group_id,
+                .n_resets = item->n_resets,
+                .first = item->offset,
+                .last = item->last,
+                .delivery = item->delivery,
+        };
+
+        if (item->next_good_offset > item->offset)
+                q.last = MIN(q.last, item->next_good_offset - 1);
+        if (l) {
+                lease_sent(l, q.last);
+                group_write_settle(coordinator_write(s->coordinator), &q);
+        }
+        item->next_good_offset = 0;
+        item->error = DRMQ_ERROR_NONE;
+}
+
+/* What of a slice is not to be sent, though it is leased: later, or never. What another leader may have sent,
+ * by another clock, does not get that number again: it is given back, and is put off under the next one. Nor
+ * does what may be sent before that is logged: its member is about to come by another connection. */
+static void member_withhold(struct shard *s,
+                            const struct lease *l,
+                            const struct fetch_item *item,
+                            uint64_t first,
+                            uint64_t last,
+                            int64_t due_ms) {
+        group_write_settle(coordinator_write(s->coordinator),
+                           &(struct group_settle){
+                                   .outcome = due_ms == 0 ? OUTCOME_EXPIRE
+                                              : l->is_inherited || member_moves(l->member)
+                                                      ? OUTCOME_RELEASE
+                                                      : OUTCOME_DEFER,
+                                   .group_id = item->group_id,
+                                   .n_resets = item->n_resets,
+                                   .first = first,
+                                   .last = last,
+                                   .delivery = item->delivery,
+                                   .delay_ms = (uint64_t) due_ms,
+                           });
+}
+
+size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t next_offset) {
+        const struct log_read_slice *slices;
+        size_t n_slices, n_sent = 0;
+        struct shard *s;
+        struct lease *l = member_lease(f, item, &s);
+
+        if (!l)
+                return 0;
+
+        item->last = MIN(item->last, next_offset - 1);
+        lease_sent(l, item->last);
+        slices = log_read_slices(item->read, &n_slices);
+        for (size_t i = 0; i < n_slices; i++) {
+                const struct group *g = l->member->group;
+                const uint64_t end = slice_last(slices + i);
+                uint64_t first, last;
+                int64_t due_ms;
+
+                item->looks_ahead = is_withheld(item, slices + i);
+                if (!item->looks_ahead) {
+                        if (!slice_run(item, slices + i, &first, &last))
+                                break; /* it is still to be given to somebody */
+                        n_sent++;
+                        continue;
+                }
+                /* Whoever sent it may have said any time. */
+                due_ms = has_expired(item, slices + i)
+                                 ? 0
+                                 : MIN(slices[i].not_before_ms, (int64_t) OFFSET_MAX);
+                if (slice_run(item, slices + i, &first, &last))
+                        member_withhold(s, l, item, first, last, due_ms);
+                if (end >= g->next_offset)
+                        group_write_pass(coordinator_write(s->coordinator),
+                                         g,
+                                         slices[i].base_offset,
+                                         end,
+                                         due_ms);
+        }
+        return n_sent;
+}
+
+/* Of its run, the first lease from @offset on that is as it was when that was read; NULL: none. Others may
+ * have what lies before it. */
+static struct lease *
+item_lease(const struct fetch *f, const struct fetch_item *item, uint64_t offset) {
+        const struct group *g;
+        struct map_node *n;
+        struct lease *l;
+        struct shard *s;
+
+        if (broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE)
+                return NULL;
+        g = groups_find_id(&s->state->groups, item->group_id);
+        if (!g || g->n_resets != item->n_resets)
+                return NULL;
+        l = group_lease(g, offset);
+        for (n = l ? &l->by_offset : map_find_ge(&g->leases, &offset); n; n = map_next(n)) {
+                l = CONTAINER_OF(n, struct lease, by_offset);
+                if (l->first > item->last)
+                        return NULL;
+                if (l->delivery == item->delivery && l->member->id == f->member &&
+                    member_is_at(l->member, fetch_conn(f)))
+                        return l;
+        }
+        return NULL;
+}
+
+void fetch_member_send_again(struct fetch *f) {
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = f->items + i;
+                struct lease *l = item->read ? item_lease(f, item, item->offset) : NULL;
+
+                for (; l; l = item_lease(f, item, l->last + 1))
+                        lease_send_again(l, item->offset);
+        }
+}
+
+void fetch_member_drop_ended(struct fetch *f) {
+        for (size_t i = 0; i < f->n_items; i++) {
+                struct fetch_item *item = f->items + i;
+                const struct log_read_slice *slices;
+                size_t n;
+
+                if (!item->read || item_lease(f, item, item->offset))
+                        continue;
+                slices = log_read_slices(item->read, &n);
+                for (size_t k = 0; k < n; k++)
+                        f->n_slices -= fetch_is_sent(item, slices + k);
+                f->n_bytes -= log_read_bytes(item->read);
+                item->read = log_read_free(item->read);
+        }
+}
+
+bool fetch_member_item_check(struct fetch *f,
+                             struct fetch_item *item,
+                             struct shard **ret_shard,
+                             uint64_t *ret_limit) {
+        const struct group *g;
+        struct map_node *n;
+        struct member *m;
+
+        item->error = broker_route(f->broker, item->partition_id, ret_shard);
+        if (item->error == DRMQ_ERROR_NONE)
+                item->error = broker_refusal(f->broker, *ret_shard);
+        if (item->error != DRMQ_ERROR_NONE)
+                return false;
+
+        g = groups_find_id(&(*ret_shard)->state->groups, item->group_id);
+        m = g ? group_find_member(g, f->member) : NULL;
+        if (!m || !member_is_at(m, fetch_conn(f)) || m->window == 0) {
+                item->error = g ? DRMQ_ERROR_UNKNOWN_MEMBER : DRMQ_ERROR_UNKNOWN_GROUP;
+                return false;
+        }
+        item->why_paused = group_why_paused(g);
+        while ((n = map_first(&m->unsent))) {
+                struct lease *l = CONTAINER_OF(n, struct lease, in_unsent);
+
+                if (!lease_next_run(l, &item->offset, &item->last)) {
+                        lease_sent(l, l->last);
+                        continue;
+                }
+                item->n_resets = g->n_resets;
+                item->delivery = l->delivery;
+                item->n_failures = l->n_failures;
+                item->time_ms = shard_append_time_ms(*ret_shard);
+                item->wall_ms = expiry_ms(*ret_shard);
+                *ret_limit = item->looks_ahead ? g->partition->next_offset : item->last + 1;
+                return true;
+        }
+        return false;
+}
+
+size_t fetch_member_fill_deliveries(const struct fetch *f,
+                                    Drmq__Proto__GroupDelivery *deliveries,
+                                    Drmq__Proto__GroupDelivery **pointers) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = f->items + i;
+                const struct log_read_slice *slices;
+                size_t n_slices, n_before = n;
+
+                if (!item->read)
+                        continue;
+                slices = log_read_slices(item->read, &n_slices);
+                for (size_t k = 0; k < n_slices; k++) {
+                        Drmq__Proto__GroupDelivery *d = deliveries + n;
+                        uint64_t first, last;
+
+                        if (is_withheld(item, slices + k) ||
+                            !slice_run(item, slices + k, &first, &last))
+                                continue;
+                        if (n > n_before && d[-1].last_offset + 1 == first) {
+                                d[-1].last_offset = last;
+                                continue;
+                        }
+                        drmq__proto__group_delivery__init(d);
+                        d->partition_id = item->partition_id;
+                        d->group_id = item->group_id;
+                        d->n_resets = item->n_resets;
+                        d->first_offset = first;
+                        d->last_offset = last;
+                        d->delivery = item->delivery;
+                        d->n_failures = item->n_failures;
+                        pointers[n++] = d;
+                }
+        }
+        return n;
+}
+
+size_t fetch_member_fill_partitions(const struct fetch *f,
+                                    Drmq__Proto__GroupFetchPartition *partitions,
+                                    Drmq__Proto__GroupFetchPartition **pointers,
+                                    Drmq__Proto__Error *errors) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = f->items + i;
+                const bool is_paused = item->why_paused && item->why_paused[0];
+
+                if (item->error == DRMQ_ERROR_NONE && !is_paused)
+                        continue;
+                if (n == 0 || partitions[n - 1].partition_id != item->partition_id) {
+                        drmq__proto__group_fetch_partition__init(partitions + n);
+                        partitions[n].partition_id = item->partition_id;
+                        pointers[n] = partitions + n;
+                        n++;
+                }
+                if (is_paused)
+                        partitions[n - 1].why_paused = (char *) item->why_paused;
+                if (item->error == DRMQ_ERROR_NONE || partitions[n - 1].error)
+                        continue;
+                error_init(errors + n - 1,
+                           f->broker,
+                           item->error,
+                           (char *) drmq_error_text(item->error));
+                error_set_leader(errors + n - 1,
+                                 f->broker,
+                                 broker_shard_number(f->broker, item->partition_id));
+                partitions[n - 1].error = errors + n - 1;
+                metrics_count_error(&f->broker->metrics, item->error);
+        }
+        return n;
+}

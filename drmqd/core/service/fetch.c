@@ -1,0 +1,845 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Fetch: batches as they are on disk, from an offset up to the high watermark, gathered by
+ * reference; a long poll where there is nothing.
+ *
+ * A fetch goes: its connection's turn (one answer of a connection is on its way at a time) -> room
+ * in the fetch budget -> reading, on the loop as long as the page cache has the bytes, else in a
+ * job -> answer. Where nothing is there it parks, watches its partitions, and begins anew when one
+ * of them moves or its time is up.
+ *
+ * One answer takes at most half of what is left of the budget, or FETCH_SHARE_BYTES_MIN: however
+ * many readers take nothing of their answers, there is a share for the next one, and one so small
+ * is in the socket, not here. A batch that is larger than the share is sent all the same, so jobs,
+ * which may find such ones, are few at a time, and none begins while the budget is exceeded.
+ *
+ *  I1  A fetch is in exactly one stage; only FETCH_READING holds a charge of the budget.
+ *  I2  What is handed out lies below the high watermark: it is applied, so committed.
+ *  I3  What a fetch itself takes is charged to the requests, but to the polls while it is parked:
+ *      who waits for messages, however many, keeps nobody's request out. Past that limit a fetch is
+ *      answered with nothing instead of parked.
+ *
+ * What a member of groups reads, and what is left out of it, says fetch-member.c.
+ */
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/service/fetch-internal.h"
+#include "proto/table.h"
+
+#define FETCH_WANTS_MAX 65536u
+#define FETCH_BYTES_MAX REQUEST_BYTES_MAX
+/* Past this nothing is read behind it: what comes may be one batch of the largest size, or as much as was asked
+ * for and LOG_READ_OVER_BYTES, and an answer has a limit. */
+#define FETCH_MORE_BYTES_MAX (FRAME_BYTES_MAX - REQUEST_BYTES_MAX - (UINT32_C(1) << 20))
+/* After so many reads of one fetch on the loop a job has the next one, and others their turn. */
+#define READS_IN_TURN_MAX 64u
+/* So many places are known, as a power of two. One that another has taken costs its reader a search. */
+#define HINTS_BITS 12u
+/* What may be asked of the fetch budget also when it is full, up to an eighth above it. */
+#define FETCH_SHARE_BYTES_MIN (UINT32_C(64) << 10)
+/* The pool has fewer threads: the others are there when one is done. */
+#define FETCH_JOBS_MAX 8u
+/* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
+#define MEMBER_RUNS_MAX 16u
+#define MEMBER_ITEMS_MAX 64u
+/* Who was sent to other replicas and is back so soon has found nothing there. */
+#define SENT_ON_USEC (1 * USEC_PER_SEC)
+
+/* Where a fetch ended: there the next one begins, of the same reader or, where a group shares the partition,
+ * of another member. */
+struct hint {
+        uint64_t partition_id;
+        struct log_position position;
+};
+
+static void fetch_try(struct fetch *f);
+static void fetch_read(struct fetch *f);
+
+/* Hints */
+
+static struct hint *hint_at(const struct broker *b, uint64_t partition_id, uint64_t offset) {
+        const uint64_t spread =
+                UINT64_C(0x9e3779b97f4a7c15); /* 2^64 by the golden ratio (Knuth, 6.4) */
+
+        return b->hints + ((partition_id * spread + offset) * spread >> (64 - HINTS_BITS));
+}
+
+static const struct log_position *
+hint_get(const struct broker *b, uint64_t partition_id, uint64_t offset) {
+        const struct hint *h = b->hints ? hint_at(b, partition_id, offset) : NULL;
+
+        return h && h->partition_id == partition_id && h->position.offset == offset ? &h->position
+                                                                                    : NULL;
+}
+
+/* Only a hint: without memory there is none. */
+static void hint_set(struct broker *b, uint64_t partition_id, const struct log_position *position) {
+        if (!b->hints)
+                b->hints = new0(struct hint, 1u << HINTS_BITS);
+        if (b->hints)
+                *hint_at(b, partition_id, position->offset) = (struct hint){
+                        .partition_id = partition_id,
+                        .position = *position,
+                };
+}
+
+/* Life of a fetch */
+
+static void fetch_leave_queue(struct fetch *f) {
+        if (f->waits_for_job)
+                f->broker->waiting_job_bytes -= f->charged_bytes;
+        f->waits_for_job = false;
+        list_remove(&f->queue);
+}
+
+static void fetch_free(struct fetch *f) {
+        assert(!io_job_is_pending(&f->job));
+
+        io_timer_cancel(f->broker->io, &f->timeout);
+        for (size_t i = 0; i < f->n_items; i++) {
+                watch_cancel(&f->items[i].watch);
+                log_read_free(f->items[i].read);
+        }
+        fetch_leave_queue(f);
+        list_remove(&f->all);
+        budget_release(&f->broker->fetches, f->charged_bytes);
+        if (f->is_poll)
+                budget_release(&f->broker->polls, f->memory_bytes);
+        mem_free(f);
+}
+
+/* The connection's next fetch may have its turn. */
+static void fetch_end_turn(struct fetch *f) {
+        struct conn *c = fetch_conn(f);
+
+        if (f->stage == FETCH_READING && c) {
+                c->is_fetching = false;
+                conn_touch(c);
+        }
+}
+
+static void fetch_on_gone(struct request *r) {
+        struct fetch *f = r->userdata;
+
+        f->request = NULL;
+        if (!io_job_is_pending(&f->job))
+                fetch_free(f);
+        request_drop(r);
+}
+
+/* ---- Answers ---- */
+
+/* It has waited for what may never come here. */
+static bool fetch_is_in_vain(const struct fetch *f, const struct fetch_item *item) {
+        struct shard *s;
+
+        return f->is_due && f->n_slices == 0 && item->error == DRMQ_ERROR_NONE &&
+               broker_route(f->broker, item->partition_id, &s) == DRMQ_ERROR_NONE &&
+               shard_is_cut_off(s);
+}
+
+static void fetch_fill_header(const struct fetch *f,
+                              Drmq__Proto__FetchPartition *partitions,
+                              Drmq__Proto__FetchPartition **pointers,
+                              Drmq__Proto__Error *errors,
+                              size_t *ret_n) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = f->items + i;
+                Drmq__Proto__FetchPartition *p = partitions + n;
+
+                if (item->error == DRMQ_ERROR_NONE && !item->read && f->n_slices > 0)
+                        continue;
+                drmq__proto__fetch_partition__init(p);
+                p->partition_id = item->partition_id;
+                partition_bounds(
+                        f->broker, item->partition_id, &p->first_offset, &p->high_watermark);
+                p->next_good_offset = item->next_good_offset;
+                p->is_cut_off = fetch_is_in_vain(f, item);
+                if (item->error != DRMQ_ERROR_NONE) {
+                        error_init(errors + n,
+                                   f->broker,
+                                   item->error,
+                                   (char *) drmq_error_text(item->error));
+                        error_set_leader(errors + n,
+                                         f->broker,
+                                         broker_shard_number(f->broker, item->partition_id));
+                        p->error = errors + n;
+                        metrics_count_error(&f->broker->metrics, item->error);
+                }
+                pointers[n++] = p;
+        }
+
+        *ret_n = n;
+}
+
+/* What is sent, by the headers of its batches. */
+static void fetch_count(const struct fetch *f, const struct fetch_item *item) {
+        struct traffic t = {};
+        const struct log_read_slice *slices;
+        size_t n_slices;
+
+        slices = log_read_slices(item->read, &n_slices);
+        for (size_t k = 0; k < n_slices; k++) {
+                struct batch_view v;
+
+                if (!fetch_is_sent(item, slices + k) ||
+                    batch_view_init(slices[k].batch.data, slices[k].batch.size, &v) < 0)
+                        continue;
+                t.n_consumed += (uint64_t) v.n_records;
+                t.consumed_bytes += slices[k].batch.size;
+        }
+        metrics_add(&f->broker->metrics, item->partition_id, &t);
+}
+
+static size_t
+fetch_fill_slices(const struct fetch *f, struct fetch_slice *rows, struct slice *body) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct log_read_slice *slices;
+                size_t n_slices;
+
+                if (!f->items[i].read)
+                        continue;
+                fetch_count(f, f->items + i);
+                slices = log_read_slices(f->items[i].read, &n_slices);
+                for (size_t k = 0; k < n_slices; k++) {
+                        if (!fetch_is_sent(f->items + i, slices + k))
+                                continue;
+                        body[n] = slices[k].batch;
+                        rows[n++] = (struct fetch_slice){
+                                .partition_id = le64_of(f->items[i].partition_id),
+                                .base_offset = le64_of(slices[k].base_offset),
+                                .term = le64_of(slices[k].term),
+                                .append_time_ms = le64_of((uint64_t) slices[k].append_time_ms),
+                                .not_before_ms = le64_of((uint64_t) slices[k].not_before_ms),
+                                .expires_at_ms = le64_of((uint64_t) slices[k].expires_at_ms),
+                                .batch_bytes = le32_of((uint32_t) slices[k].batch.size),
+                                .priority = slices[k].priority,
+                        };
+                }
+        }
+
+        return n;
+}
+
+/* What is read is on its way now. */
+static struct request *fetch_let_go(struct fetch *f) {
+        struct conn *c = fetch_conn(f);
+        struct request *r;
+
+        assert(c); /* on_gone() frees it otherwise */
+
+        fetch_end_turn(f);
+        r = TAKE_PTR(f->request);
+        r->on_gone = NULL;
+        return r;
+}
+
+static void fetch_send(struct fetch *f,
+                       struct request *r,
+                       const void *answer,
+                       const struct fetch_slice *rows,
+                       const struct slice *body,
+                       size_t n) {
+        assert(f->charged_bytes >= f->n_bytes);
+        budget_release(&f->broker->fetches, f->charged_bytes - f->n_bytes);
+        r->conn->fetched_bytes += f->n_bytes; /* until it is sent */
+        f->charged_bytes = 0;
+        histogram_add(&f->broker->metrics.fetch_usec,
+                      usec_sub(io_now(f->broker->io), f->begun_usec));
+        request_answer(r, answer, rows, n * sizeof(rows[0]), body, n);
+        fetch_free(f);
+}
+
+static void fetch_fail(struct fetch *f) {
+        struct request *r;
+
+        if (f->member != 0)
+                fetch_member_send_again(f);
+        r = fetch_let_go(f);
+        fetch_free(f);
+        request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+}
+
+static void
+member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slice *body, size_t n) {
+        const size_t n_max = f->n_slices + 1;
+        _cleanup_(mem_freep) Drmq__Proto__GroupDelivery *deliveries =
+                new (Drmq__Proto__GroupDelivery, n_max);
+        _cleanup_(mem_freep) Drmq__Proto__GroupDelivery **pointers =
+                new (Drmq__Proto__GroupDelivery *, n_max);
+        _cleanup_(mem_freep) Drmq__Proto__GroupFetchPartition *partitions =
+                new (Drmq__Proto__GroupFetchPartition, f->n_items);
+        _cleanup_(mem_freep) Drmq__Proto__GroupFetchPartition **partition_pointers =
+                new (Drmq__Proto__GroupFetchPartition *, f->n_items);
+        _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, f->n_items);
+        Drmq__Proto__GroupFetchResponse answer = DRMQ__PROTO__GROUP_FETCH_RESPONSE__INIT;
+        struct request *r;
+
+        if (!deliveries || !pointers || !partitions || !partition_pointers || !errors) {
+                fetch_fail(f);
+                return;
+        }
+        r = fetch_let_go(f);
+        answer.n_delivery = fetch_member_fill_deliveries(f, deliveries, pointers);
+        answer.delivery = pointers;
+        answer.n_partition =
+                fetch_member_fill_partitions(f, partitions, partition_pointers, errors);
+        answer.partition = partition_pointers;
+        fetch_send(f, r, &answer, rows, body, n);
+}
+
+/* Answers and frees. */
+static void fetch_answer(struct fetch *f) {
+        _cleanup_(mem_freep) Drmq__Proto__FetchPartition *partitions =
+                new (Drmq__Proto__FetchPartition, f->n_items);
+        _cleanup_(mem_freep) Drmq__Proto__FetchPartition **pointers =
+                new (Drmq__Proto__FetchPartition *, f->n_items);
+        _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, f->n_items);
+        _cleanup_(mem_freep) struct fetch_slice *rows = new (struct fetch_slice, f->n_slices + 1);
+        _cleanup_(mem_freep) struct slice *body = new (struct slice, f->n_slices + 1);
+        Drmq__Proto__FetchResponse answer = DRMQ__PROTO__FETCH_RESPONSE__INIT;
+        struct request *r;
+        size_t n;
+
+        if (!partitions || !pointers || !errors || !rows || !body) {
+                fetch_fail(f);
+                return;
+        }
+
+        n = fetch_fill_slices(f, rows, body);
+        assert(n == f->n_slices);
+        if (f->member != 0) {
+                member_answer(f, rows, body, n);
+                return;
+        }
+        r = fetch_let_go(f);
+        fetch_fill_header(f, partitions, pointers, errors, &answer.n_partition);
+        answer.partition = pointers;
+        fetch_send(f, r, &answer, rows, body, n);
+}
+
+static void fetch_on_change(struct watch *w) {
+        struct fetch_item *item = CONTAINER_OF(w, struct fetch_item, watch);
+
+        fetch_try(item->fetch);
+}
+
+static void fetch_on_timeout(struct io_timer *t, void *userdata) {
+        struct fetch *f = userdata;
+        struct broker *b = f->broker;
+
+        (void) t;
+        f->is_due = true;
+        if (f->stage == FETCH_PARKED)
+                fetch_try(f);
+        broker_settle(b);
+}
+
+/* Whether an item is another run of what the one before it reads: only a member has such ones. */
+static bool is_same_want(const struct fetch *f, const struct fetch_item *item) {
+        return f->member != 0 && item > f->items && item[-1].partition_id == item->partition_id &&
+               item[-1].group_id == item->group_id;
+}
+
+/* Return: 0; -ENOMEM. */
+static int fetch_item_watch(struct fetch *f, struct fetch_item *item) {
+        struct shard *s;
+
+        if (is_same_want(f, item))
+                return 0; /* the one before watches for it */
+        /* What cannot be watched has an error: it is not parked. */
+        if (broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE)
+                return -ENXIO;
+        if (f->member != 0) {
+                /* Those of one shard stand together: one of them watches for all. */
+                if (item > f->items &&
+                    broker_shard_number(f->broker, item[-1].partition_id) == s->number)
+                        return 0;
+                return watches_add(&s->member_watches, &item->watch, f->member, fetch_on_change);
+        }
+        return watches_add(&s->watches, &item->watch, item->partition_id, fetch_on_change);
+}
+
+static void fetch_park(struct fetch *f) {
+        budget_release(&f->broker->fetches, f->charged_bytes);
+        f->charged_bytes = 0;
+        fetch_end_turn(f);
+        f->stage = FETCH_PARKED;
+        if (budget_charge(&f->broker->polls, f->memory_bytes) < 0) {
+                f->is_due = true;
+                fetch_answer(f);
+                return;
+        }
+        f->is_poll = true; /* I3 */
+        request_recharge(f->request, 0);
+        for (size_t i = 0; i < f->n_items; i++)
+                if (fetch_item_watch(f, f->items + i) < 0) {
+                        f->is_due = true; /* cannot watch: answer with nothing now */
+                        fetch_answer(f);
+                        return;
+                }
+}
+
+/* Reading */
+
+/* @n_bytes: so many of what is charged do not count. */
+static bool is_exceeded(const struct budget *fetches, size_t n_bytes) {
+        return fetches->used_bytes - n_bytes >= fetches->limit_bytes + fetches->limit_bytes / 8;
+}
+
+bool fetches_wait(const struct broker *b) {
+        return !list_is_empty(&b->waiting_fetches) || !list_is_empty(&b->waiting_jobs);
+}
+
+bool fetch_charge(struct broker *b, size_t n_bytes) {
+        if (budget_charge(&b->fetches, n_bytes) >= 0)
+                return true;
+        if (is_exceeded(&b->fetches, 0))
+                return false;
+
+        budget_charge_forced(&b->fetches, n_bytes);
+        return true;
+}
+
+static size_t fetch_share(const struct fetch *f) {
+        const struct budget *b = &f->broker->fetches;
+        size_t left_bytes = b->limit_bytes - MIN(b->used_bytes, b->limit_bytes);
+
+        return MIN(f->max_bytes, MAX(left_bytes / 2, (size_t) FETCH_SHARE_BYTES_MIN));
+}
+
+static void fetch_submit_jobs(struct broker *b) {
+        struct fetch *f;
+
+        /* Those that wait do not wait for each other. */
+        while (b->n_fetch_jobs < FETCH_JOBS_MAX &&
+               !is_exceeded(&b->fetches, b->waiting_job_bytes)) {
+                f = list_first(&b->waiting_jobs, struct fetch, queue);
+                if (!f)
+                        return;
+                fetch_leave_queue(f);
+                b->n_fetch_jobs++;
+                io_submit(b->io, IO_LANE_READ, &f->job);
+        }
+}
+
+static int fetch_job_run(struct io_job *job) {
+        struct fetch *f = CONTAINER_OF(job, struct fetch, job);
+
+        return log_read_run(f->items[f->at].read, /* may_block= */ true);
+}
+
+/* For now, or for ever. Who need not read from the leader does not wait until it is repaired, unless the
+ * others do not have it either: then nobody else may tell him to pause. */
+static enum drmq_error fetch_unreadable(const struct fetch *f, const struct fetch_item *item) {
+        enum drmq_error error = broker_unreadable(f->broker, item->partition_id, item->read);
+        const usec_t now = io_now(f->broker->io);
+        struct conn *c = fetch_conn(f);
+
+        if (error != DRMQ_ERROR_BUSY || f->from_leader)
+                return error;
+        if (f->begun_usec > c->sent_on_usec && now < usec_add(c->sent_on_usec, SENT_ON_USEC))
+                return error;
+        c->sent_on_usec = now;
+        return DRMQ_ERROR_NOT_LEADER;
+}
+
+/* What became of the item at hand. */
+static void fetch_on_read(struct fetch *f, int r) {
+        struct fetch_item *item = f->items + f->at;
+        uint64_t index;
+
+        if (r > 0) {
+                struct log_position position;
+                size_t n_slices, n_bytes = log_read_bytes(item->read);
+
+                (void) log_read_slices(item->read, &n_slices);
+                log_read_position(item->read, &position);
+                if (f->member != 0) {
+                        n_slices = fetch_member_on_read(f, item, position.offset);
+                        if (n_slices == 0) {
+                                item->read = log_read_free(item->read);
+                                return; /* to what comes next for this one */
+                        }
+                }
+                f->n_slices += n_slices;
+                f->n_bytes += n_bytes;
+                hint_set(f->broker, item->partition_id, &position);
+                if (f->n_bytes > f->charged_bytes) {
+                        budget_charge_forced(&f->broker->fetches, f->n_bytes - f->charged_bytes);
+                        f->charged_bytes = f->n_bytes;
+                }
+        } else {
+                if (r == -EBADMSG || r == -EIO) {
+                        item->error = fetch_unreadable(f, item);
+                        log_read_damage(item->read, &index, &item->next_good_offset);
+                } else if (r == 0)
+                        /* I2: it was there once, and the log ends before it */
+                        item->error = fetch_unreadable(f, item);
+                else if (r < 0)
+                        item->error = drmq_error_from_errno(r);
+                item->read = log_read_free(item->read);
+                if (f->member != 0 && item->error == DRMQ_ERROR_DAMAGED) {
+                        fetch_member_on_damage(f, item);
+                        return; /* to what comes next for this one */
+                }
+        }
+        f->at++;
+}
+
+static void fetch_job_done(struct io_job *job, int r) {
+        struct fetch *f = CONTAINER_OF(job, struct fetch, job);
+        struct broker *b = f->broker;
+
+        b->n_fetch_jobs--;
+        if (!f->request)
+                fetch_free(f);
+        else {
+                fetch_on_read(f, r);
+                fetch_read(f);
+        }
+        broker_settle(b);
+}
+
+/* Return: whether the item has something to be read; where, and up to which offset. */
+static bool fetch_item_check(struct fetch *f,
+                             struct fetch_item *item,
+                             struct shard **ret_shard,
+                             uint64_t *ret_limit) {
+        uint64_t first, next;
+
+        item->error = broker_route(f->broker, item->partition_id, ret_shard);
+        if (item->error == DRMQ_ERROR_NONE) {
+                partition_bounds(f->broker, item->partition_id, &first, &next);
+                if (item->offset >= next && item->offset >= first &&
+                    !shard_knows_its_end(*ret_shard))
+                        /* it may have been, and will not come */
+                        item->error = fetch_unreadable(f, item);
+                else if (f->from_leader && !shard_is_writable(*ret_shard))
+                        item->error = broker_refusal(f->broker, *ret_shard);
+                else if (item->offset > next && !shard_is_writable(*ret_shard))
+                        ; /* it has not come here yet */
+                else if (item->offset < first || item->offset > next)
+                        item->error = DRMQ_ERROR_OFFSET_OUT_OF_RANGE;
+                *ret_limit = next;
+        }
+
+        return item->error == DRMQ_ERROR_NONE && item->offset < *ret_limit;
+}
+
+/* The node stops: says of each partition who leads it, as far as that is known. */
+static void fetch_refuse(struct fetch *f) {
+        for (size_t i = 0; i < f->n_items; i++) {
+                struct fetch_item *item = f->items + i;
+                struct shard *s;
+
+                item->error = broker_route(f->broker, item->partition_id, &s);
+                if (item->error == DRMQ_ERROR_NONE)
+                        item->error = broker_refusal(f->broker, s);
+        }
+        fetch_answer(f);
+}
+
+/* The item at hand has nothing to be read, or an error: so have the other runs of the same want. */
+static void fetch_pass(struct fetch *f) {
+        f->at++;
+        while (f->at < f->n_items && is_same_want(f, f->items + f->at))
+                f->at++;
+}
+
+/* What items said was of an earlier look. */
+static void fetch_rewind(struct fetch *f) {
+        f->at = 0;
+        f->has_waited = false;
+        for (size_t i = 0; i < f->n_items; i++)
+                f->items[i].why_paused = NULL;
+}
+
+/* Reads item after item until there is enough, then answers. May hand over to a job and return. */
+static void fetch_read(struct fetch *f) {
+        struct shard *s = NULL;
+        bool has_error = false;
+        uint64_t limit = 0;
+        int r;
+
+        while (f->at < f->n_items &&
+               f->n_bytes < MIN(f->share_bytes, (size_t) FETCH_MORE_BYTES_MAX)) {
+                struct fetch_item *item = f->items + f->at;
+                size_t max_bytes = MIN(f->share_bytes - f->n_bytes, item->max_bytes);
+
+                if (!(f->member != 0 ? fetch_member_item_check(f, item, &s, &limit)
+                                     : fetch_item_check(f, item, &s, &limit))) {
+                        fetch_pass(f);
+                        continue;
+                }
+
+                r = shard_log_read(s->log,
+                                   item->partition_id,
+                                   item->offset,
+                                   limit,
+                                   max_bytes,
+                                   hint_get(f->broker, item->partition_id, item->offset),
+                                   &item->read);
+                if (r >= 0)
+                        r = f->n_reads++ < READS_IN_TURN_MAX
+                                    ? log_read_run(item->read, /* may_block= */ false)
+                                    : -EAGAIN;
+                if (r == -EAGAIN) {
+                        f->n_reads = 0;
+                        f->waits_for_job = f->has_waited = true;
+                        f->broker->waiting_job_bytes += f->charged_bytes;
+                        list_append(&f->broker->waiting_jobs, &f->queue);
+                        fetch_submit_jobs(f->broker);
+                        return;
+                }
+                fetch_on_read(f, r);
+        }
+
+        for (size_t i = 0; i < f->n_items; i++)
+                has_error = has_error || f->items[i].error != DRMQ_ERROR_NONE;
+        if (f->member != 0 && f->has_waited)
+                fetch_member_drop_ended(f);
+        if (f->n_slices > 0 || has_error || f->is_due)
+                fetch_answer(f);
+        else if (f->broker->stage != BROKER_SERVING)
+                fetch_refuse(f);
+        else if (f->has_waited) {
+                /* What was read is not to be sent; of what came meanwhile nobody has told. */
+                fetch_rewind(f);
+                fetch_read(f);
+        } else
+                fetch_park(f);
+}
+
+/* From the beginning: the connection's turn, the budget, reading. */
+static void fetch_try(struct fetch *f) {
+        struct conn *c = fetch_conn(f);
+
+        assert(c);
+
+        for (size_t i = 0; i < f->n_items; i++)
+                watch_cancel(&f->items[i].watch);
+        list_remove(&f->queue);
+        if (f->stage == FETCH_PARKED)
+                f->begun_usec = io_now(f->broker->io); /* that it waited was its wish */
+        if (f->is_poll) {
+                f->is_poll = false;
+                budget_release(&f->broker->polls, f->memory_bytes);
+                request_recharge(f->request, f->memory_bytes);
+        }
+        f->n_bytes = f->n_slices = 0;
+        fetch_rewind(f);
+
+        if (c->is_fetching || c->out.n_bytes > 0) {
+                f->stage = FETCH_WAITING_TURN;
+                list_append(&c->fetches, &f->queue);
+                conn_touch(c);
+                return;
+        }
+        f->share_bytes = fetch_share(f);
+        if (!fetch_charge(f->broker, f->share_bytes)) {
+                f->stage = FETCH_WAITING_BUDGET;
+                list_append(&f->broker->waiting_fetches, &f->queue);
+                return;
+        }
+
+        f->charged_bytes = f->share_bytes;
+        f->stage = FETCH_READING;
+        c->is_fetching = true;
+        fetch_read(f);
+}
+
+void fetch_on_conn_drained(struct conn *c) {
+        while (!c->is_fetching && c->out.n_bytes == 0) {
+                struct fetch *f = list_pop(&c->fetches, struct fetch, queue);
+
+                if (!f)
+                        return;
+                fetch_try(f);
+        }
+}
+
+void fetch_resume(struct broker *b) {
+        struct fetch *last = list_last(&b->waiting_fetches, struct fetch, queue), *f = NULL;
+
+        /* Each is tried once: it may have to wait again. */
+        while (last && f != last && !is_exceeded(&b->fetches, 0)) {
+                f = list_pop(&b->waiting_fetches, struct fetch, queue);
+                if (!f)
+                        break;
+                fetch_try(f);
+        }
+        fetch_submit_jobs(b);
+}
+
+void fetch_stop(struct broker *b, bool from_leader) {
+        LIST_FOREACH(&b->all_fetches, f, struct fetch, all)
+                /* What is being read is answered, and parks no more. */
+                if (f->stage != FETCH_READING && f->from_leader == from_leader)
+                        fetch_refuse(f);
+}
+
+void fetch_free_all(struct broker *b) {
+        LIST_FOREACH(&b->all_fetches, f, struct fetch, all) {
+                io_cancel(b->io, &f->job);
+                fetch_free(f);
+        }
+        b->hints = mem_free(b->hints);
+}
+
+/* Whether an offset lies behind the end as it is here: only who is known to lead may say that. */
+static bool is_beyond_end(const struct broker *b, const struct fetch_want *want) {
+        uint64_t first, next;
+
+        partition_bounds(b, le64_get(want->partition_id), &first, &next);
+        return le64_get(want->offset) > next;
+}
+
+/* Partitions that are not known here yet; for a linearizable read, and before it is said that an
+ * offset lies behind the end, what the leader has applied when it is asked (while it leads). */
+static bool
+fetch_awaits(struct request *r, const struct fetch_want *wants, size_t n, bool from_leader) {
+        _cleanup_(shard_set_done) struct shard_set shards = {};
+        bool is_unknown = false;
+        int k = 0;
+
+        for (size_t i = 0; k >= 0 && i < n; i++) {
+                uint64_t shard = broker_shard_number(r->broker, le64_get(wants[i].partition_id));
+                const struct shard *s = broker_find_shard(r->broker, shard);
+
+                if (shard == 0)
+                        is_unknown = true;
+                else if (s && shard_is_writable(s) &&
+                         (from_leader || is_beyond_end(r->broker, wants + i)))
+                        k = shard_set_add(&shards, shard);
+        }
+        if (k < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return true;
+        }
+        if (is_unknown && request_await_metadata(r, handle_fetch))
+                return true;
+        return request_await(r, AWAITED_SHARDS, shards.numbers, shards.n, handle_fetch);
+}
+
+/* Returns new; NULL: the request was answered. */
+static struct fetch *fetch_new(struct request *r, size_t n, uint32_t max_bytes) {
+        struct fetch *f = mem_alloc0(sizeof(struct fetch) + n * sizeof(struct fetch_item));
+
+        if (!f) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return NULL;
+        }
+
+        f->request = r;
+        f->broker = r->broker;
+        f->begun_usec = r->begun_usec;
+        f->max_bytes = max_bytes == 0 ? FETCH_BYTES_MAX : MIN(max_bytes, FETCH_BYTES_MAX);
+        f->n_items = n;
+        f->memory_bytes = sizeof(struct fetch) + n * sizeof(struct fetch_item);
+        f->job.run = fetch_job_run;
+        f->job.done = fetch_job_done;
+        f->timeout = (struct io_timer){ .on_timer = fetch_on_timeout, .userdata = f };
+        list_init(&f->queue);
+        list_append(&r->broker->all_fetches, &f->all);
+        return f;
+}
+
+static void fetch_begin(struct fetch *f, uint32_t wait_ms) {
+        struct request *r = f->request;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                f->items[i].fetch = f;
+                if (f->items[i].max_bytes == 0)
+                        f->items[i].max_bytes = f->max_bytes;
+        }
+        frame_done(&r->frame); /* a long poll keeps no memory of the connection's */
+        request_recharge(r, f->memory_bytes);
+        r->userdata = f;
+        r->on_gone = fetch_on_gone;
+
+        if (r->broker->stage != BROKER_SERVING) {
+                fetch_refuse(f);
+                return;
+        }
+        if (wait_ms == 0 ||
+            io_timer_set(f->broker->io,
+                         &f->timeout,
+                         usec_add(io_now(f->broker->io),
+                                  MIN(wait_ms * USEC_PER_MSEC, f->broker->poll_usec_max))) < 0)
+                f->is_due = true;
+        fetch_try(f);
+}
+
+void handle_fetch(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__FetchRequest *q = NULL;
+        const struct fetch_want *wants = (const void *) r->frame.table.data;
+        size_t n = r->frame.table.size / sizeof(struct fetch_want);
+        struct fetch *f;
+
+        if (!request_unpack(r, &drmq__proto__fetch_request__descriptor, (void **) &q))
+                return;
+        if (r->frame.table.size % sizeof(struct fetch_want) != 0 || n == 0 || n > FETCH_WANTS_MAX ||
+            r->frame.body.size > 0) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The fetch request is malformed");
+                return;
+        }
+
+        if (r->broker->stage == BROKER_SERVING
+                    ? fetch_awaits(r, wants, n, q->from_leader)
+                    : q->from_leader && broker_hold(r->broker, r, handle_fetch))
+                return;
+        if (!r->conn) {
+                request_drop(r); /* the client has gone while it waited */
+                return;
+        }
+
+        f = fetch_new(r, n, q->max_bytes);
+        if (!f)
+                return;
+        f->from_leader = q->from_leader;
+        for (size_t i = 0; i < n; i++) {
+                f->items[i].partition_id = le64_get(wants[i].partition_id);
+                f->items[i].offset = le64_get(wants[i].offset);
+                f->items[i].max_bytes = le32_get(wants[i].max_bytes);
+        }
+        fetch_begin(f, q->wait_ms);
+}
+
+void handle_group_fetch(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__GroupFetchRequest *q = NULL;
+        const struct group_want *wants = (const void *) r->frame.table.data;
+        size_t n = r->frame.table.size / sizeof(struct group_want), n_runs;
+        struct fetch *f;
+
+        if (!request_unpack(r, &drmq__proto__group_fetch_request__descriptor, (void **) &q))
+                return;
+        if (r->frame.table.size % sizeof(struct group_want) != 0 || n == 0 || n > FETCH_WANTS_MAX ||
+            q->member == 0 || r->frame.body.size > 0) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The fetch request is malformed");
+                return;
+        }
+        if (!r->conn) {
+                request_drop(r); /* the client has gone while it waited */
+                return;
+        }
+
+        n_runs = MAX((size_t) 1, MIN((size_t) MEMBER_RUNS_MAX, MEMBER_ITEMS_MAX / n));
+        f = fetch_new(r, n * n_runs, q->max_bytes);
+        if (!f)
+                return;
+        f->member = q->member;
+        f->from_leader = true;
+        for (size_t i = 0; i < n * n_runs; i++) {
+                f->items[i].partition_id = le64_get(wants[i / n_runs].partition_id);
+                f->items[i].group_id = le64_get(wants[i / n_runs].group_id);
+                f->items[i].max_bytes = le32_get(wants[i / n_runs].max_bytes);
+        }
+        fetch_begin(f, q->wait_ms);
+}

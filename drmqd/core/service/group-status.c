@@ -1,0 +1,485 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What people ask of groups, and tell them to do: who leads the shard answers.
+ *
+ * An answer is one step of the event loop, and has no more than ROWS_MAX groups and members; where there
+ * are more, it says where to go on.
+ */
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "drmqd/core/node/core.h"
+
+#define ROWS_MAX 4096u
+/* Groups that are looked at for one answer. */
+#define LOOKED_AT_MAX 65536u
+#define CHANGE_PARTITIONS_MAX 65536u
+
+/* ---- Status ---- */
+
+struct group_row {
+        Drmq__Proto__GroupStatus status;
+        Drmq__Proto__GroupSettings settings;
+        size_t first_member; /* in listing.members */
+};
+
+struct listing {
+        const struct shard *shard;
+        usec_t now;
+        struct group_row *rows;
+        size_t n_rows, n_rows_allocated;
+        Drmq__Proto__GroupMember *members;
+        size_t n_members, n_members_allocated;
+        Drmq__Proto__GroupPosition *positions;
+        void **pointers; /* to these */
+};
+
+static void listing_done(struct listing *l) {
+        mem_free(l->rows);
+        mem_free(l->members);
+        mem_free(l->positions);
+        mem_free(l->pointers);
+}
+
+static bool listing_is_full(const struct listing *l) {
+        return l->n_rows + l->n_members >= ROWS_MAX;
+}
+
+static int listing_add_member(struct listing *l, const struct member *m) {
+        const struct lease *oldest = list_first(&m->leases, struct lease, of_member);
+        Drmq__Proto__GroupMember *row;
+
+        if (!grow(l->members, l->n_members_allocated, l->n_members + 1))
+                return -ENOMEM;
+        row = l->members + l->n_members++;
+        drmq__proto__group_member__init(row);
+        row->member = m->id;
+        row->name = m->name;
+        row->window = m->window;
+        row->n_leased = m->n_leased;
+        row->is_connected = m->owner != NULL;
+        if (oldest) {
+                row->oldest_usec = usec_sub(l->now, oldest->begun_usec);
+                row->oldest_offset = offsets_next_gap(&m->group->done, oldest->first);
+        }
+        return 0;
+}
+
+static int listing_add_group(struct listing *l, struct group *g) {
+        struct group_row *row;
+
+        if (!grow(l->rows, l->n_rows_allocated, l->n_rows + 1))
+                return -ENOMEM;
+        row = l->rows + l->n_rows++;
+        row->first_member = l->n_members;
+        drmq__proto__group_settings__init(&row->settings);
+        row->settings.lease_ms = g->settings.lease_ms;
+        row->settings.tries = g->settings.tries;
+        row->settings.backoff_min_ms = g->settings.backoff_min_ms;
+        row->settings.backoff_max_ms = g->settings.backoff_max_ms;
+        drmq__proto__group_status__init(&row->status);
+        row->status.group = g->name;
+        row->status.partition_id = g->partition->id;
+        row->status.group_id = g->id;
+        row->status.n_resets = g->n_resets;
+        row->status.is_paused = g->pause != GROUP_RUNS;
+        row->status.why_paused = (char *) group_why_paused(g);
+        row->status.first_offset = g->first_offset;
+        row->status.next_offset = g->next_offset;
+        row->status.end_offset = g->partition->next_offset;
+        if (g->next_offset > g->first_offset)
+                row->status.n_done = offsets_count(&g->done, g->first_offset, g->next_offset - 1);
+        row->status.n_leased = g->n_leased;
+        row->status.n_waiting = g->n_waiting[WAITING_READY];
+        row->status.n_delayed = g->n_waiting[WAITING_DELAYED];
+        row->status.n_dying = g->n_waiting[WAITING_DYING];
+        if (g->lacks_topic && row->status.n_dying > 0)
+                row->status.why_dying =
+                        (char *) "there are as many partitions as there may be (limits.partitions)";
+        row->status.n_acked = g->n_acked;
+        row->status.n_redelivered = g->n_redelivered;
+        row->status.n_dead = g->n_dead;
+        row->status.n_expired = g->n_expired;
+        row->status.n_lost = g->n_lost;
+        row->status.n_members = g->members.n_nodes;
+        return 0;
+}
+
+/* A group and its members from @from_member on. Return: 0; 1 there are more, from *ret_next on; -ENOMEM. */
+static int listing_add(struct listing *l,
+                       struct group *g,
+                       bool with_members,
+                       uint64_t from_member,
+                       uint64_t *ret_next) {
+        struct map_node *n = with_members ? map_find_ge(&g->members, &from_member) : NULL;
+        int r;
+
+        r = listing_add_group(l, g);
+        for (; r >= 0 && n; n = map_next(n)) {
+                const struct member *m = CONTAINER_OF(n, struct member, by_id);
+
+                if (listing_is_full(l)) {
+                        *ret_next = m->id;
+                        return 1;
+                }
+                r = listing_add_member(l, m);
+        }
+        return r;
+}
+
+static bool group_is_asked_for(const struct group *g, const Drmq__Proto__GroupsRequest *q) {
+        return (!q->group[0] || streq(q->group, g->name)) &&
+               (q->partition_id == 0 || q->partition_id == g->partition->id);
+}
+
+/* Return: 0; -ENOMEM. */
+static int listing_gather(struct listing *l,
+                          const Drmq__Proto__GroupsRequest *q,
+                          Drmq__Proto__GroupsResponse *answer) {
+        const struct groups *gs = &l->shard->state->groups;
+        struct map_node *n = map_find_ge(&gs->by_id, &q->from_group_id);
+        int r = 0;
+
+        for (size_t i = 0; n; i++, n = map_next(n)) {
+                struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                if (i == LOOKED_AT_MAX || listing_is_full(l)) {
+                        answer->next_group_id = g->id;
+                        return 0;
+                }
+                if (!group_is_asked_for(g, q))
+                        continue;
+                r = listing_add(l,
+                                g,
+                                q->members,
+                                g->id == q->from_group_id ? q->from_member : 0,
+                                &answer->next_member);
+                if (r > 0)
+                        answer->next_group_id = g->id;
+                if (r != 0)
+                        return MIN(r, 0);
+        }
+        return 0;
+}
+
+static int listing_point(struct listing *l, Drmq__Proto__GroupsResponse *answer) {
+        void **members;
+
+        l->pointers = new (void *, l->n_rows + l->n_members + 1);
+        if (!l->pointers)
+                return -ENOMEM;
+        members = l->pointers + l->n_rows;
+        for (size_t i = 0; i < l->n_members; i++)
+                members[i] = l->members + i;
+        for (size_t i = 0; i < l->n_rows; i++) {
+                struct group_row *row = l->rows + i;
+                size_t end = i + 1 < l->n_rows ? row[1].first_member : l->n_members;
+
+                row->status.settings = &row->settings;
+                row->status.member_row = (Drmq__Proto__GroupMember **) members + row->first_member;
+                row->status.n_member_row = end - row->first_member;
+                l->pointers[i] = &row->status;
+        }
+        answer->group = (Drmq__Proto__GroupStatus **) l->pointers;
+        answer->n_group = l->n_rows;
+        return 0;
+}
+
+/* The positions that groups have committed in single mode. Return: 0; -ENOMEM. */
+static int listing_gather_positions(struct listing *l,
+                                    const Drmq__Proto__GroupsRequest *q,
+                                    Drmq__Proto__GroupsResponse *answer) {
+        const struct state *s = l->shard->state;
+        struct map_node *n = state_position_from(s, q->from_partition_id, q->from_group);
+        Drmq__Proto__GroupPosition *rows;
+
+        l->positions = new (Drmq__Proto__GroupPosition, ROWS_MAX);
+        l->pointers = new (void *, ROWS_MAX);
+        if (!l->positions || !l->pointers)
+                return -ENOMEM;
+        rows = l->positions;
+        answer->position = (Drmq__Proto__GroupPosition **) l->pointers;
+        for (size_t i = 0; n; i++, n = map_next(n)) {
+                const struct position *p = CONTAINER_OF(n, struct position, by_key);
+                const struct partition *partition = state_partition(s, p->partition_id);
+
+                if (i == LOOKED_AT_MAX || answer->n_position == ROWS_MAX) {
+                        answer->next_partition_id = p->partition_id;
+                        answer->next_group = p->group;
+                        return 0;
+                }
+                if ((q->group[0] && !streq(q->group, p->group)) ||
+                    (q->partition_id != 0 && q->partition_id != p->partition_id))
+                        continue;
+                drmq__proto__group_position__init(rows);
+                rows->group = p->group;
+                rows->partition_id = p->partition_id;
+                rows->offset = p->offset;
+                rows->end_offset = partition ? partition->next_offset : p->offset;
+                l->pointers[answer->n_position++] = rows++;
+        }
+        return 0;
+}
+
+void handle_groups(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__GroupsRequest *q = NULL;
+        Drmq__Proto__GroupsResponse answer = DRMQ__PROTO__GROUPS_RESPONSE__INIT;
+        _cleanup_(listing_done) struct listing l = { .now = io_now(r->broker->io) };
+        enum drmq_error error = DRMQ_ERROR_NOT_LEADER;
+
+        if (!request_unpack(r, &drmq__proto__groups_request__descriptor, (void **) &q))
+                return;
+        l.shard = broker_find_shard(r->broker, q->shard);
+        if (l.shard)
+                error = broker_refusal(r->broker, l.shard);
+        if (error != DRMQ_ERROR_NONE) {
+                request_fail_of(r,
+                                q->shard,
+                                error,
+                                "Shard %" PRIu64 ": %s",
+                                q->shard,
+                                drmq_error_text(error));
+                return;
+        }
+        /* Who was stopped for a while may lead no more. */
+        if (request_await(r, AWAITED_SHARDS, &q->shard, 1, handle_groups))
+                return;
+
+        if (q->positions ? listing_gather_positions(&l, q, &answer) < 0
+                         : listing_gather(&l, q, &answer) < 0 || listing_point(&l, &answer) < 0)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &answer, NULL, 0, NULL, 0);
+}
+
+/* ---- Change ---- */
+
+static_assert((int) DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE == (int) GROUP_CHANGE_PAUSE &&
+                      (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME == (int) GROUP_CHANGE_RESUME &&
+                      (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE == (int) GROUP_CHANGE_DELETE &&
+                      (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET == (int) GROUP_CHANGE_RESET,
+              "the wire has the numbers of the log");
+
+static void fail_unknown_group(struct request *r, const char *group) {
+        request_fail(r, DRMQ_ERROR_UNKNOWN_GROUP, "There is no group %s there", group);
+}
+
+static void change_on_done(struct group_ask *ask, int error, const uint8_t *results) {
+        _cleanup_(group_call_freep) struct group_call *call =
+                CONTAINER_OF(ask, struct group_call, ask);
+        const Drmq__Proto__GroupChangeRequest *q = call->message;
+        Drmq__Proto__GroupChangeResponse answer = DRMQ__PROTO__GROUP_CHANGE_RESPONSE__INIT;
+        bool is_done = false;
+
+        if (error < 0) {
+                group_call_fail(call, error);
+                return;
+        }
+        for (size_t i = 0; i < call->n; i++)
+                is_done = is_done || results[i] == GROUP_DONE;
+        if (!is_done) {
+                fail_unknown_group(call->request, q->group);
+                return;
+        }
+        /* Members of what is gone wait for nothing. */
+        if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE)
+                watches_wake_all(&call->shard->member_watches);
+        request_answer(call->request, &answer, NULL, 0, NULL, 0);
+}
+
+/* Whether the group or the position that is meant has been deleted or reset since, and another is there: by this
+ * very request, perhaps, which comes late once more, when its number is forgotten (state_has_done()). */
+static bool is_past(const struct shard *s,
+                    const Drmq__Proto__GroupChangeRequest *q,
+                    const Drmq__Proto__GroupChangePartition *p) {
+        const struct group *g = groups_find(&s->state->groups, p->partition_id, q->group);
+        uint64_t offset;
+
+        if (!g)
+                return p->group_id > 0 && q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE &&
+                       state_position(s->state, q->group, p->partition_id, &offset);
+        if (p->group_id == 0)
+                return p->is_position;
+        return g->id > p->group_id || (g->id == p->group_id && g->n_resets > p->n_resets &&
+                                       q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET);
+}
+
+/* What is past stands last then. Return: how many are not. */
+static size_t change_sort_past(const struct shard *s, const Drmq__Proto__GroupChangeRequest *q) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < q->n_partition; i++) {
+                Drmq__Proto__GroupChangePartition *p = q->partition[i];
+
+                if (is_past(s, q, p))
+                        continue;
+                q->partition[i] = q->partition[n];
+                q->partition[n++] = p;
+        }
+        return n;
+}
+
+/* Return: whether the group is on one of the first @n partitions at least, or has a position to be deleted.
+ * What is not there is not logged: a node that knows no groups could not read it. */
+static bool
+group_is_there(const struct shard *s, const Drmq__Proto__GroupChangeRequest *q, size_t n) {
+        const bool is_delete = q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE;
+        uint64_t offset;
+
+        for (size_t i = 0; i < n; i++) {
+                const uint64_t id = q->partition[i]->partition_id;
+
+                if (groups_find(&s->state->groups, id, q->group) ||
+                    (is_delete && state_position(s->state, q->group, id, &offset)))
+                        return true;
+        }
+        return false;
+}
+
+void handle_group_change(struct request *r) {
+        _cleanup_(group_call_freep) struct group_call *call = new0(struct group_call, 1);
+        _cleanup_(mem_freep) uint64_t *ids = NULL;
+        Drmq__Proto__GroupChangeResponse done = DRMQ__PROTO__GROUP_CHANGE_RESPONSE__INIT;
+        const Drmq__Proto__GroupChangeRequest *q;
+        struct coordinator *c;
+        size_t n;
+
+        if (!call) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        if (!request_unpack(r, &drmq__proto__group_change_request__descriptor, &call->message))
+                return;
+        q = call->message;
+        if (q->n_partition == 0 || q->n_partition > CHANGE_PARTITIONS_MAX ||
+            (unsigned) q->change > GROUP_CHANGE_RESET) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
+                return;
+        }
+        ids = new (uint64_t, q->n_partition);
+        if (!ids) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        for (size_t i = 0; i < q->n_partition; i++)
+                ids[i] = q->partition[i]->partition_id;
+        if (!group_route(r, ids, q->n_partition, handle_group_change, &call->shard))
+                return;
+        call->n = change_sort_past(call->shard, q);
+        /* What came behind it counts. */
+        if (state_has_done(call->shard->state, q->call)) {
+                request_answer(r, &done, NULL, 0, NULL, 0);
+                return;
+        }
+        if (!group_is_there(call->shard, q, call->n)) {
+                /* Who was stopped for a while may lead no more, and see what was there before. */
+                if (request_await(r, AWAITED_SHARDS, &call->shard->number, 1, handle_group_change))
+                        return;
+                if (call->n == 0)
+                        request_answer(r, &done, NULL, 0, NULL, 0);
+                else
+                        fail_unknown_group(r, q->group);
+                return;
+        }
+
+        if (!groups_are_known(r))
+                return;
+
+        call->request = r;
+        c = call->shard->coordinator;
+        n = call->n;
+        coordinator_ask(c, &TAKE_PTR(call)->ask, change_on_done);
+        for (size_t i = 0; i < n; i++)
+                group_write_change(coordinator_write(c),
+                                   (enum group_change) q->change,
+                                   q->group,
+                                   q->partition[i]->partition_id,
+                                   q->partition[i]->offset);
+        if (broker_logs_call(r->broker, q->call))
+                group_write_call(coordinator_write(c), q->call);
+}
+
+/* ---- Why ---- */
+
+static void
+explain_lease(const struct lease *l, usec_t now, Drmq__Proto__GroupWhyResponse *answer) {
+        answer->state = (char *) "leased";
+        answer->delivery = l->delivery;
+        answer->n_failures = l->n_failures;
+        answer->member = l->member->id;
+        answer->member_name = l->member->name;
+        answer->left_usec = usec_sub(l->deadline_usec, now);
+}
+
+static void
+explain_waiting(const struct waiting *w, int64_t now_ms, Drmq__Proto__GroupWhyResponse *answer) {
+        answer->delivery = w->n_deliveries;
+        answer->n_failures = w->n_failures;
+        switch (w->state) {
+        case WAITING_DYING:
+                answer->state = (char *) "dying";
+                break;
+        case WAITING_DELAYED:
+                answer->state = (char *) (w->n_failures > 0 ? "backing-off" : "delayed");
+                answer->left_usec =
+                        w->due_ms > now_ms ? (uint64_t) (w->due_ms - now_ms) * USEC_PER_MSEC : 0;
+                break;
+        case WAITING_READY:
+        default:
+                answer->state = (char *) "waiting";
+                break;
+        }
+}
+
+static void explain(struct shard *s,
+                    struct group *g,
+                    uint64_t offset,
+                    usec_t now,
+                    Drmq__Proto__GroupWhyResponse *answer) {
+        const struct lease *l = group_lease(g, offset);
+        const struct waiting *w = group_waiting(g, offset);
+
+        answer->last_offset = offset;
+        if (offset >= g->partition->next_offset)
+                answer->state = (char *) "not-there";
+        else if (offset < g->partition->first_offset) {
+                answer->state = (char *) "gone";
+                answer->last_offset = g->partition->first_offset - 1;
+        } else if (offset >= g->next_offset) {
+                answer->state = (char *) "new";
+                answer->last_offset = g->partition->next_offset - 1;
+        } else if (offset < g->first_offset || offsets_has(&g->done, offset) || (!l && !w)) {
+                answer->state = (char *) "done";
+                answer->last_offset =
+                        MAX(offsets_next_gap(&g->done, MAX(offset, g->first_offset)), offset + 1) -
+                        1;
+        } else if (l) {
+                explain_lease(l, now, answer);
+                answer->last_offset = MIN(l->last, offsets_next(&g->done, offset) - 1);
+        } else {
+                explain_waiting(w, shard_append_time_ms(s), answer);
+                answer->last_offset = MIN(w->last, offsets_next(&g->done, offset) - 1);
+        }
+}
+
+void handle_group_why(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__GroupWhyRequest *q = NULL;
+        Drmq__Proto__GroupWhyResponse answer = DRMQ__PROTO__GROUP_WHY_RESPONSE__INIT;
+        struct group *g;
+        struct shard *s;
+
+        if (!request_unpack(r, &drmq__proto__group_why_request__descriptor, (void **) &q))
+                return;
+        if (!group_route(r, &q->partition_id, 1, handle_group_why, &s) ||
+            request_await(r, AWAITED_SHARDS, &s->number, 1, handle_group_why))
+                return;
+        g = groups_find(&s->state->groups, q->partition_id, q->group);
+        if (!g) {
+                fail_unknown_group(r, q->group);
+                return;
+        }
+
+        explain(s, g, q->offset, io_now(r->broker->io), &answer);
+        request_answer(r, &answer, NULL, 0, NULL, 0);
+}

@@ -1,0 +1,383 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The positions that groups commit in single mode: group state, so it lives in the log of the
+ * partition's shard, and is synced before it is acknowledged. */
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "drmqd/core/node/core.h"
+
+#define POSITIONS_MAX 65536u
+
+/* What goes to one shard. */
+struct commit_part {
+        struct waiter waiter;
+        struct commit *commit;
+        struct shard *shard;
+        struct proposal *proposal; /* until it is proposed; proposal_free() */
+        struct byte_writer body;
+        size_t n_new; /* positions that the shard does not have yet */
+};
+
+struct commit {
+        struct request *request;
+        Drmq__Proto__PositionCommitRequest *message; /* message_free() */
+        bool is_shared;                              /* members came first */
+        unsigned n_pending;
+        int error; /* of the first part that was not committed */
+        unsigned n_parts;
+        struct commit_part *parts; /* by number of the shard; mem_free() */
+};
+
+static struct commit *commit_free(struct commit *c) {
+        if (!c)
+                return NULL;
+
+        for (unsigned i = 0; i < c->n_parts; i++) {
+                proposal_free(c->parts[i].proposal);
+                byte_writer_done(&c->parts[i].body);
+        }
+        mem_free(c->parts);
+        message_free(c->message);
+        return mem_free(c);
+}
+DEFINE_CLEANUP(struct commit *, commit_free)
+
+static void fail_shared(struct request *r, const char *group) {
+        request_fail(r,
+                     DRMQ_ERROR_OTHER_MODE,
+                     "Group %s shares this topic among its members: it is not read alone",
+                     group);
+}
+
+/* Whether a group that was on its way to the log before it has taken the place of a position. */
+static bool commit_is_shared(const struct commit_part *part) {
+        const Drmq__Proto__PositionCommitRequest *q = part->commit->message;
+        const struct groups *gs = &part->shard->state->groups;
+
+        for (size_t i = 0; gs->by_id.n_nodes > 0 && i < q->n_position; i++)
+                if (groups_find(gs, q->position[i]->partition_id, q->group))
+                        return true;
+        return false;
+}
+
+static void commit_on_done(struct waiter *w, int error) {
+        struct commit_part *part = CONTAINER_OF(w, struct commit_part, waiter);
+        struct commit *c = part->commit;
+        Drmq__Proto__PositionCommitResponse answer = DRMQ__PROTO__POSITION_COMMIT_RESPONSE__INIT;
+
+        if (error < 0 && c->error >= 0)
+                c->error = error;
+        if (error >= 0 && commit_is_shared(part))
+                c->is_shared = true;
+        if (--c->n_pending > 0)
+                return;
+
+        if (c->error < 0)
+                request_fail_of(c->request,
+                                part->shard->number,
+                                broker_outcome(part->shard, c->error),
+                                "The positions were not committed: %s",
+                                drmq_error_text(broker_outcome(part->shard, c->error)));
+        else if (c->is_shared)
+                fail_shared(c->request, c->message->group);
+        else
+                request_answer(c->request, &answer, NULL, 0, NULL, 0);
+        commit_free(c);
+}
+
+static struct commit_part *commit_find_part(struct commit *c, struct shard *s, uint64_t call) {
+        for (unsigned i = 0; i < c->n_parts; i++)
+                if (c->parts[i].shard == s)
+                        return c->parts + i;
+
+        /* There is room for as many as there are shards. */
+        c->parts[c->n_parts] = (struct commit_part){ .commit = c, .shard = s };
+        byte_writer_init(&c->parts[c->n_parts].body, ENTRY_BYTES_MAX / 2);
+        if (call != 0)
+                group_write_call(&c->parts[c->n_parts].body, call);
+        return c->parts + c->n_parts++;
+}
+
+/* Who was stopped for a while may think that it leads, and not know what others have given out since, or
+ * committed: that a position is behind the end, or what is there instead, is said by who still leads. */
+static bool commit_awaits(struct request *r, const Drmq__Proto__PositionCommitRequest *q) {
+        _cleanup_(shard_set_done) struct shard_set shards = {};
+        int k = 0;
+
+        for (size_t i = 0; k >= 0 && i < q->n_position; i++) {
+                uint64_t shard = broker_shard_number(r->broker, q->position[i]->partition_id);
+
+                if (shard != 0)
+                        k = shard_set_add(&shards, shard);
+        }
+        if (k < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return true;
+        }
+        return request_await(r, AWAITED_SHARDS, shards.numbers, shards.n, handle_position_commit);
+}
+
+/* A group whose members share the partition has no position there. Return: whether that is so; the request
+ * is answered then. */
+static bool
+refuse_shared(struct request *r, const struct shard *s, uint64_t id, const char *group) {
+        if (!groups_find(&s->state->groups, id, group))
+                return false;
+        fail_shared(r, group);
+        return true;
+}
+
+/* What becomes of the @i-th position, where @offset is committed by now. Return: 1 it is committed; 0 it is
+ * there already: what was said again, and comes late, is in front of what was committed since; -ESTALE it was
+ * to be instead of another one. */
+static int
+commit_judge(const Drmq__Proto__PositionCommitRequest *q, size_t i, bool is_set, uint64_t offset) {
+        if (q->n_instead_of == 0)
+                return 1;
+        if (is_set && q->position[i]->offset == offset)
+                return 0;
+        return q->instead_of[i]->is_set == is_set && (!is_set || q->instead_of[i]->offset == offset)
+                       ? 1
+                       : -ESTALE;
+}
+
+/* Nothing is committed, for something else is. */
+static void answer_other(struct request *r, uint64_t partition_id, bool is_set, uint64_t offset) {
+        Drmq__Proto__PositionCommitResponse answer = DRMQ__PROTO__POSITION_COMMIT_RESPONSE__INIT;
+        Drmq__Proto__Position now = DRMQ__PROTO__POSITION__INIT, *positions = &now;
+
+        now.partition_id = partition_id;
+        now.is_set = is_set;
+        now.offset = offset;
+        answer.position = &positions;
+        answer.n_position = 1;
+        request_answer(r, &answer, NULL, 0, NULL, 0);
+}
+
+/* All or nothing is refused: a request names what it refuses, and commits nothing then. Where its
+ * partitions are on several shards each has an entry of its own. What was deleted is left out, unless there
+ * is nothing else. */
+static bool
+commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, struct commit *c) {
+        const uint64_t call = broker_logs_call(r->broker, q->call) ? q->call : 0;
+        const struct shard *asked = NULL;
+        enum drmq_error error;
+        bool is_done = false;
+        bool is_known = false;
+
+        if (!group_name_is_valid(q->group)) {
+                request_fail(
+                        r, DRMQ_ERROR_INVALID_NAME, "Not a valid group name: \"%.64s\"", q->group);
+                return false;
+        }
+
+        for (size_t i = 0; i < q->n_position; i++) {
+                uint64_t id = q->position[i]->partition_id, first, next, offset = 0;
+                struct commit_part *part;
+                struct shard *s;
+                bool is_set;
+                int k;
+
+                error = broker_route(r->broker, id, &s);
+                if (error == DRMQ_ERROR_UNKNOWN_PARTITION &&
+                    request_await_metadata(r, handle_position_commit))
+                        return false;
+                if (error == DRMQ_ERROR_UNKNOWN_PARTITION)
+                        continue;
+                is_known = true;
+                if (error == DRMQ_ERROR_NONE)
+                        error = broker_refusal(r->broker, s);
+                if (error != DRMQ_ERROR_NONE) {
+                        request_fail_of(r,
+                                        broker_shard_number(r->broker, id),
+                                        error,
+                                        "Cannot commit positions: %s",
+                                        drmq_error_text(error));
+                        return false;
+                }
+                /* Also what is said again: it may have been refused for this. */
+                if (refuse_shared(r, s, id, q->group))
+                        return false;
+                if (s != asked) {
+                        asked = s;
+                        is_done = state_has_done(s->state, q->call);
+                }
+                if (is_done)
+                        continue; /* what was committed since counts */
+                partition_bounds(r->broker, id, &first, &next);
+                if (q->position[i]->offset > next) {
+                        if (commit_awaits(r, q))
+                                return false;
+                        request_fail(r,
+                                     DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
+                                     "Position %" PRIu64
+                                     " is behind the end of its partition, %" PRIu64,
+                                     q->position[i]->offset,
+                                     next);
+                        return false;
+                }
+
+                is_set = state_position(s->state, q->group, id, &offset);
+                k = commit_judge(q, i, is_set, offset);
+                if (k <= 0 && commit_awaits(r, q))
+                        return false;
+                if (k < 0) {
+                        answer_other(r, id, is_set, offset);
+                        return false;
+                }
+                /* Also where it is there already: said again, it would undo what was committed since. */
+                if (k == 0 && call == 0)
+                        continue;
+                part = commit_find_part(c, s, call);
+                if (k == 0)
+                        continue;
+                byte_writer_string(&part->body, q->group);
+                byte_writer_uleb(&part->body, id);
+                byte_writer_uleb(&part->body, q->position[i]->offset);
+                part->n_new += !is_set;
+                if (part->n_new > 0 &&
+                    s->state->positions.n_nodes + part->n_new > r->broker->positions_max) {
+                        request_fail(r,
+                                     DRMQ_ERROR_TOO_MANY,
+                                     "The node has %zu committed positions; it may have %" PRIu64
+                                     " (limits.positions)",
+                                     s->state->positions.n_nodes,
+                                     r->broker->positions_max);
+                        return false;
+                }
+        }
+        if (!is_known)
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_PARTITION,
+                             "There is no partition with id %" PRIu64,
+                             q->position[0]->partition_id);
+        return is_known;
+}
+
+/* Return: 0; -ENOMEM. */
+static int commit_make_proposals(struct commit *c) {
+        for (unsigned i = 0; i < c->n_parts; i++) {
+                struct commit_part *part = c->parts + i;
+                struct proposal *p = part->proposal = proposal_new(ENTRY_GROUP, 0);
+
+                if (!p || proposal_take_body(p, &part->body) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+void handle_position_commit(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__PositionCommitRequest *q = NULL;
+        Drmq__Proto__PositionCommitResponse done = DRMQ__PROTO__POSITION_COMMIT_RESPONSE__INIT;
+        _cleanup_(commit_freep) struct commit *c = NULL;
+        struct commit *running;
+        unsigned n_parts;
+
+        if (!request_unpack(r, &drmq__proto__position_commit_request__descriptor, (void **) &q))
+                return;
+        if (q->n_position == 0 || q->n_position > POSITIONS_MAX ||
+            (q->n_instead_of > 0 && q->n_instead_of != q->n_position)) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The position commit is malformed");
+                return;
+        }
+
+        c = new0(struct commit, 1);
+        if (c)
+                c->parts = new0(struct commit_part, r->broker->n_shards);
+        if (!c || !c->parts) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        if (!commit_check(r, q, c))
+                return;
+        if (c->n_parts == 0) {
+                request_answer(r, &done, NULL, 0, NULL, 0);
+                return;
+        }
+        if (commit_make_proposals(c) < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        running = TAKE_PTR(c);
+        running->request = r;
+        running->message = TAKE_PTR(q);
+        running->n_pending = n_parts = running->n_parts;
+        for (unsigned i = 0; i < n_parts; i++) {
+                struct commit_part *part = running->parts + i;
+
+                /* The last one's outcome frees all of it. */
+                shard_propose(part->shard,
+                              TAKE_PTR(part->proposal),
+                              shard_append_time_ms(part->shard),
+                              &part->waiter,
+                              commit_on_done);
+        }
+}
+
+void handle_position_fetch(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__PositionFetchRequest *q = NULL;
+        _cleanup_(mem_freep) Drmq__Proto__Position *positions = NULL;
+        _cleanup_(mem_freep) Drmq__Proto__Position **pointers = NULL;
+        Drmq__Proto__PositionFetchResponse answer = DRMQ__PROTO__POSITION_FETCH_RESPONSE__INIT;
+        Drmq__Proto__Error unknown, elsewhere;
+
+        if (!request_unpack(r, &drmq__proto__position_fetch_request__descriptor, (void **) &q))
+                return;
+        if (q->n_partition_id > POSITIONS_MAX) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The position request is malformed");
+                return;
+        }
+        if (!group_name_is_valid(q->group)) {
+                request_fail(
+                        r, DRMQ_ERROR_INVALID_NAME, "Not a valid group name: \"%.64s\"", q->group);
+                return;
+        }
+
+        /* What was committed before, through whichever node, is to be seen. */
+        if (request_await_partitions(r, q->partition_id, q->n_partition_id, handle_position_fetch))
+                return;
+        for (size_t i = 0; i < q->n_partition_id; i++) {
+                struct shard *s;
+
+                if (broker_route(r->broker, q->partition_id[i], &s) == DRMQ_ERROR_NONE &&
+                    refuse_shared(r, s, q->partition_id[i], q->group))
+                        return;
+        }
+
+        positions = new (Drmq__Proto__Position, q->n_partition_id + 1);
+        pointers = new (Drmq__Proto__Position *, q->n_partition_id + 1);
+        if (!positions || !pointers) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        error_init(&unknown,
+                   r->broker,
+                   DRMQ_ERROR_UNKNOWN_PARTITION,
+                   (char *) drmq_error_text(DRMQ_ERROR_UNKNOWN_PARTITION));
+        error_init(&elsewhere,
+                   r->broker,
+                   DRMQ_ERROR_NOT_LEADER,
+                   (char *) drmq_error_text(DRMQ_ERROR_NOT_LEADER));
+        for (size_t i = 0; i < q->n_partition_id; i++) {
+                enum drmq_error error;
+                struct shard *s;
+
+                drmq__proto__position__init(positions + i);
+                positions[i].partition_id = q->partition_id[i];
+                error = broker_route(r->broker, q->partition_id[i], &s);
+                if (error == DRMQ_ERROR_NONE)
+                        positions[i].is_set = state_position(
+                                s->state, q->group, q->partition_id[i], &positions[i].offset);
+                else {
+                        positions[i].error = error == DRMQ_ERROR_NOT_LEADER ? &elsewhere : &unknown;
+                        metrics_count_error(&r->broker->metrics, error);
+                }
+                pointers[i] = positions + i;
+        }
+        answer.position = pointers;
+        answer.n_position = q->n_partition_id;
+        request_answer(r, &answer, NULL, 0, NULL, 0);
+}

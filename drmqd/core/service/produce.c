@@ -1,0 +1,801 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Produce: the leader checks each batch (never the messages in it), judges it against the head of
+ * the log, gives offsets, and proposes all that is accepted as one entry; where its batches are on
+ * several shards, as one entry for each of them. The answer waits until everything that it rests
+ * on, also the entry of a duplicate, is committed; where only the leader was asked for, until that
+ * is on its own disk.
+ *
+ *  I1  An atomic request is one entry or none: what would span shards is refused before anything is
+ *      judged.
+ *  I1  also holds for what it acknowledges (a lease of a group): that is in the same entry, and was
+ *      judged when nothing else of the groups was on its way (coordinator.h).
+ *  I2  A request is answered once, when all of its parts are done; what becomes of one shard's
+ *      batches does not depend on another's.
+ *  I3  Requests of one connection are judged in the order in which they came, also where one has to wait
+ *      until its topic is known here.
+ */
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "base/format.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/groups/outcomes.h"
+#include "proto/table.h"
+
+/* Of a batch whose partition is not here. */
+#define NO_PART UINT_MAX
+
+/* The batches of one shard. */
+struct produce_part {
+        struct waiter waiter;
+        struct produce *produce;
+        struct shard *shard; /* until this part is done */
+        uint64_t shard_number;
+        enum drmq_error refusal; /* why nothing can be proposed to it */
+        unsigned first;          /* of its batches */
+        bool is_below_majority;  /* it was told of before a majority had it */
+        bool must_confirm;       /* something is out of sequence: that is said by who still leads */
+        struct shard_read read;
+};
+
+struct produce {
+        struct request *request;
+        bool is_silent;     /* acks none */
+        bool is_weak;       /* acks leader */
+        bool lacks_space;   /* nothing of it is in the log: there was no room */
+        unsigned n_pending; /* parts that are not done */
+        unsigned n_parts;
+        struct produce_part *parts;       /* in the order of their first batches; mem_free() */
+        const struct settle_row *settles; /* that it acknowledges; of the request's message */
+        size_t n_settles;
+        void *message; /* message_free() */
+        unsigned n_results;
+        unsigned *part_of;              /* by batch; mem_free() */
+        struct produce_result *results; /* mem_free() */
+};
+
+static struct produce *produce_free(struct produce *p) {
+        if (!p)
+                return NULL;
+
+        mem_free(p->parts);
+        mem_free(p->part_of);
+        mem_free(p->results);
+        message_free(p->message);
+        return mem_free(p);
+}
+DEFINE_CLEANUP(struct produce *, produce_free)
+
+/* What has come of each batch: what is committed counts for its partition. */
+static void produce_count(const struct produce *p) {
+        struct metrics *m = &p->request->broker->metrics;
+        const struct produce_slice *rows = (const void *) p->request->frame.table.data;
+        const uint8_t *batch = p->request->frame.body.data;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                uint32_t code = le32_get(p->results[i].error),
+                         n_bytes = le32_get(rows[i].batch_bytes);
+                struct batch_view v;
+                struct shard *s;
+
+                if (code == DRMQ_ERROR_NONE && batch_view_init(batch, n_bytes, &v) == 0) {
+                        struct produce_part *part = p->parts + p->part_of[i];
+
+                        metrics_add(m,
+                                    le64_get(p->results[i].partition_id),
+                                    &(struct traffic){ .n_produced = (uint64_t) v.n_records,
+                                                       .produced_bytes = n_bytes });
+                        s = part->is_below_majority
+                                    ? broker_find_shard(p->request->broker, part->shard_number)
+                                    : NULL;
+                        if (s)
+                                s->vitals.n_below_majority += (uint64_t) v.n_records;
+                }
+                m->n_duplicates += code == DRMQ_ERROR_DUPLICATE;
+                metrics_count_error(m, (enum drmq_error) code);
+                batch += n_bytes;
+        }
+        histogram_add(&m->produce_usec,
+                      usec_sub(io_now(p->request->broker->io), p->request->begun_usec));
+}
+
+static void produce_answer(struct produce *p) {
+        Drmq__Proto__ProduceResponse answer = DRMQ__PROTO__PRODUCE_RESPONSE__INIT;
+
+        produce_count(p);
+        if (p->is_silent)
+                request_drop(p->request);
+        else
+                request_answer(p->request,
+                               &answer,
+                               p->results,
+                               p->n_results * sizeof(p->results[0]),
+                               NULL,
+                               0);
+        produce_free(p);
+}
+
+/* Nothing of it is in the log: the request is refused in words. */
+static void produce_refuse_for_space(struct produce *p) {
+        const struct shard *s = p->parts[0].shard;
+        char free_text[FORMAT_MAX], reserve_text[FORMAT_MAX];
+        struct shard_log_stats stats;
+
+        shard_log_stats(s->log, &stats);
+        if (!stats.is_below_reserve && shard_lacks_room(s))
+                request_fail(
+                        p->request,
+                        DRMQ_ERROR_DISK_FULL,
+                        "The disks of too many nodes are nearly full, no more messages are taken: "
+                        "shard %" PRIu64 " has no majority with more than the reserve",
+                        s->number);
+        else if (stats.reserve_bytes > 0 && !stats.is_short_of_space)
+                request_fail(
+                        p->request,
+                        DRMQ_ERROR_DISK_FULL,
+                        "The disk is nearly full, no more messages are taken: %s is free in %s, "
+                        "and the reserve is %s",
+                        format_bytes(free_text, stats.free_bytes),
+                        datadir_path(p->request->broker->datadir),
+                        format_bytes(reserve_text, stats.reserve_bytes));
+        else
+                request_fail(p->request,
+                             DRMQ_ERROR_DISK_FULL,
+                             "The disk is full, no more messages are taken: %s is free in %s",
+                             format_bytes(free_text, stats.free_bytes),
+                             datadir_path(p->request->broker->datadir));
+        produce_free(p);
+}
+
+/* Whether every batch was to be appended, or is a repetition of one that was. */
+static bool produce_is_plain(const struct produce *p) {
+        for (unsigned i = 0; i < p->n_results; i++) {
+                uint32_t code = le32_get(p->results[i].error);
+
+                if (code != DRMQ_ERROR_NONE && code != DRMQ_ERROR_DUPLICATE)
+                        return false;
+        }
+        return true;
+}
+
+/* The last one answers (I2). */
+static void produce_part_done(struct produce *p) {
+        if (--p->n_pending > 0)
+                return;
+
+        if (p->lacks_space)
+                produce_refuse_for_space(p);
+        else
+                produce_answer(p);
+}
+
+/* @error is what has come of the batches that are out of sequence, and, where @is_all, of those that
+ * rest on the log. */
+static void produce_fail_part(struct produce_part *part, int error, bool is_all) {
+        struct produce *p = part->produce;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                uint32_t code = le32_get(p->results[i].error);
+                bool rests = code == DRMQ_ERROR_NONE || code == DRMQ_ERROR_DUPLICATE;
+
+                if (p->part_of[i] != NO_PART && p->parts + p->part_of[i] == part &&
+                    (code == DRMQ_ERROR_OUT_OF_SEQUENCE || (is_all && rests)))
+                        p->results[i].error = le32_of(broker_outcome(part->shard, error));
+        }
+}
+
+static void produce_on_confirmed(struct shard_read *read, int error) {
+        struct produce_part *part = CONTAINER_OF(read, struct produce_part, read);
+
+        if (error < 0)
+                produce_fail_part(part, error, /* is_all= */ false);
+        produce_part_done(part->produce);
+}
+
+static void produce_on_done(struct waiter *w, int error) {
+        struct produce_part *part = CONTAINER_OF(w, struct produce_part, waiter);
+        struct produce *p = part->produce;
+
+        p->lacks_space =
+                error == -ENOSPC && !p->is_silent && p->n_parts == 1 && produce_is_plain(p);
+        part->is_below_majority =
+                p->is_weak && error >= 0 && !shard_is_committed(part->shard, w->ticket);
+        if (error < 0)
+                produce_fail_part(part, error, /* is_all= */ true);
+        else if (part->must_confirm && !shard_is_alone(part->shard)) {
+                shard_read_barrier(part->shard, &part->read, produce_on_confirmed);
+                return;
+        }
+        produce_part_done(p);
+}
+
+static enum drmq_error verify_error(int r) {
+        switch (r) {
+        case -EOPNOTSUPP:
+                return DRMQ_ERROR_UNKNOWN_CODEC;
+        case -EPROTO:
+                return DRMQ_ERROR_MALFORMED;
+        default:
+                return DRMQ_ERROR_CORRUPT_BATCH;
+        }
+}
+
+static enum drmq_error verdict_error(enum producer_verdict verdict) {
+        switch (verdict) {
+        case PRODUCER_NEXT:
+                return DRMQ_ERROR_NONE;
+        case PRODUCER_DUPLICATE:
+                return DRMQ_ERROR_DUPLICATE;
+        case PRODUCER_FENCED:
+                return DRMQ_ERROR_FENCED;
+        case PRODUCER_OUT_OF_SEQUENCE:
+        default:
+                return DRMQ_ERROR_OUT_OF_SEQUENCE;
+        }
+}
+
+/* What a request says of one batch, checked as far as it can be without the state. */
+struct judged {
+        uint64_t partition_id;
+        const uint8_t *batch;
+        size_t batch_bytes;
+        struct batch_view view;
+        enum drmq_error error;
+        struct producer_batch duplicate;
+        uint64_t ticket; /* of the duplicate */
+        uint64_t base_offset;
+        struct shard *shard; /* NULL: not here, the error says why */
+        uint64_t shard_number;
+        unsigned part;
+};
+
+static enum drmq_error judge_batch(const struct broker *b, struct judged *j) {
+        int r;
+
+        if (j->batch_bytes > b->batch_bytes_max)
+                return DRMQ_ERROR_TOO_LARGE;
+
+        r = batch_view_init(j->batch, j->batch_bytes, &j->view);
+        if (r != 0)
+                return DRMQ_ERROR_CORRUPT_BATCH;
+        r = batch_verify_produced(&j->view, 0);
+        return r < 0 ? verify_error(r) : DRMQ_ERROR_NONE;
+}
+
+/* Against the head of the log. What is accepted is noted there at once, so that later batches of
+ * this request see it. */
+static enum drmq_error
+judge_sequence(struct shard *s, struct judged *j, uint64_t ticket, int64_t time_ms) {
+        enum producer_verdict verdict;
+
+        verdict = head_judge(&s->head, j->partition_id, &j->view, &j->duplicate, &j->ticket);
+        if (verdict != PRODUCER_NEXT)
+                return verdict_error(verdict);
+
+        j->base_offset = head_next_offset(&s->head, j->partition_id);
+        if (j->base_offset + (uint64_t) j->view.last_offset_delta >= OFFSET_MAX)
+                return DRMQ_ERROR_TOO_LARGE;
+        if (head_add(&s->head, ticket, j->partition_id, &j->view, j->base_offset, time_ms) < 0)
+                return DRMQ_ERROR_NO_MEMORY;
+        return DRMQ_ERROR_NONE;
+}
+
+static int judged_pointer_compare(const void *a, const void *b) {
+        const struct judged *x = *(struct judged *const *) a, *y = *(struct judged *const *) b;
+        int r = CMP(x->partition_id, y->partition_id);
+
+        return r != 0 ? r : CMP(x, y); /* of one array: the request's order */
+}
+
+/* One batch for each partition: refuses those that come second. */
+static int refuse_repeated(struct judged *judged, unsigned n) {
+        _cleanup_(mem_freep) struct judged **sorted = new (struct judged *, n);
+
+        if (!sorted)
+                return -ENOMEM;
+
+        for (unsigned i = 0; i < n; i++)
+                sorted[i] = judged + i;
+        qsort(sorted, n, sizeof(sorted[0]), judged_pointer_compare);
+        for (unsigned i = 1; i < n; i++)
+                if (sorted[i - 1]->partition_id == sorted[i]->partition_id)
+                        sorted[i]->error = DRMQ_ERROR_INVALID_ARGUMENT;
+        return 0;
+}
+
+/* An atomic request is all or nothing: before anything is noted, is there a batch that would be
+ * refused? Return: 1 there is none; 0 there is; -ENOMEM. */
+static int judge_atomic(struct shard *s, struct judged *judged, unsigned n) {
+        bool is_good = true;
+
+        if (refuse_repeated(judged, n) < 0)
+                return -ENOMEM;
+
+        for (unsigned i = 0; i < n; i++) {
+                enum producer_verdict verdict;
+
+                if (judged[i].error != DRMQ_ERROR_NONE) {
+                        is_good = false;
+                        continue;
+                }
+
+                verdict = head_judge(&s->head,
+                                     judged[i].partition_id,
+                                     &judged[i].view,
+                                     &judged[i].duplicate,
+                                     &judged[i].ticket);
+                judged[i].error = verdict_error(verdict);
+                if (verdict != PRODUCER_NEXT)
+                        is_good = false;
+        }
+
+        if (is_good)
+                return 1;
+
+        /* All of it there already is a retry of what succeeded; anything else is refused whole. */
+        for (unsigned i = 0; i < n; i++)
+                if (judged[i].error != DRMQ_ERROR_DUPLICATE) {
+                        for (unsigned k = 0; k < n; k++)
+                                if (judged[k].error == DRMQ_ERROR_NONE ||
+                                    judged[k].error == DRMQ_ERROR_DUPLICATE)
+                                        judged[k].error = DRMQ_ERROR_INVALID_ARGUMENT;
+                        break;
+                }
+        return 0;
+}
+
+static struct proposal *make_proposal(struct request *r,
+                                      const struct produce_slice *rows,
+                                      const struct judged *judged,
+                                      unsigned n,
+                                      unsigned part,
+                                      unsigned n_accepted,
+                                      bool has_outcomes) {
+        struct proposal *p;
+        unsigned k = 0;
+
+        p = proposal_new(ENTRY_PRODUCE, n_accepted + has_outcomes);
+        if (!p)
+                return NULL;
+
+        for (unsigned i = 0; i < n; i++) {
+                if (judged[i].part != part || judged[i].error != DRMQ_ERROR_NONE)
+                        continue;
+                p->slices[k++] = (struct entry_slice){
+                        .partition_id = judged[i].partition_id,
+                        .base_offset = judged[i].base_offset,
+                        .not_before_ms = (int64_t) le64_get(rows[i].not_before_ms),
+                        .expires_at_ms = (int64_t) le64_get(rows[i].expires_at_ms),
+                        .priority = rows[i].priority,
+                        .batch = judged[i].batch,
+                        .batch_bytes = (uint32_t) judged[i].view.size,
+                };
+        }
+        assert(k == n_accepted);
+        p->hold = slice_ref(r->frame.body);
+        return p;
+}
+
+static void fill_result(struct produce_result *result, const struct judged *j, int64_t time_ms) {
+        if (j->error == DRMQ_ERROR_DUPLICATE)
+                time_ms = j->duplicate.append_time_ms;
+        *result = (struct produce_result){
+                .partition_id = le64_of(j->partition_id),
+                .base_offset = le64_of(j->base_offset),
+                .append_time_ms = le64_of((uint64_t) time_ms),
+                .error = le32_of(j->error),
+        };
+}
+
+/* Whether the leases that it acknowledges hold, so that it may. */
+static enum drmq_error produce_claim(const struct produce *p, struct shard *s) {
+        for (size_t i = 0; i < p->n_settles; i++) {
+                const struct settle_row *row = p->settles + i;
+                int r = coordinator_claim(s->coordinator,
+                                          &(struct group_settle){
+                                                  .group_id = le64_get(row->group_id),
+                                                  .n_resets = le32_get(row->n_resets),
+                                                  .first = le64_get(row->first_offset),
+                                                  .last = le64_get(row->last_offset),
+                                                  .delivery = le32_get(row->delivery),
+                                          });
+
+                if (r <= 0)
+                        return r < 0 ? DRMQ_ERROR_NO_MEMORY : DRMQ_ERROR_STALE_LEASE;
+        }
+        return DRMQ_ERROR_NONE;
+}
+
+/* Return: 0; -ENOMEM. */
+static int produce_add_settles(const struct produce *p,
+                               struct proposal *proposal,
+                               unsigned k,
+                               struct shard *s,
+                               uint64_t ticket,
+                               int64_t time_ms) {
+        struct byte_writer w;
+
+        byte_writer_init(&w, 0);
+        for (size_t i = 0; i < p->n_settles; i++)
+                settle_row_write(&w, p->settles + i);
+        return outcomes_add(proposal, k, s, &w, ticket, time_ms);
+}
+
+/* Judges what goes to one shard, and proposes what is accepted. Its outcome is told, perhaps within
+ * this call: the last one frees @p. */
+static void produce_propose(struct produce *p,
+                            const struct produce_slice *rows,
+                            struct judged *judged,
+                            unsigned part,
+                            bool is_atomic) {
+        struct shard *s = p->parts[part].shard;
+        struct waiter *w = &p->parts[part].waiter;
+        uint64_t ticket = shard_next_ticket(s), rests_on = 0;
+        int64_t time_ms = shard_append_time_ms(s);
+        int verdict = is_atomic ? judge_atomic(s, judged, p->n_results) : 1;
+        struct proposal *proposal = NULL;
+        unsigned n_accepted = 0, n_short = 0;
+        /* What is there already was acknowledged with it. */
+        const enum drmq_error refusal = verdict > 0 ? produce_claim(p, s) : DRMQ_ERROR_NONE;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                struct judged *j = judged + i;
+
+                if (j->part != part)
+                        continue;
+                if (verdict < 0)
+                        j->error = DRMQ_ERROR_NO_MEMORY;
+                if (j->error == DRMQ_ERROR_NONE)
+                        j->error = refusal;
+                if (verdict > 0 && j->error == DRMQ_ERROR_NONE)
+                        j->error = judge_sequence(s, j, ticket, time_ms);
+                p->parts[part].must_confirm |= j->error == DRMQ_ERROR_OUT_OF_SEQUENCE;
+                if (j->error == DRMQ_ERROR_DUPLICATE) {
+                        if (!BUG(DUPLICATE_EARLY))
+                                rests_on = MAX(rests_on, j->ticket);
+                        j->base_offset = j->duplicate.base_offset;
+                }
+                n_accepted += j->error == DRMQ_ERROR_NONE;
+                n_short += j->error == DRMQ_ERROR_NO_MEMORY;
+                fill_result(p->results + i, j, time_ms);
+        }
+
+        if (n_accepted == 0) {
+                /* A duplicate of this very request's ticket cannot be: nothing of it was
+                 * accepted. */
+                if (p->is_weak)
+                        shard_wait_persisted(s, w, rests_on, produce_on_done);
+                else
+                        shard_wait(s, w, rests_on, produce_on_done);
+                return;
+        }
+
+        /* Where memory was short for one of them, there is nothing of an atomic request (I1). */
+        if (!is_atomic || n_short == 0)
+                proposal = make_proposal(
+                        p->request, rows, judged, p->n_results, part, n_accepted, p->n_settles > 0);
+        if (proposal && p->n_settles > 0 &&
+            produce_add_settles(p, proposal, n_accepted, s, ticket, time_ms) < 0)
+                proposal = proposal_free(proposal);
+        if (!proposal) {
+                shard_forget_head(s);
+                produce_on_done(w, -ENOMEM);
+                return;
+        }
+        if (p->is_weak)
+                shard_propose_persisted(s, proposal, time_ms, w, produce_on_done);
+        else
+                shard_propose(s, proposal, time_ms, w, produce_on_done);
+}
+
+/* Finds out which shards it goes to. Return: 0; -ENOMEM. */
+static int produce_split(struct produce *p, const struct judged *judged) {
+        const struct broker *b = p->request->broker;
+
+        p->parts = new0(struct produce_part, MIN(b->n_shards, (size_t) p->n_results) + 1);
+        if (!p->parts)
+                return -ENOMEM;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                unsigned k = 0;
+
+                if (!judged[i].shard) {
+                        p->part_of[i] = NO_PART;
+                        continue;
+                }
+                while (k < p->n_parts && p->parts[k].shard != judged[i].shard)
+                        k++;
+                if (k == p->n_parts)
+                        p->parts[p->n_parts++] = (struct produce_part){
+                                .produce = p,
+                                .shard = judged[i].shard,
+                                .shard_number = judged[i].shard_number,
+                                .refusal = broker_refusal(b, judged[i].shard),
+                                .first = i,
+                        };
+                p->part_of[i] = k;
+        }
+        return 0;
+}
+
+static const char *topic_name(const struct broker *b, const struct judged *j) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata(b)->state, j->partition_id);
+
+        return tp ? tp->topic->name : "?";
+}
+
+/* Whether all that it names is on shards that are not here. */
+static bool is_elsewhere(const struct judged *judged, unsigned n) {
+        for (unsigned i = 0; i < n; i++)
+                if (judged[i].error != DRMQ_ERROR_NOT_LEADER)
+                        return false;
+        return true;
+}
+
+/* Whether nothing of the request can be proposed: it is answered as a whole then. */
+static bool produce_is_refused(struct produce *p, const struct judged *judged, bool is_atomic) {
+        struct request *r = p->request;
+        const struct produce_part *first = p->parts, *second = p->parts + 1;
+        enum drmq_error code = is_atomic && p->n_parts > 1 ? DRMQ_ERROR_ACROSS_SHARDS /* I1 */
+                               : p->n_parts == 1           ? first->refusal
+                               : p->n_parts == 0 && is_elsewhere(judged, p->n_results)
+                                       ? DRMQ_ERROR_NOT_LEADER
+                                       : DRMQ_ERROR_NONE;
+
+        if (code == DRMQ_ERROR_NONE)
+                return false;
+
+        if (p->is_silent)
+                request_drop(r);
+        else if (code == DRMQ_ERROR_ACROSS_SHARDS)
+                request_fail(r,
+                             code,
+                             "An atomic request may not span shards: topic %s is on shard %" PRIu64
+                             ", topic %s on shard %" PRIu64
+                             "; topics that are created --with each other share one",
+                             topic_name(r->broker, judged + first->first),
+                             first->shard->number,
+                             topic_name(r->broker, judged + second->first),
+                             second->shard->number);
+        else if (p->n_parts == 0)
+                request_fail_of(r,
+                                judged[0].shard_number,
+                                code,
+                                "Cannot append: shard %" PRIu64 " is not on this node",
+                                judged[0].shard_number);
+        else
+                request_fail_of(r,
+                                first->shard->number,
+                                code,
+                                "Cannot append to shard %" PRIu64 ": %s",
+                                first->shard->number,
+                                drmq_error_text(code));
+        return true;
+}
+
+/* Reads the rows. Return: 0; -EPROTO they are longer or shorter than the batches: answered. */
+static int produce_route(struct request *r,
+                         const struct produce_slice *rows,
+                         struct judged *judged,
+                         size_t n) {
+        size_t pos = 0;
+
+        for (size_t i = 0; i < n; i++) {
+                uint32_t n_bytes = le32_get(rows[i].batch_bytes);
+
+                if (n_bytes > r->frame.body.size - pos) {
+                        request_fail(
+                                r, DRMQ_ERROR_MALFORMED, "The batches are longer than the request");
+                        return -EPROTO;
+                }
+                judged[i].partition_id = le64_get(rows[i].partition_id);
+                judged[i].batch = r->frame.body.data + pos;
+                judged[i].batch_bytes = n_bytes;
+                judged[i].error = broker_route(r->broker, judged[i].partition_id, &judged[i].shard);
+                judged[i].shard_number = broker_shard_number(r->broker, judged[i].partition_id);
+                pos += n_bytes;
+        }
+        if (pos != r->frame.body.size) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The batches are shorter than the request");
+                return -EPROTO;
+        }
+        return 0;
+}
+
+/* Takes @p: from here on there is an outcome for each batch. */
+static void produce_go(struct produce *p,
+                       const struct produce_slice *rows,
+                       struct judged *judged,
+                       bool is_atomic) {
+        const unsigned n_parts = p->n_parts;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                struct judged *j = judged + i;
+
+                j->part = p->part_of[i];
+                if (j->part != NO_PART) {
+                        j->error = p->parts[j->part].refusal;
+                        if (j->error == DRMQ_ERROR_NONE)
+                                j->error = judge_batch(p->request->broker, j);
+                }
+                fill_result(p->results + i, j, 0);
+        }
+
+        p->n_pending = n_parts + 1; /* and this function */
+        for (unsigned k = 0; k < n_parts; k++)
+                if (p->parts[k].refusal == DRMQ_ERROR_NONE)
+                        produce_propose(p, rows, judged, k, is_atomic);
+                else
+                        p->n_pending--;
+        produce_part_done(p);
+}
+
+struct produce_wait {
+        struct group_barrier barrier;
+        struct request *request;
+        uint64_t shard;
+};
+
+static void produce_on_barrier(struct group_barrier *barrier, int error) {
+        struct produce_wait *w = CONTAINER_OF(barrier, struct produce_wait, barrier);
+        struct request *r = w->request;
+        const uint64_t shard = w->shard;
+
+        mem_free(w);
+        if (error < 0)
+                request_fail_of(r,
+                                shard,
+                                error == -ESTALE ? DRMQ_ERROR_NOT_LEADER
+                                                 : drmq_error_from_errno(error),
+                                "Another node leads now");
+        else {
+                r->awaited |= AWAITED_GROUPS;
+                produce_judge(r);
+        }
+}
+
+/* What acknowledges leases waits until nothing else of the groups is on its way. Return: whether it does,
+ * or was refused. */
+static bool produce_awaits_groups(struct request *r, const Drmq__Proto__ProduceRequest *q) {
+        const struct settle_row *rows = (const void *) q->settle.data;
+        const size_t n = q->settle.len / sizeof(*rows);
+        struct produce_wait *w;
+        enum drmq_error error;
+        struct shard *s;
+
+        if (q->settle.len == 0)
+                return false;
+        for (size_t i = 0; i < n; i++)
+                if (!settle_row_is_valid(rows + i) || rows[i].kind != SETTLE_ACK ||
+                    le64_get(rows[i].partition_id) != le64_get(rows[0].partition_id)) {
+                        request_fail(
+                                r, DRMQ_ERROR_MALFORMED, "What is to be acknowledged is malformed");
+                        return true;
+                }
+        if (q->settle.len % sizeof(*rows) != 0 || !q->atomic ||
+            q->acks != DRMQ__PROTO__ACKS__ACKS_ALL) {
+                request_fail(
+                        r, DRMQ_ERROR_MALFORMED, "What acknowledges is atomic, with acks of all");
+                return true;
+        }
+        if (r->awaited & AWAITED_GROUPS)
+                return false;
+
+        error = broker_route(r->broker, le64_get(rows->partition_id), &s);
+        if (error == DRMQ_ERROR_NONE)
+                error = broker_refusal(r->broker, s);
+        if (error != DRMQ_ERROR_NONE) {
+                request_fail_of(r,
+                                broker_shard_number(r->broker, le64_get(rows->partition_id)),
+                                error,
+                                "Cannot acknowledge: %s",
+                                drmq_error_text(error));
+                return true;
+        }
+        w = new0(struct produce_wait, 1);
+        if (!w) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return true;
+        }
+        w->request = r;
+        w->shard = s->number;
+        coordinator_wait(s->coordinator, &w->barrier, produce_on_barrier);
+        return true;
+}
+
+/* Whether what it acknowledges is on the shard that it appends to. */
+static bool settles_are_here(const struct produce *p) {
+        struct shard *s;
+
+        return p->n_settles == 0 ||
+               (broker_route(p->request->broker, le64_get(p->settles->partition_id), &s) ==
+                        DRMQ_ERROR_NONE &&
+                p->n_parts == 1 && p->parts->shard == s);
+}
+
+/* Its topic may have been made just now. What its connection sent behind it waits, too: else it would be
+ * judged first (I3). */
+static bool produce_awaits_metadata(struct request *r) {
+        if (r->awaited & AWAITED_METADATA)
+                return false;
+
+        r->awaited &= ~(unsigned) AWAITED_GROUPS; /* by then that is over (I1) */
+        request_put_off(r);
+        if (request_await_metadata(r, produce_judge))
+                return true;
+        request_take_up(r);
+        return false;
+}
+
+void handle_produce(struct request *r) {
+        if (!request_stands_in_line(r))
+                produce_judge(r);
+}
+
+void produce_judge(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__ProduceRequest *q = NULL;
+        _cleanup_(mem_freep) struct judged *judged = NULL;
+        _cleanup_(produce_freep) struct produce *p = NULL;
+        const struct produce_slice *rows = (const void *) r->frame.table.data;
+        size_t n = r->frame.table.size / sizeof(struct produce_slice);
+
+        request_take_up(r);
+        if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
+                return;
+        if (r->frame.table.size % sizeof(struct produce_slice) != 0 || n == 0 ||
+            n > ENTRY_SLICES_MAX - (q->settle.len > 0)) { /* outcomes_add() needs one */
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The produce request is malformed");
+                return;
+        }
+        if (produce_awaits_groups(r, q))
+                return;
+
+        judged = new0(struct judged, n);
+        p = new0(struct produce, 1);
+        if (p) {
+                p->request = r;
+                p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
+                p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
+                p->n_results = (unsigned) n;
+                p->part_of = new (unsigned, n);
+                p->results = new0(struct produce_result, n);
+        }
+        if (!judged || !p || !p->part_of || !p->results) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        if (produce_route(r, rows, judged, n) < 0)
+                return;
+        for (size_t i = 0; i < n; i++)
+                if (judged[i].error == DRMQ_ERROR_UNKNOWN_PARTITION) {
+                        if (produce_awaits_metadata(r))
+                                return;
+                        break;
+                }
+        if (produce_split(p, judged) < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        p->settles = (const void *) q->settle.data;
+        p->n_settles = q->settle.len / sizeof(p->settles[0]);
+        if (!settles_are_here(p)) {
+                request_fail(
+                        r,
+                        DRMQ_ERROR_ACROSS_SHARDS,
+                        "What is acknowledged is on another shard than where messages are to go; "
+                        "topics that are created --with each other share one");
+                return;
+        }
+        if (!produce_is_refused(p, judged, q->atomic)) {
+                const bool is_atomic = q->atomic;
+
+                p->message = TAKE_PTR(q);
+                produce_go(TAKE_PTR(p), rows, judged, is_atomic);
+        }
+}

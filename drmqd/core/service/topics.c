@@ -1,0 +1,1147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Topics: metadata for everybody, and their creation, growth and deletion as decisions of shard 0.
+ *
+ * Changes are judged against the applied state, one request at a time: the next waits until the one
+ * before is applied. So an entry in the log always takes effect, and two clients that make one
+ * topic at the same moment both find it made. A request may change thousands of topics in one
+ * entry; what is slow is only the sync.
+ *
+ *  I1  At most one change is in flight; partition ids are given from the applied state, above all
+ *      that any shard knows.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/messages.h"
+#include "base/parse.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/plan.h"
+#include "state/dead-letter.h"
+
+#define TOPICS_PER_REQUEST_MAX 100000u
+#define PARTITIONS_PER_REQUEST_MAX 100000u
+/* A partition takes at least so many bytes of an answer: two for itself, and two each for its id
+ * and its shard. */
+#define PARTITION_ANSWER_BYTES_MIN 6u
+
+/* How many topics of one request are named in the journal; the rest are counted. */
+#define TRACED_MAX 10u
+
+struct change {
+        struct list link; /* broker.topic_changes */
+        struct waiter waiter;
+        struct request *request; /* NULL: the client is gone */
+        struct broker *broker;
+        void *message;           /* as its type says; message_free() */
+        enum drmq_error *errors; /* per topic that is named */
+        size_t n_errors;
+        enum admin_op op;
+        const char *names[TRACED_MAX]; /* the first topics that it concerns; of the message */
+        size_t n_topics;
+        struct plan_spread *spread; /* where new partitions go */
+        struct dropped {
+                uint64_t id, shard;
+        } * dropped; /* partitions of deleted topics; mem_free() */
+        size_t n_dropped;
+        size_t n_dropped_allocated;
+};
+
+static void changes_go_on(struct broker *b);
+static void metadata_answer(struct request *r, const Drmq__Proto__MetadataRequest *q);
+
+static struct change *change_free(struct change *c) {
+        if (!c)
+                return NULL;
+
+        list_remove(&c->link);
+        message_free(c->message);
+        plan_spread_free(c->spread);
+        mem_free(c->errors);
+        mem_free(c->dropped);
+        return mem_free(c);
+}
+DEFINE_CLEANUP(struct change *, change_free)
+
+/* Metadata */
+
+static void fill_partition(const struct broker *b,
+                           const struct topic_partition *tp,
+                           Drmq__Proto__Partition *p) {
+        const struct shard *s = broker_find_shard(b, tp->shard);
+
+        drmq__proto__partition__init(p);
+        p->number = tp->number;
+        p->id = tp->id;
+        p->shard = tp->shard;
+        p->leader_node_id = s && s->raft ? raft_leader(s->raft) : 0;
+}
+
+/* What a metadata answer is made of; one allocation each, freed together. */
+struct metadata {
+        Drmq__Proto__Topic *topics;
+        Drmq__Proto__Topic **topic_pointers;
+        Drmq__Proto__Partition *partitions;
+        Drmq__Proto__Partition **partition_pointers;
+        Drmq__Proto__Error *errors;
+        Drmq__Proto__ShardLeader *shards;
+        Drmq__Proto__ShardLeader **shard_pointers;
+        Drmq__Proto__Node *nodes;
+        Drmq__Proto__Node **node_pointers;
+        size_t n_topics;
+        size_t n_partitions;
+        size_t n_errors;
+};
+
+static void metadata_done(struct metadata *m) {
+        mem_free(m->topics);
+        mem_free(m->topic_pointers);
+        mem_free(m->partitions);
+        mem_free(m->partition_pointers);
+        mem_free(m->errors);
+        mem_free(m->shards);
+        mem_free(m->shard_pointers);
+        mem_free(m->nodes);
+        mem_free(m->node_pointers);
+}
+
+static int metadata_init(
+        struct metadata *m, size_t n_topics, size_t n_partitions, size_t n_shards, size_t n_nodes) {
+        *m = (struct metadata){
+                .topics = new (Drmq__Proto__Topic, n_topics + 1),
+                .topic_pointers = new (Drmq__Proto__Topic *, n_topics + 1),
+                .partitions = new (Drmq__Proto__Partition, n_partitions + 1),
+                .partition_pointers = new (Drmq__Proto__Partition *, n_partitions + 1),
+                .errors = new (Drmq__Proto__Error, n_topics + 1),
+                .shards = new (Drmq__Proto__ShardLeader, n_shards + 1),
+                .shard_pointers = new (Drmq__Proto__ShardLeader *, n_shards + 1),
+                .nodes = new (Drmq__Proto__Node, n_nodes + 1),
+                .node_pointers = new (Drmq__Proto__Node *, n_nodes + 1),
+        };
+        return m->topics && m->topic_pointers && m->partitions && m->partition_pointers &&
+                               m->errors && m->shards && m->shard_pointers && m->nodes &&
+                               m->node_pointers
+                       ? 0
+                       : -ENOMEM;
+}
+
+/* Whether so many partitions may be made (limits.partitions). */
+static bool has_room(const struct broker *b, uint64_t n_new) {
+        const struct state *metadata = broker_metadata(b)->state;
+
+        return n_new == 0 || metadata->topic_partitions.n_nodes + n_new <= b->partitions_max;
+}
+
+/* What is refused for want of room for partitions says of what. */
+static const char *error_words(enum drmq_error code) {
+        return code == DRMQ_ERROR_TOO_MANY
+                       ? "there are as many partitions as the node may have (limits.partitions)"
+                       : drmq_error_text(code);
+}
+
+/* @creates: what is missing was to be made. */
+static void metadata_add(struct metadata *m,
+                         struct broker *b,
+                         const char *name,
+                         const struct topic *t,
+                         bool creates) {
+        Drmq__Proto__Topic *answer = m->topics + m->n_topics;
+        enum drmq_error code;
+
+        drmq__proto__topic__init(answer);
+        answer->name = (char *) name;
+        m->topic_pointers[m->n_topics++] = answer;
+        if (!t) {
+                code = !topic_name_is_valid(name) ? DRMQ_ERROR_INVALID_NAME
+                       : !shard_knows_its_end(broker_metadata(b))
+                               ? (shard_on_unreadable(
+                                          broker_metadata(b), /* index= */ 0, io_now(b->io))
+                                          ? DRMQ_ERROR_NOT_LEADER
+                                          : DRMQ_ERROR_DAMAGED)
+                       : creates && !has_room(b, b->default_partitions) ? DRMQ_ERROR_TOO_MANY
+                                                                        : DRMQ_ERROR_UNKNOWN_TOPIC;
+                answer->error = m->errors + m->n_errors++;
+                error_init(answer->error, b, code, (char *) error_words(code));
+                metrics_count_error(&b->metrics, code);
+                return;
+        }
+
+        answer->created_ms = (uint64_t) t->created_ms;
+        answer->partition = m->partition_pointers + m->n_partitions;
+        answer->n_partition = t->n_partitions;
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                fill_partition(b, t->partitions[i], m->partitions + m->n_partitions);
+                m->partition_pointers[m->n_partitions] = m->partitions + m->n_partitions;
+                m->n_partitions++;
+        }
+}
+
+/* @cs: as the cluster has it; NULL: it is ours alone. */
+static void fill_shard(const struct broker *b,
+                       uint64_t number,
+                       struct cluster_shard *cs,
+                       Drmq__Proto__ShardLeader *l) {
+        const struct shard *s = broker_find_shard(b, number);
+
+        drmq__proto__shard_leader__init(l);
+        l->shard = number;
+        l->leader_node_id = s && s->raft ? raft_leader(s->raft) : 0;
+        l->term = s && s->raft ? raft_term(s->raft) : 0;
+        if (cs) {
+                l->replica_node_id = cs->nodes;
+                l->n_replica_node_id = cs->n_nodes;
+        }
+}
+
+/* A directory from before there were clusters has no list of nodes. Nor has one that comes into a cluster, or
+ * that has not heard yet how much of its log is committed: that one does not know who there is. */
+static bool is_alone(const struct shard *metadata) {
+        return !metadata->raft || raft_membership(metadata->raft)->n == 1;
+}
+
+/* Who there is and who leads: as shard 0 says, and of leaders what our replicas know. */
+static void
+metadata_fill_cluster(struct metadata *m, struct broker *b, Drmq__Proto__MetadataResponse *answer) {
+        const struct cluster *cluster = &broker_metadata(b)->state->cluster;
+        uint64_t self = datadir_identity(b->datadir)->node_id;
+
+        MAP_FOREACH(&cluster->nodes, n) {
+                const struct cluster_node *node = CONTAINER_OF(n, struct cluster_node, by_id);
+                Drmq__Proto__Node *p = m->nodes + answer->n_node;
+
+                if (node->state == NODE_REMOVED || node->incarnation == 0)
+                        continue;
+                drmq__proto__node__init(p);
+                p->id = node->id;
+                p->address = node->id == self ? b->advertise : node->address;
+                m->node_pointers[answer->n_node++] = p;
+        }
+        if (answer->n_node == 0 && is_alone(broker_metadata(b))) {
+                drmq__proto__node__init(m->nodes);
+                m->nodes->id = self;
+                m->nodes->address = b->advertise;
+                m->node_pointers[answer->n_node++] = m->nodes;
+        }
+        answer->node = m->node_pointers;
+
+        MAP_FOREACH(&cluster->shards, n) {
+                struct cluster_shard *cs = CONTAINER_OF(n, struct cluster_shard, by_number);
+
+                fill_shard(b, cs->number, cs, m->shards + answer->n_shard);
+                m->shard_pointers[answer->n_shard] = m->shards + answer->n_shard;
+                answer->n_shard++;
+        }
+        for (size_t i = 0; i < b->n_shards; i++) {
+                if (cluster_shard(cluster, b->shards[i]->number))
+                        continue;
+                fill_shard(b, b->shards[i]->number, NULL, m->shards + answer->n_shard);
+                m->shard_pointers[answer->n_shard] = m->shards + answer->n_shard;
+                answer->n_shard++;
+        }
+        answer->shard = m->shard_pointers;
+}
+
+static void metadata_answer(struct request *r, const Drmq__Proto__MetadataRequest *q) {
+        struct broker *b = r->broker;
+        const struct state *state = broker_metadata(b)->state;
+        const struct node_identity *id = datadir_identity(b->datadir);
+        Drmq__Proto__MetadataResponse answer = DRMQ__PROTO__METADATA_RESPONSE__INIT;
+        _cleanup_(metadata_done) struct metadata m = {};
+        size_t n_topics = q->all ? state->topics.n_nodes : q->n_topic, n_partitions = 0;
+
+        if (q->all)
+                n_partitions = state->topic_partitions.n_nodes;
+        else
+                for (size_t i = 0; i < q->n_topic; i++) {
+                        const struct topic *t = state_topic(state, q->topic[i]);
+
+                        n_partitions += t ? t->n_partitions : 0;
+                }
+        if (n_partitions > FRAME_HEADER_BYTES_MAX / PARTITION_ANSWER_BYTES_MIN) {
+                /* before it takes memory */
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The answer would be too large");
+                return;
+        }
+        if (metadata_init(&m,
+                          n_topics,
+                          n_partitions,
+                          b->n_shards + state->cluster.shards.n_nodes,
+                          state->cluster.nodes.n_nodes) < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        if (q->all)
+                MAP_FOREACH(&state->topics, n) {
+                        const struct topic *t = CONTAINER_OF(n, struct topic, by_name);
+
+                        metadata_add(&m, b, t->name, t, false);
+                }
+        else
+                for (size_t i = 0; i < q->n_topic; i++)
+                        metadata_add(&m,
+                                     b,
+                                     q->topic[i],
+                                     state_topic(state, q->topic[i]),
+                                     q->create && b->auto_create);
+
+        answer.cluster_id.data = (uint8_t *) id->cluster_id;
+        answer.cluster_id.len = sizeof(id->cluster_id);
+        answer.node_id = id->node_id;
+        answer.topic = m.topic_pointers;
+        answer.n_topic = m.n_topics;
+        metadata_fill_cluster(&m, b, &answer);
+        answer.is_current =
+                r->awaited & AWAITED_METADATA && shard_knows_its_end(broker_metadata(b));
+        request_answer(r, &answer, NULL, 0, NULL, 0);
+}
+
+/* Changes: what each request means, written as operations of one entry */
+
+static uint32_t partitions_asked(const struct broker *b, uint32_t n) {
+        return n == 0 ? b->default_partitions : n;
+}
+
+static enum drmq_error
+judge_create(const struct state *state, const char *name, uint32_t n_partitions, bool if_missing) {
+        if (!topic_name_is_valid(name))
+                return DRMQ_ERROR_INVALID_NAME;
+        if (n_partitions == 0 || n_partitions > PARTITIONS_PER_TOPIC_MAX)
+                return DRMQ_ERROR_INVALID_ARGUMENT;
+        if (state_topic(state, name))
+                return if_missing ? DRMQ_ERROR_NONE : DRMQ_ERROR_TOPIC_EXISTS;
+        return DRMQ_ERROR_NONE;
+}
+
+static void write_op(struct change *c, struct byte_writer *w, enum admin_op op, const char *name) {
+        c->op = op;
+        if (c->n_topics < TRACED_MAX)
+                c->names[c->n_topics] = name;
+        c->n_topics++;
+        byte_writer_u8(w, (uint8_t) op);
+        byte_writer_string(w, name);
+}
+
+/* The shards of new partitions: those of @with, number by number, else spread. */
+static void write_partitions(struct change *c,
+                             struct byte_writer *w,
+                             const char *name,
+                             const struct topic *with,
+                             uint32_t first,
+                             uint32_t n_partitions,
+                             uint64_t first_id) {
+        const bool is_new = first == 0;
+
+        if (plan_spread_is_single(c->spread)) {
+                write_op(c, w, is_new ? ADMIN_TOPIC_CREATE : ADMIN_TOPIC_EXTEND, name);
+                byte_writer_uleb(w, n_partitions);
+                byte_writer_uleb(w, first_id);
+                return;
+        }
+        write_op(c, w, is_new ? ADMIN_TOPIC_CREATE_ON : ADMIN_TOPIC_EXTEND_ON, name);
+        byte_writer_uleb(w, n_partitions);
+        byte_writer_uleb(w, first_id);
+        byte_writer_uleb(w, n_partitions - first);
+        for (uint32_t i = first; i < n_partitions; i++)
+                byte_writer_uleb(w, with ? plan_shard_with(with, i) : plan_spread_next(c->spread));
+}
+
+static void write_create(struct change *c,
+                         struct byte_writer *w,
+                         const char *name,
+                         const struct topic *with,
+                         uint32_t n_partitions,
+                         uint64_t *next_id) {
+        write_partitions(c, w, name, with, /* first= */ 0, n_partitions, *next_id);
+        *next_id += n_partitions;
+}
+
+static int name_pointer_compare(const void *a, const void *b) {
+        return strcmp(*(const char *const *) a, *(const char *const *) b);
+}
+
+/* Whether a name occurs twice: one entry may make a topic only once. */
+static int names_repeat(char *const *names, size_t n) {
+        _cleanup_(mem_freep) const char **sorted = new (const char *, n + 1);
+
+        if (!sorted)
+                return -ENOMEM;
+
+        for (size_t i = 0; i < n; i++)
+                sorted[i] = names[i];
+        qsort(sorted, n, sizeof(sorted[0]), name_pointer_compare);
+        for (size_t i = 1; i < n; i++)
+                if (streq(sorted[i - 1], sorted[i]))
+                        return 1;
+        return 0;
+}
+
+/* The id behind all that a shard knows. */
+static uint64_t next_known_id(const struct shard *s) {
+        const struct map_node *p = map_last(&s->state->partitions),
+                              *q = map_last(&s->state->positions);
+        uint64_t next_id = 0;
+
+        if (p)
+                next_id = CONTAINER_OF(p, struct partition, by_id)->id + 1;
+        if (q)
+                next_id = MAX(next_id, CONTAINER_OF(q, struct position, by_key)->partition_id + 1);
+        return next_id;
+}
+
+/* I1. Where shard 0's log has lost its end, ids that it had given may be known to data shards only:
+ * they are never given again. */
+static uint64_t next_partition_id(const struct broker *b) {
+        uint64_t next_id = broker_metadata(b)->state->next_partition_id;
+
+        for (size_t i = 0; i < b->n_shards; i++)
+                next_id = MAX(next_id, next_known_id(b->shards[i]));
+        return next_id;
+}
+
+static bool topic_is_on(const struct topic *t, uint64_t shard) {
+        for (uint32_t i = 0; i < t->n_partitions; i++)
+                if (t->partitions[i]->shard == shard)
+                        return true;
+        return false;
+}
+
+/* How many partitions @t needs to have one on each shard of @with, which those that come are laid with;
+ * as many as it has: it has them. */
+static uint32_t partitions_to_reach(const struct topic *t, const struct topic *with) {
+        uint32_t n = t->n_partitions;
+
+        for (uint32_t i = 0; i < with->n_partitions; i++) {
+                const uint32_t number = t->n_partitions + i;
+
+                if (!topic_is_on(t, plan_shard_with(with, number)))
+                        n = number + 1;
+        }
+        return MIN(n, PARTITIONS_PER_TOPIC_MAX);
+}
+
+/* A topic that is there takes dead letters from all shards of the one that they come from; its messages
+ * have no place by their key, so that it may grow. Return: how many partitions are new. */
+static uint32_t change_reach(struct change *c,
+                             struct byte_writer *w,
+                             const struct topic *t,
+                             const struct topic *with,
+                             uint64_t next_id,
+                             uint64_t n_new,
+                             enum drmq_error *error) {
+        uint32_t n;
+
+        if (!with || strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
+                return 0;
+        n = partitions_to_reach(t, with);
+        if (!has_room(c->broker, n_new + n - t->n_partitions)) {
+                *error = DRMQ_ERROR_TOO_MANY;
+                return 0;
+        }
+        if (n == t->n_partitions)
+                return 0;
+        write_partitions(c, w, t->name, with, t->n_partitions, n, next_id);
+        return n - t->n_partitions;
+}
+
+static void change_create(struct change *c, struct byte_writer *w) {
+        const Drmq__Proto__TopicCreateRequest *q = c->message;
+        const struct state *state = broker_metadata(c->broker)->state;
+        uint64_t next_id = next_partition_id(c->broker), n_new = 0;
+
+        for (size_t i = 0; i < q->n_topic; i++) {
+                const char *with_name = q->topic[i]->with;
+                const struct topic *with = with_name[0] ? state_topic(state, with_name) : NULL;
+                const struct topic *t = state_topic(state, q->topic[i]->name);
+                uint32_t n = partitions_asked(c->broker, q->topic[i]->partitions);
+
+                c->errors[i] = judge_create(state, q->topic[i]->name, n, q->topic[i]->if_missing);
+                if (c->errors[i] != DRMQ_ERROR_NONE)
+                        continue;
+                if (t) {
+                        n = change_reach(c, w, t, with, next_id, n_new, &c->errors[i]);
+                        next_id += n;
+                        n_new += n;
+                        continue;
+                }
+                if (with_name[0] && !with)
+                        c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
+                else if (n_new + n > PARTITIONS_PER_REQUEST_MAX)
+                        c->errors[i] = DRMQ_ERROR_TOO_LARGE;
+                else if (!has_room(c->broker, n_new + n))
+                        c->errors[i] = DRMQ_ERROR_TOO_MANY;
+                else {
+                        write_create(c, w, q->topic[i]->name, with, n, &next_id);
+                        n_new += n;
+                }
+        }
+}
+
+static void change_create_missing(struct change *c, struct byte_writer *w) {
+        const Drmq__Proto__MetadataRequest *q = c->message;
+        const struct state *state = broker_metadata(c->broker)->state;
+        uint64_t next_id = next_partition_id(c->broker), n_new = 0;
+        const uint32_t n = c->broker->default_partitions;
+
+        for (size_t i = 0; i < q->n_topic; i++)
+                if (topic_name_is_valid(q->topic[i]) && !state_topic(state, q->topic[i]) &&
+                    has_room(c->broker, n_new + n)) {
+                        write_create(c, w, q->topic[i], /* with= */ NULL, n, &next_id);
+                        n_new += n;
+                }
+}
+
+static void change_alter(struct change *c, struct byte_writer *w) {
+        const Drmq__Proto__TopicAlterRequest *q = c->message;
+        const struct state *state = broker_metadata(c->broker)->state;
+        const struct topic *t = state_topic(state, q->name);
+
+        if (!t)
+                c->errors[0] = DRMQ_ERROR_UNKNOWN_TOPIC;
+        else if (q->partitions < t->n_partitions || q->partitions > PARTITIONS_PER_TOPIC_MAX)
+                c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
+        else if (!has_room(c->broker, q->partitions - t->n_partitions))
+                c->errors[0] = DRMQ_ERROR_TOO_MANY;
+        else if (q->partitions > t->n_partitions) {
+                write_partitions(c,
+                                 w,
+                                 q->name,
+                                 /* with= */ NULL,
+                                 t->n_partitions,
+                                 q->partitions,
+                                 next_partition_id(c->broker));
+        }
+}
+
+static void change_delete(struct change *c, struct byte_writer *w) {
+        const Drmq__Proto__TopicDeleteRequest *q = c->message;
+        const struct state *state = broker_metadata(c->broker)->state;
+
+        for (size_t i = 0; i < q->n_name; i++) {
+                const struct topic *t = state_topic(state, q->name[i]);
+
+                if (!t) {
+                        c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
+                        continue;
+                }
+                if (!grow(c->dropped, c->n_dropped_allocated, c->n_dropped + t->n_partitions)) {
+                        c->errors[i] = DRMQ_ERROR_NO_MEMORY;
+                        continue;
+                }
+                for (uint32_t k = 0; k < t->n_partitions; k++)
+                        c->dropped[c->n_dropped++] = (struct dropped){
+                                .id = t->partitions[k]->id,
+                                .shard = t->partitions[k]->shard,
+                        };
+                write_op(c, w, ADMIN_TOPIC_DELETE, q->name[i]);
+        }
+}
+
+/* Answers */
+
+static void fill_result(struct change *c,
+                        size_t i,
+                        const char *name,
+                        Drmq__Proto__TopicResult *result,
+                        Drmq__Proto__Error *e) {
+        drmq__proto__topic_result__init(result);
+        result->name = (char *) name;
+        if (c->errors[i] != DRMQ_ERROR_NONE) {
+                error_init(e, c->broker, c->errors[i], (char *) error_words(c->errors[i]));
+                metrics_count_error(&c->broker->metrics, c->errors[i]);
+                result->error = e;
+        }
+}
+
+static void answer_results(struct change *c) {
+        _cleanup_(mem_freep) Drmq__Proto__TopicResult *results =
+                new (Drmq__Proto__TopicResult, c->n_errors + 1);
+        _cleanup_(mem_freep) Drmq__Proto__TopicResult **pointers =
+                new (Drmq__Proto__TopicResult *, c->n_errors + 1);
+        _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, c->n_errors + 1);
+        struct request *r = TAKE_PTR(c->request);
+
+        if (!results || !pointers || !errors) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        for (size_t i = 0; i < c->n_errors; i++) {
+                const char *name =
+                        r->type == FRAME_TOPIC_CREATE
+                                ? ((Drmq__Proto__TopicCreateRequest *) c->message)->topic[i]->name
+                                : ((Drmq__Proto__TopicDeleteRequest *) c->message)->name[i];
+
+                fill_result(c, i, name, results + i, errors + i);
+                pointers[i] = results + i;
+        }
+        if (r->type == FRAME_TOPIC_CREATE) {
+                Drmq__Proto__TopicCreateResponse answer = DRMQ__PROTO__TOPIC_CREATE_RESPONSE__INIT;
+
+                answer.topic = pointers;
+                answer.n_topic = c->n_errors;
+                request_answer(r, &answer, NULL, 0, NULL, 0);
+        } else {
+                Drmq__Proto__TopicDeleteResponse answer = DRMQ__PROTO__TOPIC_DELETE_RESPONSE__INIT;
+
+                answer.topic = pointers;
+                answer.n_topic = c->n_errors;
+                request_answer(r, &answer, NULL, 0, NULL, 0);
+        }
+}
+
+static void answer_alter(struct change *c) {
+        Drmq__Proto__TopicAlterResponse answer = DRMQ__PROTO__TOPIC_ALTER_RESPONSE__INIT;
+        const Drmq__Proto__TopicAlterRequest *q = c->message;
+        struct request *r = TAKE_PTR(c->request);
+
+        if (c->errors[0] == DRMQ_ERROR_NONE)
+                request_answer(r, &answer, NULL, 0, NULL, 0);
+        else
+                request_fail(r,
+                             c->errors[0],
+                             "Cannot give topic \"%.249s\" %" PRIu32 " partitions: %s",
+                             q->name,
+                             q->partitions,
+                             c->errors[0] == DRMQ_ERROR_INVALID_ARGUMENT
+                                     ? "their number can only grow, up to 10000"
+                                     : error_words(c->errors[0]));
+}
+
+/* Names what was asked for, however often it is said; 0: it does not say. */
+static uint64_t change_call(const struct change *c) {
+        switch (c->request->type) {
+        case FRAME_TOPIC_CREATE:
+                return ((const Drmq__Proto__TopicCreateRequest *) c->message)->call;
+        case FRAME_TOPIC_DELETE:
+                return ((const Drmq__Proto__TopicDeleteRequest *) c->message)->call;
+        case FRAME_TOPIC_ALTER:
+                return ((const Drmq__Proto__TopicAlterRequest *) c->message)->call;
+        default:
+                return 0;
+        }
+}
+
+/* What was refused is refused again; what was made or deleted since the rest was done stays as it is. */
+static void change_repeat(struct change *c) {
+        const struct state *state = broker_metadata(c->broker)->state;
+        const Drmq__Proto__TopicCreateRequest *q = c->message;
+
+        for (size_t i = 0; i < c->n_errors; i++) {
+                const bool is_there = c->request->type == FRAME_TOPIC_CREATE
+                                              ? state_topic(state, q->topic[i]->name) != NULL
+                                              : c->request->type == FRAME_TOPIC_ALTER;
+
+                if (c->errors[i] == DRMQ_ERROR_NONE && !is_there)
+                        c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
+        }
+}
+
+/* @error: why nothing of it is in the log. */
+static void change_answer(struct change *c, int error) {
+        enum drmq_error code;
+
+        if (!c->request)
+                return;
+        if (error == -ESTALE) {
+                /* Who asks again is to know that it may be in the log. */
+                request_fail_of(
+                        TAKE_PTR(c->request),
+                        SHARD_METADATA,
+                        DRMQ_ERROR_TIMED_OUT,
+                        "This node does not lead any more: the topics may have been changed");
+                return;
+        }
+        if (error < 0) {
+                code = broker_outcome(broker_metadata(c->broker), error);
+                request_fail_of(TAKE_PTR(c->request),
+                                SHARD_METADATA,
+                                code,
+                                "Topics were not changed: %s",
+                                drmq_error_text(code));
+                return;
+        }
+
+        switch (c->request->type) {
+        case FRAME_METADATA:
+                metadata_answer(TAKE_PTR(c->request), c->message);
+                return;
+        case FRAME_TOPIC_ALTER:
+                answer_alter(c);
+                return;
+        default:
+                answer_results(c);
+        }
+}
+
+/* One after the other */
+
+/* A topic that is gone takes its partitions with it, on their shard. Where that cannot be proposed
+ * now the next start does it (topics_reconcile()). */
+static int drop_partitions(struct shard *s, const uint64_t *ids, size_t n) {
+        _cleanup_(proposal_freep) struct proposal *p = NULL;
+        struct byte_writer w;
+        int r;
+
+        if (n == 0 || !shard_is_writable(s))
+                return 0;
+
+        p = proposal_new(ENTRY_ADMIN, 0);
+        if (!p)
+                return -ENOMEM;
+
+        byte_writer_init(&w, ENTRY_BYTES_MAX / 2);
+        for (size_t i = 0; i < n; i++) {
+                byte_writer_u8(&w, ADMIN_PARTITION_DROP);
+                byte_writer_uleb(&w, ids[i]);
+        }
+        r = proposal_take_body(p, &w);
+        if (r < 0)
+                return r;
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), NULL, NULL);
+        return 0;
+}
+
+static int reconcile_shard(struct broker *b, struct shard *s) {
+        const struct state *metadata = broker_metadata(b)->state;
+        _cleanup_(mem_freep) uint64_t *ids = NULL;
+        size_t n = 0, n_allocated = 0;
+
+        if (next_known_id(s) > metadata->next_partition_id && shard_is_alone(broker_metadata(b))) {
+                trace(b->tracer,
+                      LOG_ERR,
+                      DRMQ_MESSAGE_CORRUPTION_FOUND,
+                      FIELDS(FIELD_SHARD(s->number)),
+                      "Shard %" PRIu64
+                      " holds partitions that shard %u does not know to have given: its log has lost "
+                      "its end; they are kept, as topics lost.ID",
+                      s->number,
+                      SHARD_METADATA);
+                return 0;
+        }
+
+        MAP_FOREACH(&s->state->partitions, i) {
+                uint64_t id = CONTAINER_OF(i, struct partition, by_id)->id;
+
+                /* What was given later than what is known here is none of this. */
+                if (state_topic_partition(metadata, id) || id >= metadata->next_partition_id ||
+                    id == PARTITION_OUTCOMES)
+                        continue;
+                if (!grow(ids, n_allocated, n + 1))
+                        return -ENOMEM;
+                ids[n++] = id;
+        }
+        /* A group may have a position where nothing was ever sent. */
+        MAP_FOREACH(&s->state->positions, i) {
+                uint64_t id = CONTAINER_OF(i, struct position, by_key)->partition_id;
+
+                if (state_topic_partition(metadata, id) || id >= metadata->next_partition_id ||
+                    state_partition(s->state, id) || (n > 0 && ids[n - 1] == id))
+                        continue;
+                if (!grow(ids, n_allocated, n + 1))
+                        return -ENOMEM;
+                ids[n++] = id;
+        }
+
+        return drop_partitions(s, ids, n);
+}
+
+/* Ids are given one after the other, and never again: so many are not there any more. Others that were
+ * passed over do no harm. */
+static uint64_t count_gone(const struct broker *b) {
+        const struct state *metadata = broker_metadata_state(b);
+
+        return metadata->next_partition_id - metadata->topic_partitions.n_nodes;
+}
+
+static void change_on_done(struct waiter *w, int error);
+
+/* What shard 0 does not know to have given has a topic from now on: once it gives ids again, nothing would tell
+ * it from what was deleted. */
+static int name_lost(struct broker *b) {
+        struct shard *metadata = broker_metadata(b);
+        _cleanup_(proposal_freep) struct proposal *p = NULL;
+        _cleanup_(change_freep) struct change *c = NULL;
+        struct byte_writer w;
+        int r;
+
+        if (b->topics_are_changing || !shard_is_alone(metadata) || !shard_is_writable(metadata))
+                return 0;
+
+        byte_writer_init(&w, ENTRY_BYTES_MAX / 2);
+        for (size_t i = 1; i < b->n_shards; i++)
+                MAP_FOREACH(&b->shards[i]->state->partitions, n) {
+                        const uint64_t id = CONTAINER_OF(n, struct partition, by_id)->id;
+
+                        if (id < metadata->state->next_partition_id)
+                                continue;
+                        state_write_lost(metadata->state, id, b->shards[i]->number, &w);
+                }
+        if (w.size == 0)
+                return byte_writer_result(&w);
+
+        p = proposal_new(ENTRY_ADMIN, 0);
+        c = new0(struct change, 1);
+        if (c)
+                list_init(&c->link);
+        r = p && c ? proposal_take_body(p, &w) : -ENOMEM;
+        byte_writer_done(&w);
+        if (r < 0)
+                return r;
+
+        c->broker = b;
+        b->topics_are_changing = true; /* I1 */
+        shard_propose(metadata,
+                      TAKE_PTR(p),
+                      shard_append_time_ms(metadata),
+                      &TAKE_PTR(c)->waiter,
+                      change_on_done);
+        return 0;
+}
+
+int topics_reconcile(struct broker *b) {
+        const struct shard *metadata = broker_metadata(b);
+        int r = 0;
+
+        if (!metadata->raft || !shard_knows_its_end(metadata))
+                /* it does not know what it has lost: nothing is gone for not being named */
+                return 0;
+
+        b->n_partitions_gone = count_gone(b);
+
+        for (size_t i = 1; r >= 0 && i < b->n_shards; i++)
+                if (shard_is_writable(b->shards[i]))
+                        r = reconcile_shard(b, b->shards[i]);
+        return r < 0 ? r : name_lost(b);
+}
+
+void topics_settle(struct broker *b) {
+        if (b->stage != BROKER_SERVING || b->n_shards == 0 || count_gone(b) == b->n_partitions_gone)
+                return;
+
+        /* Topics were deleted, perhaps through another node: who leads their partitions drops them. */
+        (void) topics_reconcile(b); /* or when it leads the next time */
+        b->n_partitions_gone = count_gone(b);
+}
+
+/* What was on deleted topics goes from its shards, as far as they are led from here. */
+static void change_drop_partitions(struct change *c) {
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, c->n_dropped + 1);
+
+        for (size_t i = 0; i < c->n_dropped; i++)
+                metrics_forget(&c->broker->metrics, c->dropped[i].id);
+        for (size_t i = 1; ids && i < c->broker->n_shards; i++) {
+                struct shard *s = c->broker->shards[i];
+                size_t n = 0;
+
+                for (size_t k = 0; k < c->n_dropped; k++)
+                        if (c->dropped[k].shard == s->number)
+                                ids[n++] = c->dropped[k].id;
+                (void) drop_partitions(s, ids, n); /* or the next start */
+        }
+}
+
+static bool is_extension(enum admin_op op) {
+        return op == ADMIN_TOPIC_EXTEND || op == ADMIN_TOPIC_EXTEND_ON;
+}
+
+static void change_trace(const struct change *c) {
+        const struct state *state = broker_metadata(c->broker)->state;
+        const char *id = c->op == ADMIN_TOPIC_DELETE ? DRMQ_MESSAGE_TOPIC_DELETED
+                         : is_extension(c->op)       ? DRMQ_MESSAGE_TOPIC_EXTENDED
+                                                     : DRMQ_MESSAGE_TOPIC_CREATED;
+
+        for (size_t i = 0; i < MIN(c->n_topics, TRACED_MAX); i++) {
+                const struct topic *t = state_topic(state, c->names[i]);
+
+                if (!t)
+                        trace(c->broker->tracer,
+                              LOG_INFO,
+                              id,
+                              FIELDS(FIELD_TOPIC(c->names[i])),
+                              "Topic %s was deleted",
+                              c->names[i]);
+                else
+                        trace(c->broker->tracer,
+                              LOG_INFO,
+                              id,
+                              FIELDS(FIELD_TOPIC(c->names[i])),
+                              "Topic %s was %s: partitions 0 to %" PRIu32,
+                              c->names[i],
+                              is_extension(c->op) ? "extended" : "created",
+                              t->n_partitions - 1);
+        }
+        if (c->n_topics > TRACED_MAX)
+                trace(c->broker->tracer,
+                      LOG_INFO,
+                      id,
+                      NULL,
+                      "The same happened to %zu more topics by one request",
+                      c->n_topics - TRACED_MAX);
+}
+
+static void change_on_done(struct waiter *w, int error) {
+        struct change *c = CONTAINER_OF(w, struct change, waiter);
+        struct broker *b = c->broker;
+
+        if (error >= 0) {
+                change_trace(c);
+                change_drop_partitions(c);
+                b->n_partitions_gone = count_gone(b);
+        }
+        change_answer(c, error);
+        change_free(c);
+        b->topics_are_changing = false;
+        changes_go_on(b);
+}
+
+/* What nobody can lead now takes no new partitions: their messages would wait with it. */
+static int change_spread(struct change *c) {
+        const struct state *metadata = broker_metadata_state(c->broker);
+        int r;
+
+        r = plan_spread_new(metadata, &c->spread);
+        if (r < 0)
+                return r;
+
+        MAP_FOREACH(&metadata->cluster.shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (!decide_is_up(c->broker, s))
+                        plan_spread_avoid(c->spread, s->number);
+        }
+        return 0;
+}
+
+static void change_go(struct change *c) {
+        _cleanup_(proposal_freep) struct proposal *p = NULL;
+        struct broker *b = c->broker;
+        struct shard *s = broker_metadata(b);
+        const bool is_repeated = state_has_done(s->state, change_call(c));
+        struct byte_writer w;
+
+        p = proposal_new(ENTRY_ADMIN, 0);
+        byte_writer_init(&w, ENTRY_BYTES_MAX / 2);
+        if (change_spread(c) < 0) {
+                change_answer(c, -ENOMEM);
+                change_free(c);
+                return;
+        }
+        switch (c->request->type) {
+        case FRAME_METADATA:
+                change_create_missing(c, &w);
+                break;
+        case FRAME_TOPIC_CREATE:
+                change_create(c, &w);
+                break;
+        case FRAME_TOPIC_ALTER:
+                change_alter(c, &w);
+                break;
+        default:
+                change_delete(c, &w);
+        }
+
+        if (is_repeated)
+                change_repeat(c);
+        else if (broker_logs_call(b, change_call(c)))
+                state_write_call(&w, change_call(c)); /* also where nothing is to be changed */
+        if (!p || w.failed || w.size == 0 || is_repeated) {
+                change_answer(c, !p || w.failed ? -ENOMEM : 0);
+                byte_writer_done(&w);
+                change_free(c);
+                return;
+        }
+
+        (void) proposal_take_body(p, &w); /* it has not failed */
+        b->topics_are_changing = true;    /* I1 */
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &c->waiter, change_on_done);
+}
+
+/* One that ends at once, as all do where another node leads, is no reason to go on from within it: as many
+ * may wait as the stack is not deep. */
+static void changes_go_on(struct broker *b) {
+        struct change *c;
+
+        if (b->topic_changes_go_on)
+                return; /* who is above goes on with it */
+
+        b->topic_changes_go_on = true;
+        while (!b->topics_are_changing &&
+               (c = list_pop(&b->topic_changes, struct change, link)) != NULL)
+                change_go(c);
+        b->topic_changes_go_on = false;
+}
+
+static void change_begin(struct request *r, void *message, size_t n_topics, char *const *names) {
+        _cleanup_(change_freep) struct change *c = NULL;
+        enum drmq_error refusal = broker_refusal(r->broker, broker_metadata(r->broker));
+        struct broker *b = r->broker;
+        int k;
+
+        if (refusal != DRMQ_ERROR_NONE) {
+                message_free(message);
+                request_fail_of(r,
+                                SHARD_METADATA,
+                                refusal,
+                                "Cannot change topics: %s",
+                                drmq_error_text(refusal));
+                return;
+        }
+        if (n_topics == 0 || n_topics > TOPICS_PER_REQUEST_MAX) {
+                message_free(message);
+                request_fail(r,
+                             DRMQ_ERROR_TOO_LARGE,
+                             "A request may name 1 to %u topics",
+                             TOPICS_PER_REQUEST_MAX);
+                return;
+        }
+
+        k = names ? names_repeat(names, n_topics) : 0;
+        if (k > 0) {
+                message_free(message);
+                request_fail(
+                        r, DRMQ_ERROR_INVALID_ARGUMENT, "A topic is named twice in one request");
+                return;
+        }
+
+        c = new0(struct change, 1);
+        if (c) {
+                list_init(&c->link);
+                c->errors = new0(enum drmq_error, n_topics);
+        }
+        if (k < 0 || !c || !c->errors) {
+                message_free(message);
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        c->request = r;
+        c->broker = b;
+        c->message = message;
+        c->n_errors = n_topics;
+        list_append(&b->topic_changes, &c->link);
+        TAKE_PTR(c);
+        changes_go_on(b);
+}
+
+void handle_metadata(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__MetadataRequest *q = NULL;
+        const struct state *state = broker_metadata(r->broker)->state;
+        bool is_missing = false;
+
+        if (!request_unpack(r, &drmq__proto__metadata_request__descriptor, (void **) &q))
+                return;
+
+        if (q->current && request_await_news(r, handle_metadata))
+                return;
+        for (size_t i = 0; i < q->n_topic; i++)
+                is_missing = is_missing ||
+                             (topic_name_is_valid(q->topic[i]) && !state_topic(state, q->topic[i]));
+        if (is_missing && request_await_metadata(r, handle_metadata))
+                return;
+        if (q->create && is_missing && r->broker->auto_create) {
+                char *const *names = q->topic;
+                size_t n = q->n_topic;
+
+                change_begin(r, TAKE_PTR(q), n, names);
+        } else
+                metadata_answer(r, q);
+}
+
+void handle_topic_create(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__TopicCreateRequest *q = NULL;
+        _cleanup_(mem_freep) char **names = NULL;
+        size_t n;
+
+        if (request_await_lead(r, handle_topic_create))
+                return;
+        if (!request_unpack(r, &drmq__proto__topic_create_request__descriptor, (void **) &q))
+                return;
+
+        n = q->n_topic;
+        names = new (char *, n + 1);
+        if (!names) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        for (size_t i = 0; i < n; i++)
+                names[i] = q->topic[i]->name;
+        change_begin(r, TAKE_PTR(q), n, names);
+}
+
+int topics_make(struct broker *b, const char *name, uint32_t n_partitions, const char *with) {
+        const struct state *metadata = broker_metadata(b)->state;
+        const struct topic *t = state_topic(metadata, name), *source = state_topic(metadata, with);
+        Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
+        Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &topic };
+        struct byte_writer w;
+        struct request *r;
+        void *message;
+        int k;
+
+        if (!has_room(b, t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
+                return -ENOSPC;
+
+        topic.name = (char *) name;
+        topic.partitions = n_partitions;
+        topic.if_missing = true;
+        topic.with = (char *) with;
+        q.topic = topics;
+        q.n_topic = 1;
+        byte_writer_init(&w, FRAME_HEADER_BYTES_MAX);
+        k = message_pack(&q, &w);
+        if (k >= 0)
+                k = message_unpack(&drmq__proto__topic_create_request__descriptor,
+                                   (struct slice){ .data = w.data, .size = w.size },
+                                   &message);
+        byte_writer_done(&w);
+        if (k < 0)
+                return k;
+
+        /* As if the client had gone: nobody is answered. */
+        r = new0(struct request, 1);
+        if (!r) {
+                message_free(message);
+                return -ENOMEM;
+        }
+        list_init(&r->link);
+        r->broker = b;
+        r->type = FRAME_TOPIC_CREATE;
+        r->budget = &b->small_requests;
+        change_begin(r, message, 1, NULL);
+        return 0;
+}
+
+void handle_topic_alter(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__TopicAlterRequest *q = NULL;
+
+        if (request_await_lead(r, handle_topic_alter))
+                return;
+        if (!request_unpack(r, &drmq__proto__topic_alter_request__descriptor, (void **) &q))
+                return;
+
+        change_begin(r, TAKE_PTR(q), 1, NULL);
+}
+
+void handle_topic_delete(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__TopicDeleteRequest *q = NULL;
+        char *const *names;
+        size_t n;
+
+        if (request_await_lead(r, handle_topic_delete))
+                return;
+        if (!request_unpack(r, &drmq__proto__topic_delete_request__descriptor, (void **) &q))
+                return;
+
+        names = q->name;
+        n = q->n_name;
+        change_begin(r, TAKE_PTR(q), n, names);
+}
+
+void topics_free_all(struct broker *b) {
+        LIST_FOREACH(&b->topic_changes, c, struct change, link) {
+                request_drop(c->request);
+                change_free(c);
+        }
+}
