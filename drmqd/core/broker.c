@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A broker's life: directory, shards, connections; start and stop. What requests mean is in the
- * files that core.h lists.
+ * folders below this one.
  *
  *  I1  Clients are served once every shard is recovered, and those that nobody else votes in lead,
  *      and have applied all that is committed.
@@ -14,9 +14,18 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/front/http-conn.h"
+#include "drmqd/core/front/native.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/peering.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/ship.h"
+#include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/service.h"
 #include "log/recovery.h"
 
 /* Answers that a client does not take at a stop are given up after this. */
@@ -65,157 +74,6 @@ void broker_config_init(struct broker_config *c) {
         };
 }
 
-void error_init(Drmq__Proto__Error *e,
-                const struct broker *b,
-                enum drmq_error code,
-                const char *text) {
-        drmq__proto__error__init(e);
-        e->code = code;
-        e->retriable = drmq_error_is_retriable(code);
-        e->text = (char *) text;
-        e->node_id = datadir_identity(b->datadir)->node_id;
-}
-
-uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_address) {
-        const struct shard *s = broker_find_shard(b, shard);
-        const struct cluster *c = &broker_metadata_state(b)->cluster;
-        uint64_t leader = s && s->raft ? raft_leader(s->raft) : 0, ask = leader;
-        const struct cluster_shard *placement;
-        const struct cluster_node *node;
-
-        if (!s) {
-                placement = cluster_shard(c, shard);
-                ask = placement && placement->n_nodes > 0 ? placement->nodes[0] : 0;
-        }
-        node = ask != 0 ? cluster_node(c, ask) : NULL;
-        *ret_address = ask == b->shard_config.node_id ? b->advertise
-                       : node && node->address[0]     ? node->address
-                                                      : NULL;
-        return leader;
-}
-
-void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t shard) {
-        const struct shard *s = broker_find_shard(b, shard);
-        const char *address;
-
-        if (e->code != DRMQ_ERROR_NOT_LEADER && e->code != DRMQ_ERROR_NO_QUORUM)
-                return;
-
-        e->shard = shard;
-        e->leader_node_id = broker_leader(b, shard, &address);
-        e->leader_term = s && s->raft ? raft_term(s->raft) : 0;
-        if (address && e->code == DRMQ_ERROR_NOT_LEADER)
-                e->leader = (char *) address;
-}
-
-/* Where a shard is, or would be, in broker.shards. */
-static size_t broker_shard_place(const struct broker *b, uint64_t number) {
-        size_t from = 0, to = b->n_shards;
-
-        while (from < to) {
-                size_t middle = from + (to - from) / 2;
-
-                if (b->shards[middle]->number < number)
-                        from = middle + 1;
-                else
-                        to = middle;
-        }
-        return from;
-}
-
-struct shard *broker_find_shard(const struct broker *b, uint64_t number) {
-        size_t i = broker_shard_place(b, number);
-
-        return i < b->n_shards && b->shards[i]->number == number ? b->shards[i] : NULL;
-}
-
-struct shard *broker_metadata(const struct broker *b) {
-        assert(b->n_shards > 0);
-        assert(b->shards[0]->number == SHARD_METADATA);
-        return b->shards[0];
-}
-
-const struct state *broker_metadata_state(const struct broker *b) {
-        return b->n_shards > 0 ? broker_metadata(b)->state : b->no_state;
-}
-
-uint64_t broker_shard_number(const struct broker *b, uint64_t partition_id) {
-        const struct topic_partition *tp =
-                state_topic_partition(broker_metadata(b)->state, partition_id);
-
-        return tp ? tp->shard : 0;
-}
-
-enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, struct shard **ret) {
-        const struct topic_partition *tp =
-                state_topic_partition(broker_metadata(b)->state, partition_id);
-        struct shard *s;
-
-        if (!tp)
-                return DRMQ_ERROR_UNKNOWN_PARTITION;
-        s = broker_find_shard(b, tp->shard);
-        if (!s)
-                return DRMQ_ERROR_NOT_LEADER;
-
-        *ret = s;
-        return DRMQ_ERROR_NONE;
-}
-
-enum drmq_error broker_refusal(const struct broker *b, const struct shard *s) {
-        if (b->stage == BROKER_FAILED || s->has_failed)
-                return DRMQ_ERROR_INTERNAL;
-        if (b->stage != BROKER_SERVING)
-                return s->raft && !shard_is_leader(s) && raft_leader(s->raft) != 0
-                               ? DRMQ_ERROR_NOT_LEADER
-                               : DRMQ_ERROR_STOPPING;
-        if (!s->raft)
-                return DRMQ_ERROR_NOT_WRITABLE;
-        if (shard_is_writable(s))
-                return DRMQ_ERROR_NONE;
-        return s->has_lost_quorum ? DRMQ_ERROR_NO_QUORUM : DRMQ_ERROR_NOT_LEADER;
-}
-
-enum drmq_error
-broker_unreadable(const struct broker *b, uint64_t partition_id, const struct log_read *read) {
-        usec_t begun_usec = io_now(b->io);
-        uint64_t index = 0, next_good_offset;
-        struct shard *s;
-        enum drmq_error error = broker_route(b, partition_id, &s);
-
-        if (error != DRMQ_ERROR_NONE)
-                return error;
-        if (read) {
-                log_read_damage(read, &index, &next_good_offset);
-                begun_usec = log_read_begun_usec(read);
-        }
-        if (!shard_on_unreadable(s, index, begun_usec))
-                return DRMQ_ERROR_DAMAGED;
-        return shard_is_leader(s) ? DRMQ_ERROR_BUSY : DRMQ_ERROR_NOT_LEADER;
-}
-
-enum drmq_error broker_outcome(const struct shard *s, int error) {
-        return error == -ESTALE && s->has_lost_quorum ? DRMQ_ERROR_NO_QUORUM
-                                                      : drmq_error_from_errno(error);
-}
-
-bool broker_logs_call(const struct broker *b, uint64_t call) {
-        return call != 0 && broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_CALLS;
-}
-
-void partition_bounds(const struct broker *b,
-                      uint64_t partition_id,
-                      uint64_t *ret_first,
-                      uint64_t *ret_next) {
-        const struct partition *p = NULL;
-        struct shard *s;
-
-        if (broker_route(b, partition_id, &s) == DRMQ_ERROR_NONE)
-                p = state_partition(s->state, partition_id);
-
-        *ret_first = p ? p->first_offset : 0;
-        *ret_next = p ? p->next_offset : 0;
-}
-
 /* Stopping (I2) */
 
 static void broker_close_conns(struct broker *b) {
@@ -230,29 +88,6 @@ static bool broker_has_unwritten(const struct broker *b) {
                 if (c->out.n_bytes > 0)
                         return true;
         return false;
-}
-
-/* A request that waits for the hand-over. The request is freed by its handler, also where its client
- * has gone. */
-struct held {
-        struct list link; /* broker.held */
-        struct request *request;
-        void (*handler)(struct request *r);
-};
-
-bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r)) {
-        struct held *h;
-
-        if (b->stage != BROKER_DRAINING || b->has_handed_over)
-                return false;
-        h = new0(struct held, 1);
-        if (!h)
-                return false; /* it is told that the node stops, and looks for itself */
-
-        h->request = r;
-        h->handler = handler;
-        list_append(&b->held, &h->link);
-        return true;
 }
 
 static void broker_release_held(struct broker *b) {
@@ -407,7 +242,7 @@ static bool broker_resume_conns(struct broker *b) {
         return has_resumed;
 }
 
-void broker_settle(struct broker *b) {
+static void on_settle(struct broker *b) {
         struct conn *c;
 
         if (b->stage == BROKER_FAILED)
@@ -466,14 +301,6 @@ static void on_shard_checkpoint(void *userdata, struct shard *s, int error) {
         /* After a failure the next start reads the log instead; who follows always has more. */
         if (b->stage == BROKER_CHECKPOINTING && (error < 0 || !shard_is_leader(s)))
                 s->is_checkpoint_due = false;
-}
-
-void broker_fail(struct broker *b, int error, const char *what) {
-        if (b->stage == BROKER_FAILED)
-                return;
-
-        b->stage = BROKER_FAILED;
-        b->events->on_fatal(b->userdata, error, what);
 }
 
 static void on_shard_fatal(void *userdata, int error, const char *what) {
@@ -647,7 +474,7 @@ static int broker_open_shard(struct broker *b,
         return 0;
 }
 
-int broker_take_shard(struct broker *b, uint64_t number, struct recovered *recovered) {
+static int on_take_shard(struct broker *b, uint64_t number, struct recovered *recovered) {
         _cleanup_(mem_freep) char *what = NULL;
         int r;
 
@@ -659,7 +486,7 @@ int broker_take_shard(struct broker *b, uint64_t number, struct recovered *recov
         return r;
 }
 
-void broker_drop_shard(struct broker *b, struct shard *s) {
+static void on_drop_shard(struct broker *b, struct shard *s) {
         const size_t place = broker_shard_place(b, s->number);
         const uint64_t number = s->number;
 
@@ -702,7 +529,7 @@ static int check_feature_level(const struct broker *b, char **reterr_what) {
         return -EPROTONOSUPPORT;
 }
 
-int broker_open_shards(struct broker *b, char **reterr_what) {
+static int on_open_shards(struct broker *b, char **reterr_what) {
         const uint64_t *shards;
         size_t n_shards;
         int r;
@@ -781,6 +608,31 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         budget_set_limit(&b->polls, config->poll_budget_bytes, config->poll_budget_bytes);
 }
 
+static void on_start_shards(struct broker *b) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                shard_start(b->shards[i]);
+        /* where none of them can lead: it serves what is good */
+        on_shard_ready(b, broker_metadata(b));
+}
+
+static const struct broker_hooks hooks = {
+        .settle = on_settle,
+        .open_shards = on_open_shards,
+        .start_shards = on_start_shards,
+        .take_shard = on_take_shard,
+        .drop_shard = on_drop_shard,
+        .make_topic = topics_make_internal,
+};
+
+static const struct conn_events conn_events = {
+        .on_turn = produce_judge,
+        .on_drained = fetch_on_conn_drained,
+        .on_gone = seats_on_conn_gone,
+        .fetches_wait = fetches_wait,
+};
+
+static const struct conn_protocol *const protocols[] = { &http_protocol, &native_protocol };
+
 int broker_new(struct io *io,
                const struct broker_config *config,
                const struct broker_events *events,
@@ -805,6 +657,9 @@ int broker_new(struct io *io,
         b->tracer = config->tracer;
         b->events = events;
         b->userdata = userdata;
+        b->hooks = &hooks;
+        b->conn_events = &conn_events;
+        b->protocols = protocols;
         b->pid = config->pid;
         b->started_usec = config->started_usec;
         b->stop_timer = (struct io_timer){ .on_timer = broker_on_stop_timer, .userdata = b };
@@ -846,13 +701,6 @@ void broker_start(struct broker *b) {
                 broker_start_shards(b);
         cluster_start(b);
         broker_settle(b);
-}
-
-void broker_start_shards(struct broker *b) {
-        for (size_t i = 0; i < b->n_shards; i++)
-                shard_start(b->shards[i]);
-        /* where none of them can lead: it serves what is good */
-        on_shard_ready(b, broker_metadata(b));
 }
 
 void broker_reconfigure(struct broker *b, const struct broker_config *config) {

@@ -3,8 +3,14 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/front/native.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/peering.h"
+#include "drmqd/core/report/watch.h"
 #include "state/cluster.h"
 
 static void on_rows(void *userdata, const struct raft_message *rows, size_t n) {

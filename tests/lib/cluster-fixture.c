@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/test.h"
 
 void cluster_fixture_run(struct cluster_fixture *f, usec_t usec) {

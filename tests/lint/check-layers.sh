@@ -11,7 +11,7 @@ while IFS=: read -r folder rest; do
         may[$folder]=" $folder $rest "
 done <lib/layers
 
-for folder in lib/*/ drmqd/core/ drmq*/; do
+for folder in lib/*/ drmqd/core/ drmqd/core/*/ drmq*/; do
         folder=${folder%/}
         [ ! -d "$folder" ] || [ -n "${may[$folder]:-}" ] || echo "$folder has no line in lib/layers"
 done | rule "each folder has a line in lib/layers"

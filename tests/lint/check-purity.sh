@@ -16,6 +16,11 @@ section() {
 allowed=$(section allowed)
 forbidden=$(section forbidden)
 
+# A folder that is not listed would not be checked at all.
+for folder in drmqd/core/*/; do
+        grep -qxF "${folder%/}" "$list" || echo "$folder is not in $list"
+done | rule "each folder of drmqd/core is checked for purity and call order"
+
 for folder in $(section folders | tr '|' ' '); do
         objects=("$build/obj/$folder"/*.o)
         [ -e "${objects[0]}" ] || continue
@@ -29,12 +34,11 @@ for folder in $(section folders | tr '|' ' '); do
         defined=$(nm --defined-only --extern-only --format=posix "${mine[@]}" | awk 'NF > 1 { print $1 }' | sort -u)
 
         for object in "${objects[@]}"; do
-                nm -u --format=posix "$object" | awk '{ print $1 }' | while read -r symbol; do
-                        if grep -qxE "$forbidden" <<<"$symbol" ||
-                                { ! grep -qxF "$symbol" <<<"$defined" && ! grep -qxE "$allowed" <<<"$symbol"; }; then
-                                echo "${object#"$build"/obj/} uses $symbol"
-                        fi
-                done
+                used=$(nm -u --format=posix "$object" | awk '{ print $1 }')
+                {
+                        grep -xE "$forbidden" <<<"$used" || true
+                        grep -vxFf <(echo "$defined") <<<"$used" | grep -vxE "$allowed|" || true
+                } | sed "s|^|${object#"$build"/obj/} uses |"
         done | rule "$folder reaches the world only through struct io"
 done
 

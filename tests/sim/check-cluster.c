@@ -21,6 +21,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "offline/walk.h"
 #include "tests/sim/image.h"
 

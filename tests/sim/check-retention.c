@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/sim/clients.h"
 #include "tests/sim/image.h"
 

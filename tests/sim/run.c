@@ -10,7 +10,9 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "offline/verify.h"
 #include "tests/sim/admin.h"
 #include "tests/sim/auditor.h"

@@ -11,6 +11,8 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/service/service.h"
 
 #define READS_MAX 2u
 #define WAITING_MAX 64u

@@ -22,6 +22,8 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "log/checkpoint.h"
 #include "log/segment.h"
 

@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 #include "base/list.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/conn/request.h"
 #include "snapshot/manifest.h"
 
 #define SNAPSHOT_CHUNK_BYTES (UINT32_C(2) << 20)
@@ -46,3 +46,21 @@ struct snapshots {
 struct snapshot *snapshot_find(struct snapshots *s, const char *name);
 /* Cancels what reads are under way. */
 void snapshot_reads_free_all(struct snapshots *s);
+
+/* Finds what is held. Blocks: start-up only. Return: 0; what the disk says. */
+int snapshots_open(struct broker *b);
+struct snapshots *snapshots_free(struct snapshots *s);
+/* A shard has closed a segment. */
+void snapshots_on_rolled(struct broker *b, struct shard *s);
+/* A shard is not here any more. */
+void snapshots_on_gone(struct broker *b, uint64_t shard);
+/* Reads that wait may have their turn now. */
+void snapshots_resume(struct broker *b);
+/* What is under way is answered: it may be asked for again at the next start. */
+void snapshots_stop(struct broker *b);
+/* How many are held, and how many bytes for them alone. */
+size_t snapshots_held(const struct broker *b, uint64_t *ret_pinned_bytes);
+void handle_snapshot_create(struct request *r);
+void handle_snapshot_list(struct request *r);
+void handle_snapshot_read(struct request *r);
+void handle_snapshot_delete(struct request *r);

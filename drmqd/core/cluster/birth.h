@@ -26,7 +26,7 @@
 
 #include "base/trace.h"
 #include "drmqd/core/cluster/birth-record.h"
-#include "drmqd/core/broker.h"
+#include "drmqd/core/node/config.h"
 #include "drmqd/core/shard/clock.h"
 #include "drmqd/core/peer/peer.h"
 

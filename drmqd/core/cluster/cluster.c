@@ -10,8 +10,11 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/cluster/birth.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "raft/membership.h"
 
 #define TELL_USEC (3 * USEC_PER_SEC)
@@ -466,7 +469,7 @@ static void on_lost(struct io_timer *t, void *userdata) {
 /* Else its next entries may tell who it is, and are to come. */
 static bool knows_leader(const struct broker *b) {
         const uint64_t id = raft_leader(broker_metadata(b)->raft);
-        const struct cluster_node *node = cluster_node(broker_cluster(b), id);
+        const struct cluster_node *node = cluster_node(&broker_metadata_state(b)->cluster, id);
 
         for (size_t i = 0; i < peers_n(b->peers); i++) {
                 struct peer_status st;
@@ -489,7 +492,7 @@ static void look_for_leader(struct broker *b) {
 
 /* The owner lays it under what the node was told itself. */
 static void follow_settings(struct broker *b) {
-        const uint64_t n = broker_cluster(b)->n_setting_changes;
+        const uint64_t n = broker_metadata_state(b)->cluster.n_setting_changes;
 
         if (n == b->n_setting_changes)
                 return;

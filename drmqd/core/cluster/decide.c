@@ -20,9 +20,11 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/parse.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 
 /* So long only one of two lives of a node is heard, where the other one has gone: while both are there each ends the
  * other's links. */

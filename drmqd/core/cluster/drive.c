@@ -7,8 +7,11 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "log/recovery.h"
 
 /* While something is under way it is looked at again after this. */

@@ -4,8 +4,10 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 
 #define TELL_USEC (3 * USEC_PER_SEC)
 

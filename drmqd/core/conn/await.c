@@ -8,7 +8,9 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 
 struct await_part {
         struct shard_read read;

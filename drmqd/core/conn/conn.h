@@ -29,39 +29,42 @@
 struct broker;
 struct conn;
 struct link;
+struct request;
 
 /* Who sends a frame more slowly than this may not finish it. */
 #define FRAME_BYTES_PER_SEC (UINT64_C(16) << 10)
 /* Receive buffers shrink to what is in them past so much, in all. */
 #define HELD_BYTES_MAX (UINT32_C(16) << 20)
 
-struct request {
-        struct list link;  /* conn.requests, or link_requests(peer) */
-        struct conn *conn; /* NULL: the client is gone, or it is a node that asks */
-        /* Of a node that asks over its BULK lane; peer is NULL when the link is gone. */
-        struct link *peer;
-        uint64_t peer_node_id; /* 0: a client */
-        uint64_t peer_incarnation;
-        struct broker *broker;
-        uint64_t correlation;
-        uint16_t type;
-        struct frame frame;
-        struct budget *budget; /* requests, or small_requests */
-        size_t charged_bytes;
-        usec_t begun_usec; /* when it was whole: for metrics */
-        /* Called when the client is gone, for what waits long; may answer the request. */
-        void (*on_gone)(struct request *r);
-        void *userdata;
-        unsigned awaited;    /* enum awaited */
-        bool is_put_off;     /* of conn.n_put_off */
-        struct list in_line; /* conn.line */
+/* How many bytes of a new connection decide its protocol. */
+#define CONN_MAGIC_BYTES 4u
+
+/* A wire protocol. It reads conn.in, creates requests (request.h), and writes to conn.out. */
+struct conn_protocol {
+        /* Whether a connection that starts with these bytes speaks the protocol. NULL: any does. */
+        bool (*matches)(const uint8_t p[static CONN_MAGIC_BYTES]);
+        /* Consumes received bytes. Return: 1 call again; 0 more bytes are needed; a negative errno
+         * closes the connection. */
+        int (*next)(struct conn *c);
+        /* Optional. Called after the connection has written as much as it can. */
+        void (*settle)(struct conn *c);
+        /* Optional. The client has stopped sending. Return: whether the connection stays open until
+         * settle() closes it. */
+        bool (*keeps_open_at_eof)(const struct conn *c);
+        /* The reason that is counted if next() fails, or if a finished connection closes. */
+        enum conn_end end;
 };
 
-enum http_stage {
-        HTTP_NONE,     /* frames, or nobody knows yet */
-        HTTP_ASKING,   /* the head of a request is arriving */
-        HTTP_ANSWERED, /* the answer is on its way; what else arrives is dropped */
-        HTTP_FINISHED, /* it is out: the client's end is awaited */
+/* Calls from connections to the services above them. broker.c fills in the table. */
+struct conn_events {
+        /* A produce request that was queued after a deferred one may now be validated. */
+        void (*on_turn)(struct request *r);
+        /* All queued responses have been written. */
+        void (*on_drained)(struct conn *c);
+        /* The connection is being freed. @seats: conn.seats. */
+        void (*on_gone)(struct list *seats);
+        /* Whether fetches are waiting for budget that unread responses hold. */
+        bool (*fetches_wait)(const struct broker *b);
 };
 
 struct conn {
@@ -89,9 +92,10 @@ struct conn {
         size_t fetched_bytes;  /* of the fetch budget, in out */
         size_t answered_bytes; /* of the answer budget, in out */
         unsigned wanted;       /* stream events */
-        enum http_stage http;
-        size_t n_rest;  /* of what an HTTP client sent, with its request */
-        bool has_ended; /* an HTTP client sends no more; its answer is not out yet */
+        const struct conn_protocol *protocol; /* NULL until the first bytes have arrived */
+        void *front;                          /* state of the protocol; mem_free() */
+        bool is_finished; /* the last response is written; the client is expected to close */
+        bool has_ended;   /* an HTTP client sends no more; its answer is not out yet */
         bool is_greeted;
         enum conn_end end; /* why, where is_closing */
         bool is_closing;   /* freed once nothing of this connection is on the call stack */
@@ -101,6 +105,8 @@ struct conn {
 };
 
 int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret);
+/* Marks the connection for closing. The first reason counts. */
+void conn_close(struct conn *c, enum conn_end why);
 /* Lets the requests under way go on without it. */
 struct conn *conn_free(struct conn *c);
 /* Writes, reads on, or frees: called at the end of every event for the connections that it
@@ -112,44 +118,3 @@ void conn_touch(struct conn *c);
 bool conn_resume(struct conn *c);
 /* There is room for small requests again. */
 void conn_resume_small(struct conn *c);
-
-/* A request of a node; takes the frame. Return: 0; -ENOMEM. */
-int request_new_of_peer(struct broker *b, struct link *l, struct frame *f);
-/* The link of a node ends: its requests go on without it. */
-void requests_on_peer_gone(struct list *requests);
-
-/**
- * request_answer() - answer and free
- * @message: protobuf message; @table, @body: as frame_queue_push()
- */
-void request_answer(struct request *r,
-                    const void *message,
-                    const void *table,
-                    size_t table_bytes,
-                    const struct slice *body,
-                    size_t n_body);
-/* What it asks for; @ret: message_free() it. Return: whether it could be read; if not, the request has been
- * answered, and is gone. */
-bool request_unpack(struct request *r, const ProtobufCMessageDescriptor *descriptor, void **ret);
-/* Answers by an error of the whole request and frees. */
-void request_fail(struct request *r, enum drmq_error code, const char *format, ...)
-        __attribute__((format(printf, 3, 4)));
-/* The same, of what a shard would have to do: says who leads it. */
-void request_fail_of(struct request *r,
-                     uint64_t shard,
-                     enum drmq_error code,
-                     const char *format,
-                     ...) __attribute__((format(printf, 4, 5)));
-/* From now on the request takes so much of the budget: its frame is gone, or what stands for it is
- * larger. */
-void request_recharge(struct request *r, size_t n_bytes);
-/* Frees without an answer (acks none). */
-void request_drop(struct request *r);
-
-/* Requests to produce are judged in the order in which their connection brought them. One that has to wait
- * before it is judged is put off: what comes behind it waits as well, until it is taken up. Where it is refused
- * instead they are, too: it will come again, and is to be in front of them. */
-void request_put_off(struct request *r);
-void request_take_up(struct request *r);
-/* Return: whether it waits for one before it; then produce_judge() follows. */
-bool request_stands_in_line(struct request *r);

@@ -7,8 +7,11 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/conn/conn.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 
 /* An entry is proposed before it grows past this. */
 #define OPERATIONS_BYTES (UINT32_C(1) << 20)

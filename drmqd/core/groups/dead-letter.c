@@ -15,8 +15,11 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "batch/builder.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 
 /* Where something is in the way (no topic yet, a full disk) it is tried again after this. */
 #define RETRY_USEC (100 * USEC_PER_MSEC)

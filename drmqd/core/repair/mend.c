@@ -5,9 +5,12 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/shard/load.h"
+#include "drmqd/core/conn/request.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
 #include "drmqd/core/repair/ship-source.h"
+#include "drmqd/core/shard/load.h"
 #include "proto/message.h"
 
 /* Who has not answered by then may be sending a large entry over a thin line, or never answer: another one is asked

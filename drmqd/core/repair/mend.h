@@ -11,7 +11,7 @@
  *      of them for others.
  */
 
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/conn/request.h"
 
 #define MEND_READS_MAX 4u
 

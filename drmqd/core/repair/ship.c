@@ -7,6 +7,9 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/conn/request.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
 #include "drmqd/core/repair/ship-sink.h"
 #include "drmqd/core/repair/ship-source.h"

@@ -39,7 +39,7 @@
  */
 
 #include "base/macro.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/conn/request.h"
 
 struct ships;
 

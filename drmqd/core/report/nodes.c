@@ -4,6 +4,8 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/report/report.h"
 
 /* ---- Nodes ---- */
 

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
 
 #define GAUGE "gauge"
@@ -255,7 +256,7 @@ static void report_links(struct report *r,
                 const struct cluster_node *n;
 
                 peers_status(r->b->peers, i, &p);
-                n = cluster_node(broker_cluster(r->b), p.node_id);
+                n = cluster_node(&broker_metadata_state(r->b)->cluster, p.node_id);
                 if (!n || n->state != NODE_REMOVED) /* else its link would be down for good */
                         sample(r, &(struct label){ "node", number(node, p.node_id) }, &p);
         }

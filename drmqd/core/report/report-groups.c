@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/map.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 
 enum group_value {
         VALUE_LAG,

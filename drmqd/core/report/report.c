@@ -11,10 +11,13 @@
 
 #include "base/alloc.h"
 #include "base/format.h"
+#include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/report/exposition.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
-#include "drmqd/core/report/exposition.h"
+#include "drmqd/core/report/report.h"
 
 #define COUNTER "counter"
 #define GAUGE "gauge"

@@ -5,7 +5,9 @@
  */
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
+#include "drmqd/core/report/report.h"
 
 /* A shard as it is answered, and what that points to. */
 struct shard_view {

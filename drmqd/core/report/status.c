@@ -2,7 +2,10 @@
 /* What a node says of itself, its shards, its partitions and its configuration. */
 #include "base/alloc.h"
 #include "base/format.h"
+#include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/report/report.h"
 
 #define PARTITIONS_MAX 65536u
 

@@ -10,7 +10,9 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
 
 /* In one answer; who gets as many asks again at once. */
 #define EVENTS_PER_ANSWER 256u

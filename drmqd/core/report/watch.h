@@ -10,22 +10,12 @@
 #include "base/macro.h"
 #include "base/time.h"
 #include "proto/drmq.pb-c.h"
-#include "raft/membership.h"
 
 struct broker;
 struct request;
 
 /* More are refused as busy. */
 #define WATCHERS_MAX 64u
-
-/* What was last told of a shard. */
-struct watch_seen {
-        uint64_t leader;
-        uint64_t term;
-        struct raft_membership members;
-        uint64_t lagging[RAFT_MEMBERS_MAX]; /* node ids */
-        unsigned n_lagging;
-};
 
 void watch_init(struct broker *b);
 /* Compares, and answers who waits. */

@@ -4,7 +4,7 @@
 /* A fetch while it is under way: for fetch.c, which leads it through its stages, and fetch-member.c, which
  * says what a member of groups reads. */
 
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/service/service.h"
 
 enum fetch_stage {
         FETCH_WAITING_TURN,   /* in conn.fetches */

@@ -5,7 +5,9 @@
  * have expired, is left out, and logged as such.
  */
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-internal.h"
+#include "drmqd/core/service/service.h"
 
 /* Whoever sent it said so by the clock. The log's time may be far ahead of that: it never goes back. */
 static int64_t expiry_ms(const struct shard *s) {

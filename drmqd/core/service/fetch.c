@@ -25,7 +25,10 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-internal.h"
+#include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
 #define FETCH_WANTS_MAX 65536u

@@ -9,8 +9,10 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
-#include "drmqd/core/node/core.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
 #define JOIN_PARTITIONS_MAX 65536u

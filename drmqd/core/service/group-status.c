@@ -10,6 +10,8 @@
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */

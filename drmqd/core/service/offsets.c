@@ -3,6 +3,9 @@
  * page cache goes, else in a job, one query after the other. */
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 
 #define QUERIES_MAX 65536u
 /* After so many searches of one request on the loop a job has the next one, and others their

@@ -6,6 +6,8 @@
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 
 #define POSITIONS_MAX 65536u
 

@@ -22,8 +22,10 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/format.h"
-#include "drmqd/core/node/core.h"
 #include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
 /* Of a batch whose partition is not here. */

@@ -16,8 +16,11 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/parse.h"
-#include "drmqd/core/node/core.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 #include "state/dead-letter.h"
 
 #define TOPICS_PER_REQUEST_MAX 100000u
@@ -1070,7 +1073,10 @@ void handle_topic_create(struct request *r) {
         change_begin(r, TAKE_PTR(q), n, names);
 }
 
-int topics_make(struct broker *b, const char *name, uint32_t n_partitions, const char *with) {
+int topics_make_internal(struct broker *b,
+                         const char *name,
+                         uint32_t n_partitions,
+                         const char *with) {
         const struct state *metadata = broker_metadata(b)->state;
         const struct topic *t = state_topic(metadata, name), *source = state_topic(metadata, with);
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;

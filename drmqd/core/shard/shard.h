@@ -42,7 +42,6 @@
 #include "drmqd/core/shard/tail.h"
 #include "drmqd/core/shard/vitals.h"
 #include "drmqd/core/shard/waiters.h"
-#include "drmqd/core/report/watch.h"
 #include "drmqd/core/shard/watches.h"
 #include "io/io.h"
 #include "log/mend.h"
@@ -56,6 +55,15 @@
 struct shard;
 struct shard_install;
 struct shard_look;
+
+/* What was last told of a shard. */
+struct watch_seen {
+        uint64_t leader;
+        uint64_t term;
+        struct raft_membership members;
+        uint64_t lagging[RAFT_MEMBERS_MAX]; /* node ids */
+        unsigned n_lagging;
+};
 
 enum shard_change {
         SHARD_ROLE = 1 << 0,           /* role, term or leader; or it takes requests from now on */

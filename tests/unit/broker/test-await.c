@@ -10,6 +10,7 @@
 #include "client/call.h"
 #include "client/session.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 #include "tests/sim/check.h"

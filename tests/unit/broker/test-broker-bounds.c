@@ -8,7 +8,10 @@
 
 #include <stdio.h>
 
+#include "drmqd/core/conn/conn.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -8,7 +8,9 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/report/report-groups.h"
+#include "drmqd/core/report/report.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -3,7 +3,10 @@
 /* Consumer groups as members see them: frames to the broker that leads. */
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/conn.h"
+#include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -5,8 +5,9 @@
  * who misbehaves ends alone; and what health says in each state.
  */
 
-#include "drmqd/core/node/core.h"
 #include "drmqd/core/front/http.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

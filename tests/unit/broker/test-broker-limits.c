@@ -7,7 +7,9 @@
  */
 
 #include "base/crc32c.h"
+#include "drmqd/core/conn/conn.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -4,6 +4,7 @@
  * test-retention.c. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/report/report.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "log/datadir.h"
 #include "log/hardstate.h"
 #include "log/recovery.h"

@@ -4,6 +4,8 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/report/watch.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/cluster-fixture.h"

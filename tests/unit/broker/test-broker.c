@@ -5,6 +5,7 @@
 
 #include "base/crc32c.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -6,6 +6,8 @@
 #include "drmqd/core/node/metrics.h"
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/report/report.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -5,6 +5,7 @@
 
 #include "client/sharer.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -3,6 +3,8 @@
 /* What a node that leads a shard does where another one leads shard 0: of topics it hears later. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -3,6 +3,7 @@
 /* Disks of a cluster that are nearly full: of those that follow, and of who leads. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -4,6 +4,7 @@
 
 #include "client/sharer.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -5,7 +5,9 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

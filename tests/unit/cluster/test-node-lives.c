@@ -3,6 +3,7 @@
 /* A node that was away while another one lost its disk and came back as the next incarnation of itself. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -3,8 +3,10 @@
 /* A node that is removed has nothing any more that others count on. */
 
 #include "base/alloc.h"
-#include "drmqd/core/node/core.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/report/report.h"
 #include "offline/recover.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"

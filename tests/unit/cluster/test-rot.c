@@ -2,8 +2,10 @@
 
 /* Bits that flip on every node of a cluster, each time somewhere else: two of three have each entry. */
 
-#include "drmqd/core/node/core.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/ship.h"
 #include "log/hold.h"
 #include "tests/lib/cluster-fixture.h"

@@ -4,6 +4,7 @@
  * a checkpoint: whole brokers in the simulated world. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -3,6 +3,7 @@
 /* What time it is for a cluster, one of whose nodes has another clock than the others. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

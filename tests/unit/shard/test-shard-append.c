@@ -3,6 +3,7 @@
 /* What a follower makes of a leader that lacks what is committed here. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/shard-internal.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"

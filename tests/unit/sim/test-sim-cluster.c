@@ -8,6 +8,7 @@
 #include <errno.h>
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/check-snapshots.h"
 #include "tests/sim/clients.h"

@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The life of a request. The invariants are those of conn.c. */
+#include "drmqd/core/conn/request.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/node/route.h"
+
+#define SMALL_ANSWER_BYTES (UINT32_C(64) << 10)
+
+void error_init(Drmq__Proto__Error *e,
+                const struct broker *b,
+                enum drmq_error code,
+                const char *text) {
+        drmq__proto__error__init(e);
+        e->code = code;
+        e->retriable = drmq_error_is_retriable(code);
+        e->text = (char *) text;
+        e->node_id = datadir_identity(b->datadir)->node_id;
+}
+
+void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t shard) {
+        const struct shard *s = broker_find_shard(b, shard);
+        const char *address;
+
+        if (e->code != DRMQ_ERROR_NOT_LEADER && e->code != DRMQ_ERROR_NO_QUORUM)
+                return;
+
+        e->shard = shard;
+        e->leader_node_id = broker_leader(b, shard, &address);
+        e->leader_term = s && s->raft ? raft_term(s->raft) : 0;
+        if (address && e->code == DRMQ_ERROR_NOT_LEADER)
+                e->leader = (char *) address;
+}
+
+bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r)) {
+        struct held *h;
+
+        if (b->stage != BROKER_DRAINING || b->has_handed_over)
+                return false;
+        h = new0(struct held, 1);
+        if (!h)
+                return false; /* it is told that the node stops, and looks for itself */
+
+        h->request = r;
+        h->handler = handler;
+        list_append(&b->held, &h->link);
+        return true;
+}
+
+int request_new(
+        struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret) {
+        struct request *r;
+
+        r = new0(struct request, 1);
+        if (!r)
+                return -ENOMEM;
+
+        r->conn = c;
+        r->broker = c->broker;
+        r->type = type;
+        r->send = send;
+        r->begun_usec = io_now(c->broker->io);
+        if (f) {
+                r->correlation = f->correlation;
+                r->frame = *f;
+                *f = (struct frame){};
+        }
+
+        if (c->charged_bytes > 0) {
+                r->budget = &c->broker->requests;
+                r->charged_bytes = c->charged_bytes;
+                c->charged_bytes = 0;
+        } else {
+                r->budget = &c->broker->small_requests;
+                if (f)
+                        r->charged_bytes = FRAME_PRELUDE_BYTES + r->frame.header.size +
+                                           r->frame.table.size + r->frame.body.size;
+                budget_charge_forced(r->budget, r->charged_bytes);
+        }
+
+        c->begun_usec = 0;
+        list_append(&c->requests, &r->link);
+        c->n_requests++;
+        *ret = r;
+        return 0;
+}
+
+void request_put_off(struct request *r) {
+        if (!r->conn || r->is_put_off)
+                return;
+        r->is_put_off = true;
+        r->conn->n_put_off++;
+}
+
+void request_take_up(struct request *r) {
+        if (!r->is_put_off)
+                return;
+        r->is_put_off = false;
+        if (!r->conn)
+                return;
+        r->conn->n_put_off--;
+        conn_touch(r->conn); /* for those behind it */
+}
+
+static void request_leave_line(struct request *r) {
+        list_remove(&r->in_line);
+        request_drop(r);
+}
+
+bool request_stands_in_line(struct request *r) {
+        struct conn *c = r->conn;
+
+        if (!c || (c->n_put_off == 0 && list_is_empty(&c->line)))
+                return false;
+        list_append(&c->line, &r->in_line);
+        r->on_gone = request_leave_line;
+        return true;
+}
+
+void conn_take_up_line(struct conn *c) {
+        struct request *r;
+
+        while (c->n_put_off == 0 && (r = list_pop(&c->line, struct request, in_line))) {
+                r->on_gone = NULL;
+                if (c->refuses_line)
+                        request_fail(r, DRMQ_ERROR_BUSY, "What was sent before it was refused");
+                else
+                        c->broker->conn_events->on_turn(r);
+        }
+        if (list_is_empty(&c->line))
+                c->refuses_line = false;
+}
+
+static void request_free(struct request *r) {
+        struct conn *c = r->conn;
+
+        if (c && r->is_put_off)
+                c->refuses_line = true;
+        request_take_up(r);
+        if (c) {
+                list_remove(&r->link);
+                c->n_requests--;
+                conn_touch(c);
+        }
+        if (r->peer) {
+                list_remove(&r->link);
+                link_count_request(r->peer, -1);
+        }
+        if (r->on_free)
+                r->on_free(r);
+        frame_done(&r->frame);
+        budget_release(r->budget, r->charged_bytes);
+        mem_free(r);
+}
+
+void request_recharge(struct request *r, size_t n_bytes) {
+        assert(r);
+
+        budget_release(r->budget, r->charged_bytes);
+        budget_charge_forced(r->budget, n_bytes);
+        r->charged_bytes = n_bytes;
+}
+
+void request_drop(struct request *r) {
+        request_free(r);
+}
+
+/* Nothing was done for it that an answer has to tell of. */
+static bool request_only_asks(const struct request *r) {
+        return r->type == FRAME_METADATA || r->type == FRAME_OFFSETS ||
+               r->type == FRAME_POSITION_FETCH || r->type == FRAME_PARTITION ||
+               r->type == FRAME_METRICS || r->type == FRAME_SNAPSHOT_LIST ||
+               r->type == FRAME_NODES || r->type == FRAME_SHARDS || r->type == FRAME_WATCH;
+}
+
+/* I4. Return: 0; -ENOBUFS too many answers wait. */
+int request_charge_answer(struct request *r, size_t n_bytes) {
+        struct budget *answers = &r->broker->answers;
+
+        if (n_bytes > SMALL_ANSWER_BYTES && request_only_asks(r)) {
+                if (budget_charge(answers, n_bytes) < 0)
+                        return -ENOBUFS;
+        } else
+                budget_charge_forced(answers, n_bytes);
+        r->conn->answered_bytes += n_bytes;
+        return 0;
+}
+
+/* There is no memory for an answer: whoever asked comes again, and asks again. */
+static void request_hang_up(struct request *r) {
+        if (r->conn)
+                conn_close(r->conn, CONN_END_MEMORY);
+        else
+                link_end(r->peer, -ENOMEM, "there is no memory for an answer to it");
+}
+
+void request_answer(struct request *r,
+                    const void *message,
+                    const void *table,
+                    size_t table_bytes,
+                    const struct slice *body,
+                    size_t n_body) {
+        int k;
+
+        assert(r);
+
+        if (r->conn || r->peer) {
+                k = r->send(r, r->type, message, table, table_bytes, body, n_body);
+                if (k == -EMSGSIZE) {
+                        request_fail(r, DRMQ_ERROR_TOO_LARGE, "The answer would be too large");
+                        return;
+                }
+                if (k == -ENOBUFS) {
+                        request_fail(r, DRMQ_ERROR_NO_MEMORY, "Too many answers wait to be read");
+                        return;
+                }
+                if (k < 0)
+                        /* no memory for an answer: the client asks again */
+                        request_hang_up(r);
+        }
+        request_free(r);
+}
+
+/* @shard: NULL: of none. */
+__attribute__((format(printf, 4, 0))) static void request_fail_va(struct request *r,
+                                                                  const uint64_t *shard,
+                                                                  enum drmq_error code,
+                                                                  const char *format,
+                                                                  va_list ap) {
+        Drmq__Proto__ErrorResponse answer = DRMQ__PROTO__ERROR_RESPONSE__INIT;
+        Drmq__Proto__Error error;
+        char text[512];
+
+        assert(r);
+
+        (void) vsnprintf(text, sizeof(text), format, ap);
+        error_init(&error, r->broker, code, text);
+        if (shard)
+                error_set_leader(&error, r->broker, *shard);
+        metrics_count_error(&r->broker->metrics, code);
+        answer.error = &error;
+        if ((r->conn || r->peer) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
+                request_hang_up(r);
+        request_free(r);
+}
+
+void request_fail(struct request *r, enum drmq_error code, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        request_fail_va(r, NULL, code, format, ap);
+        va_end(ap);
+}
+
+void request_fail_of(
+        struct request *r, uint64_t shard, enum drmq_error code, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        request_fail_va(r, &shard, code, format, ap);
+        va_end(ap);
+}
+
+bool request_unpack(struct request *r, const ProtobufCMessageDescriptor *descriptor, void **ret) {
+        const int k = message_unpack(descriptor, r->frame.header, ret);
+
+        if (k == -ENOMEM)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else if (k < 0)
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
+        return k >= 0;
+}
+
+void requests_on_peer_gone(struct list *requests) {
+        struct request *r;
+
+        while ((r = list_pop(requests, struct request, link))) {
+                r->peer = NULL;
+                if (r->on_gone)
+                        r->on_gone(r);
+        }
+}

@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/front/dispatch.h"
+
+#include <inttypes.h>
+
+#include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/cluster/birth.h"
+#include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/ship.h"
+#include "drmqd/core/report/report.h"
+#include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/service.h"
+
+static void conn_dispatch(struct request *r) {
+        static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
+                [FRAME_METADATA] = handle_metadata,
+                [FRAME_PRODUCE] = handle_produce,
+                [FRAME_FETCH] = handle_fetch,
+                [FRAME_OFFSETS] = handle_offsets,
+                [FRAME_TOPIC_CREATE] = handle_topic_create,
+                [FRAME_TOPIC_ALTER] = handle_topic_alter,
+                [FRAME_TOPIC_DELETE] = handle_topic_delete,
+                [FRAME_POSITION_COMMIT] = handle_position_commit,
+                [FRAME_POSITION_FETCH] = handle_position_fetch,
+                [FRAME_PARTITION] = handle_partition,
+                [FRAME_STATUS] = handle_status,
+                [FRAME_CONFIG] = handle_config,
+                [FRAME_METRICS] = handle_metrics,
+                [FRAME_SNAPSHOT_CREATE] = handle_snapshot_create,
+                [FRAME_SNAPSHOT_LIST] = handle_snapshot_list,
+                [FRAME_SNAPSHOT_READ] = handle_snapshot_read,
+                [FRAME_SNAPSHOT_DELETE] = handle_snapshot_delete,
+                [FRAME_NODES] = handle_nodes,
+                [FRAME_NODE_CHANGE] = handle_node_change,
+                [FRAME_SHARD_ADD] = handle_shard_add,
+                [FRAME_TRANSFER_LEADER] = handle_transfer_leader,
+                [FRAME_SHARDS] = handle_shards,
+                [FRAME_WATCH] = handle_watch,
+                [FRAME_CONFIG_CHANGE] = handle_config_change,
+                [FRAME_SHARD_CHANGE] = handle_shard_change,
+                [FRAME_GROUP_JOIN] = handle_group_join,
+                [FRAME_GROUP_FETCH] = handle_group_fetch,
+                [FRAME_GROUP_SETTLE] = handle_group_settle,
+                [FRAME_GROUP_LEAVE] = handle_group_leave,
+                [FRAME_GROUPS] = handle_groups,
+                [FRAME_GROUP_CHANGE] = handle_group_change,
+                [FRAME_GROUP_WHY] = handle_group_why,
+        };
+
+        bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
+
+        r->broker->metrics.n_requests[is_known ? r->type : 0]++;
+        if (r->type == FRAME_PEER_HELLO) {
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "Node %" PRIu64 " at %s can be reached from other machines and has "
+                             "no cluster secret (cluster.secret_file): it lets no node in",
+                             datadir_identity(r->broker->datadir)->node_id,
+                             r->broker->advertise);
+                return;
+        }
+        if (!is_known) {
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_TYPE,
+                             "This node does not know requests of type %u",
+                             r->type);
+                return;
+        }
+        if (r->broker->stage == BROKER_STARTING && r->type != FRAME_STATUS &&
+            r->type != FRAME_NODES) {
+                const char *why = r->broker->birth ? birth_waits_for(r->broker->birth) : "";
+
+                request_fail(r,
+                             DRMQ_ERROR_UNBORN,
+                             "Node %" PRIu64
+                             " at %s does not serve yet: its cluster is not complete%s%s",
+                             datadir_identity(r->broker->datadir)->node_id,
+                             r->broker->advertise,
+                             why[0] ? ". " : "",
+                             why);
+                return;
+        }
+        if (r->broker->stage != BROKER_SERVING && r->type != FRAME_STATUS &&
+            r->type != FRAME_METRICS && r->type != FRAME_NODES && r->type != FRAME_SHARDS) {
+                /* Whoever leads from now on is told to who needs a leader. A node that was never born knows
+                 * of nobody. */
+                if (r->broker->stage == BROKER_FAILED || r->broker->n_shards == 0 ||
+                    (r->type != FRAME_PRODUCE && r->type != FRAME_POSITION_COMMIT &&
+                     r->type != FRAME_FETCH))
+                        request_fail(r, DRMQ_ERROR_STOPPING, "The node is stopping");
+                else if (r->type == FRAME_FETCH || !broker_hold(r->broker, r, handlers[r->type]))
+                        handlers[r->type](r); /* who may read elsewhere does not wait */
+                return;
+        }
+
+        handlers[r->type](r);
+}
+
+static void peer_dispatch(struct request *r) {
+        static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
+                [FRAME_BIRTH] = handle_birth,
+                [FRAME_JOIN] = handle_join,
+                [FRAME_TOPIC_CREATE] = handle_topic_create,
+                [FRAME_SHARDS] = handle_shards,
+                [FRAME_TRANSFER_LEADER] = handle_preference,
+                [FRAME_CATCH_UP_OFFER] = handle_catch_up_offer,
+                [FRAME_CATCH_UP_OPEN] = handle_catch_up_open,
+                [FRAME_CATCH_UP_READ] = handle_catch_up_read,
+                [FRAME_CATCH_UP_CLOSE] = handle_catch_up_close,
+                [FRAME_ENTRY_READ] = handle_entry_read,
+        };
+        const bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
+
+        r->broker->metrics.n_requests[is_known ? r->type : 0]++;
+        if (is_known)
+                handlers[r->type](r);
+        else
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_TYPE,
+                             "This node does not know requests of type %u from nodes",
+                             r->type);
+}
+
+void request_dispatch(struct request *r) {
+        if (r->peer)
+                peer_dispatch(r);
+        else
+                conn_dispatch(r);
+}

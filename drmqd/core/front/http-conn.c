@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * An HTTP connection.
+ *
+ *  I5  A connection that speaks HTTP is answered once, and reads nothing but its end behind that.
+ */
+#include "drmqd/core/front/http-conn.h"
+
+#include "base/alloc.h"
+#include "drmqd/core/front/http.h"
+#include "drmqd/core/report/report.h"
+
+#define SMALL_ANSWER_BYTES (UINT32_C(64) << 10)
+/* What an HTTP client may still send behind its request, and how long, until it hears its answer
+ * and ends. */
+#define HTTP_REST_BYTES_MAX (UINT32_C(1) << 20)
+#define HTTP_REST_USEC (2 * USEC_PER_SEC)
+
+struct http_conn {
+        bool is_answered; /* further input is discarded */
+        size_t n_rest;    /* of what an HTTP client sent, with its request */
+};
+
+/* Puts an answer into the queue and charges it (I4). @text: takes what was written. Return: 0;
+ * -ENOBUFS too many answers wait; -ENOMEM. */
+static int conn_http_send(struct conn *c,
+                          const struct http_request *q,
+                          unsigned status,
+                          struct byte_writer *text) {
+        struct budget *answers = &c->broker->answers;
+        char head[HTTP_ANSWER_HEAD_BYTES_MAX];
+        size_t n_head, n_body = q->method == HTTP_HEAD ? 0 : text->size;
+
+        n_head = http_answer_head(head,
+                                  status,
+                                  status == 200 ? "text/plain; version=0.0.4; charset=utf-8"
+                                                : "text/plain; charset=utf-8",
+                                  text->size);
+        if (n_body > SMALL_ANSWER_BYTES) {
+                if (budget_charge(answers, n_head + n_body) < 0)
+                        return -ENOBUFS;
+        } else
+                budget_charge_forced(answers, n_head + n_body);
+        c->answered_bytes += n_head + n_body;
+        if (frame_queue_bytes(&c->out, head, n_head) < 0)
+                return -ENOMEM;
+        return n_body > 0 ? frame_queue_bytes(&c->out, text->data, n_body) : 0;
+}
+
+static int
+conn_http_fail(struct conn *c, const struct http_request *q, unsigned status, const char *why) {
+        struct byte_writer text;
+        int r;
+
+        byte_writer_init(&text, 0);
+        byte_writer_bytes(&text, why, strlen(why));
+        byte_writer_u8(&text, '\n');
+        r = byte_writer_result(&text);
+        if (r >= 0)
+                r = conn_http_send(c, q, status, &text);
+        byte_writer_done(&text);
+        return r;
+}
+
+static int conn_http_metrics(struct conn *c, const struct http_request *q) {
+        struct byte_writer text;
+        int r;
+
+        byte_writer_init(&text, FRAME_HEADER_BYTES_MAX);
+        r = broker_report(c->broker, &text);
+        if (r >= 0)
+                r = conn_http_send(c, q, 200, &text);
+        byte_writer_done(&text);
+        return r == -ENOBUFS ? conn_http_fail(c, q, 503, "too many answers wait to be read") : r;
+}
+
+static int conn_http_answer(struct conn *c, const struct http_request *q) {
+        char why[256];
+
+        c->broker->metrics.n_http_requests++;
+        if (q->status != 0)
+                return conn_http_fail(c, q, q->status, http_reason(q->status));
+        if (http_path_is(q, "/metrics"))
+                return conn_http_metrics(c, q);
+        if (http_path_is(q, "/health")) {
+                bool is_well = broker_health(c->broker, why, sizeof(why));
+
+                return conn_http_fail(c, q, is_well ? 200 : 503, why);
+        }
+        return conn_http_fail(c, q, 404, "there are /metrics and /health");
+}
+
+/* Return: as conn_next(). */
+static int conn_http_next(struct conn *c) {
+        struct http_conn *h = c->front;
+        struct http_request q;
+        const uint8_t *p;
+        size_t n;
+        int r;
+
+        if (!h) {
+                h = c->front = new0(struct http_conn, 1);
+                if (!h)
+                        return -ENOMEM;
+                frame_reader_expect(&c->in, SIZE_MAX); /* nothing of it is a frame */
+        }
+
+        p = frame_reader_peek(&c->in, &n);
+        if (!h->is_answered) {
+                r = http_parse(p, n, &q);
+                if (r <= 0)
+                        return r;
+                h->is_answered = true;
+                io_timer_cancel(c->broker->io, &c->idle);
+                r = conn_http_answer(c, &q);
+                if (r < 0)
+                        return r;
+        }
+
+        h->n_rest += n;
+        frame_reader_skip(&c->in, n);
+        return h->n_rest > HTTP_HEAD_BYTES_MAX + HTTP_REST_BYTES_MAX ? -EMSGSIZE : 0;
+}
+
+/* Whether the response is queued or being written. */
+static bool conn_http_is_answering(const struct conn *c) {
+        const struct http_conn *h = c->front;
+
+        return h && h->is_answered && !c->is_finished;
+}
+
+/* Once the answer is out, the client is told that no more comes; who would be cut off with bytes of
+ * his unread might lose it (RFC 9112 9.6). He ends the connection then, or time does. */
+static void conn_http_settle(struct conn *c) {
+        if (!conn_http_is_answering(c) || c->out.n_bytes > 0 || c->is_closing)
+                return;
+
+        if (c->has_ended) {
+                conn_close(c, CONN_END_HTTP);
+                return;
+        }
+        c->is_finished = true;
+        io_stream_finish(c->stream);
+        if (io_timer_set(
+                    c->broker->io,
+                    &c->idle,
+                    usec_add(io_now(c->broker->io), MIN(HTTP_REST_USEC, c->broker->idle_usec))) < 0)
+                conn_close(c, CONN_END_HTTP);
+}
+
+const struct conn_protocol http_protocol = {
+        .matches = http_is_request,
+        .next = conn_http_next,
+        .settle = conn_http_settle,
+        .keeps_open_at_eof = conn_http_is_answering,
+        .end = CONN_END_HTTP,
+};

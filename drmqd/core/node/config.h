@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The types that the owner of a broker passes to it (broker.h), and their defaults. */
+
+#include "base/macro.h"
+#include "base/time.h"
+#include "base/trace.h"
+
+#define REQUEST_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
+#define FETCH_BUDGET_BYTES_DEFAULT (UINT64_C(32) << 20)
+#define RESERVE_BYTES_DEFAULT (UINT64_C(64) << 20)
+#define CHECKPOINT_BYTES_DEFAULT (UINT64_C(128) << 20)
+#define ANSWER_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
+#define POLL_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
+#define CONNECTIONS_MAX_DEFAULT 10000u
+/* Of one connection: requests under way, and bytes of answers that are not written yet. Past either
+ * it is not read. */
+#define REQUESTS_PER_CONNECTION_DEFAULT 512u
+#define CONNECTION_OUT_BYTES_DEFAULT (UINT64_C(4) << 20)
+#define POLL_USEC_MAX_DEFAULT (10 * USEC_PER_MINUTE)
+#define PARTITIONS_MAX_DEFAULT 1000000u
+#define POSITIONS_MAX_DEFAULT 1000000u
+#define SNAPSHOTS_MAX_DEFAULT 16u
+#define CATCH_UP_RATE_DEFAULT (UINT64_C(200) << 20)
+#define IDLE_USEC_DEFAULT (30 * USEC_PER_SEC)
+#define ELECTION_TIMEOUT_USEC_DEFAULT (600 * USEC_PER_MSEC)
+#define HEARTBEAT_USEC_DEFAULT (150 * USEC_PER_MSEC)
+#define PEER_WINDOW_BYTES_DEFAULT (UINT64_C(4) << 20)
+#define METRICS_PARTITIONS_DEFAULT 1000u
+/* A report of so many is one step of the event loop, and one frame. */
+#define METRICS_PARTITIONS_MAX 5000u
+
+struct broker_config {
+        const char *data_dir;
+        const char *node_name;
+        uint64_t node_id;      /* 0: whoever the directory says */
+        const char *advertise; /* address that metadata gives out */
+        const char *version;
+        uint64_t pid;        /* for status */
+        usec_t started_usec; /* io_now() when the process began: for status */
+        bool auto_create;    /* a topic is made when it is first sent to */
+        uint64_t default_partitions;
+        uint64_t segment_bytes; /* of data shards */
+        uint64_t checkpoint_bytes;
+        usec_t sync_usec; /* of data shards: see struct shard_log_config */
+        uint64_t reserve_bytes;
+        /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
+        uint64_t log_max_bytes;
+        usec_t log_max_age_usec;
+        /* half-received and unanswered requests of all connections */
+        uint64_t request_budget_bytes;
+        uint64_t fetch_budget_bytes;  /* answers to fetches that are being read or sent */
+        uint64_t answer_budget_bytes; /* other answers that wait to be sent */
+        uint64_t poll_budget_bytes;   /* long polls that wait */
+        uint64_t group_bytes;         /* of data shards: see struct shard_log_config, … */
+        uint64_t append_budget_bytes; /* … this too */
+        uint64_t connections_max;
+        uint64_t requests_per_connection;
+        uint64_t connection_out_bytes;
+        uint64_t batch_bytes_max; /* a larger one is refused */
+        usec_t poll_usec_max;     /* a long poll is answered after so long */
+        uint64_t partitions_max;  /* of all topics: none are made past it */
+        uint64_t positions_max;   /* committed ones: no new ones are taken past it */
+        uint64_t snapshots_max;   /* that may be held at a time */
+        /* half a frame, no greeting, or answers not taken for so long end a connection */
+        usec_t idle_usec;
+        uint64_t metrics_partitions; /* so many partitions have series of their own */
+        /* Other nodes; none: a single one, if its directory does not say more. */
+        const struct broker_peer *nodes;
+        size_t n_nodes;
+        const void *secret; /* that the nodes of a cluster share; NULL: none */
+        size_t secret_bytes;
+        bool must_have_secret; /* it can be reached from outside: without one no node gets in */
+        usec_t election_timeout_usec;
+        usec_t heartbeat_usec;
+        uint64_t feature_level; /* the highest that it offers; 0: that of this build */
+        uint64_t
+                catch_up_bytes_per_second; /* files, to who is sent them (core/repair/ship.h); 0: no limit */
+        uint64_t peer_window_bytes; /* appends to a follower that it has not answered */
+        uint32_t
+                peer_whole_bytes; /* an append that is longer travels in parts (core/peer/peer.h) */
+        uint64_t tail_bytes;      /* of a shard: entries that are kept in memory for followers */
+        const struct tracer *tracer; /* borrows until broker_free(); may be NULL */
+};
+
+/* A node of --peers, or of --join. */
+struct broker_peer {
+        uint64_t node_id; /* 0: it is to be asked to let us in */
+        const char *address;
+};
+
+/* What only the process can know of itself. */
+struct broker_usage {
+        uint64_t resident_bytes;
+        usec_t cpu_usec;  /* user and system */
+        uint64_t n_files; /* descriptors in use */
+        uint64_t n_files_max;
+};
+
+struct broker_events {
+        void (*on_ready)(void *userdata);
+        void (*on_stopped)(void *userdata);
+        /* The disk lied, or memory for what must not fail is gone: the process must stop. Or the node
+         * was removed from its cluster (-EKEYREVOKED), or can be of none (-EXDEV, -EOPNOTSUPP). @error: negative
+         * errno. */
+        void (*on_fatal)(void *userdata, int error, const char *what);
+        /* For metrics: fills @ret in as far as it can; what it leaves is 0. NULL: nobody knows. */
+        void (*on_usage)(void *userdata, struct broker_usage *ret);
+        /* Whether the cluster can set a key of the configuration: asked where shard 0 is led, before it is
+         * logged. @value: empty: it is to set it no more. NULL: it can set none. Return: 0; -EINVAL, and why
+         * in a new string; -ENOMEM. */
+        int (*on_judge_setting)(void *userdata,
+                                const char *key,
+                                const char *value,
+                                char **reterr_text);
+        /* What the cluster sets may be different, see broker_cluster(): the owner calls
+         * broker_reconfigure(). At least once before a client is served. NULL: it is not followed. */
+        void (*on_settings)(void *userdata);
+};
+
+/* One key of the configuration, for who asks the node for it (FRAME_CONFIG). */
+struct broker_setting {
+        char *name;
+        char *value;
+        char *default_value;
+        char *source;  /* "default", "cluster", "file", "environment", "command line" */
+        char *where;   /* "FILE:LINE", a variable, an option; else empty */
+        char *pending; /* what a restart would make of it; empty: the same */
+        bool can_reload;
+};

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/node/hooks.h"
+
+void broker_settle(struct broker *b) {
+        b->hooks->settle(b);
+}
+
+int broker_open_shards(struct broker *b, char **reterr_what) {
+        return b->hooks->open_shards(b, reterr_what);
+}
+
+void broker_start_shards(struct broker *b) {
+        b->hooks->start_shards(b);
+}
+
+int broker_take_shard(struct broker *b, uint64_t number, struct recovered *recovered) {
+        return b->hooks->take_shard(b, number, recovered);
+}
+
+void broker_drop_shard(struct broker *b, struct shard *s) {
+        b->hooks->drop_shard(b, s);
+}
+
+int topics_make(struct broker *b, const char *name, uint32_t n_partitions, const char *with) {
+        return b->hooks->make_topic(b, name, n_partitions, with);
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Calls from lower folders to the code that is wired up in broker.c. See struct broker_hooks. */
+
+#include "drmqd/core/node/core.h"
+
+/* Called at the end of every event that reaches the core: writes what there is to write, frees what
+ * is closed. */
+void broker_settle(struct broker *b);
+
+/* A replica that the directory lists by now: opens and starts it. @recovered: what the job found that made
+ * it; takes, in any case; NULL: it blocks, and is small. As shard_new(). */
+int broker_take_shard(struct broker *b, uint64_t number, struct recovered *recovered);
+/* Our replica is to be no more: closes it. Not from within an event of the shard's. */
+void broker_drop_shard(struct broker *b, struct shard *s);
+/* For cluster.c: what follows when the node turns out to be of a cluster. As datadir and shards. */
+int broker_open_shards(struct broker *b, char **reterr_what);
+void broker_start_shards(struct broker *b);
+
+/* Of the broker's own: where we lead shard 0, a topic that may be there already. @with: as a client has
+ * it, a topic that is there. What comes of it is seen in the state. Return: 0; -ENOMEM; -ENOSPC there are as
+ * many partitions as there may be. */
+int topics_make(struct broker *b, const char *name, uint32_t n_partitions, const char *with);

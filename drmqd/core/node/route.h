@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Lookups on a broker: which shard holds a partition, which node leads it, and why it cannot be written. */
+
+#include "drmqd/core/node/core.h"
+#include "proto/error.h"
+
+/* The index that a shard has, or would have, in broker.shards. */
+size_t broker_shard_place(const struct broker *b, uint64_t number);
+/* Our replica of a shard; NULL: we have none. */
+struct shard *broker_find_shard(const struct broker *b, uint64_t number);
+/* The one that knows topics; it is on every node. */
+struct shard *broker_metadata(const struct broker *b);
+/* What it says; nothing where this node belongs to no cluster yet. */
+const struct state *broker_metadata_state(const struct broker *b);
+/* The number of its shard; 0: there is no such partition. */
+uint64_t broker_shard_number(const struct broker *b, uint64_t partition_id);
+/* Where a partition is. Return: NONE, and our replica of its shard; UNKNOWN_PARTITION; NOT_LEADER:
+ * its shard is not on this node. */
+enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, struct shard **ret);
+/* Why nothing can be proposed to a shard now; DRMQ_ERROR_NONE: it can. */
+enum drmq_error broker_refusal(const struct broker *b, const struct shard *s);
+/* What a waiter's error means to who asked. */
+enum drmq_error broker_outcome(const struct shard *s, int error);
+/* Whether the number of a change is to be logged with it: so whoever leads then knows it when it is said again,
+ * and perhaps comes late, over a connection that broke (state_has_done()); what followed it stays as it is.
+ * 0: it has no number. */
+bool broker_logs_call(const struct broker *b, uint64_t call);
+/* Where an asked offset lies (drmqd/core/service/fetch.c uses it too). */
+void partition_bounds(const struct broker *b,
+                      uint64_t partition_id,
+                      uint64_t *ret_first,
+                      uint64_t *ret_next);
+
+/* What is said of something of a partition that is damaged here: that another replica is to be asked, or
+ * this one again; or where none has it, DAMAGED. Where the log may be bad, its repair begins. @read: what
+ * met it; may be NULL. */
+enum drmq_error
+broker_unreadable(const struct broker *b, uint64_t partition_id, const struct log_read *read);
+/* Who leads a shard, as far as this node knows. Return: node id, 0: nobody is known; its address, or
+ * that of a node that should know; NULL: there is none. */
+uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_address);
+/* Nothing goes on: the owner hears on_fatal(). */
+void broker_fail(struct broker *b, int error, const char *what);

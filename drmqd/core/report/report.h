@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Status, metrics and health reports. */
+
+#include "drmqd/core/conn/request.h"
+
+/* report.c */
+void handle_metrics(struct request *r);
+/* All metrics as text. Return: 0; -ENOMEM; -EMSGSIZE over the writer's limit. */
+int broker_report(struct broker *b, struct byte_writer *w);
+/* Whether clients are served in full, and one line of why not, or "ok" with what an operator should
+ * look at. */
+bool broker_health(const struct broker *b, char *dest, size_t n_dest);
+
+/* nodes.c */
+void handle_nodes(struct request *r);
+/* shards.c */
+void handle_shards(struct request *r);
+
+/* status.c */
+/* How messages are synced before they are acknowledged: "group", "never", or after which time. */
+const char *broker_sync_text(const struct broker *b, char dest[static FORMAT_MAX]);
+void handle_status(struct request *r);
+void handle_partition(struct request *r);
+void handle_config(struct request *r);

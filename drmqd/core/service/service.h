@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The handlers of client operations: produce, fetch, groups, offsets, topics and positions. */
+
+#include "drmqd/core/conn/request.h"
+#include "drmqd/core/groups/coordinator.h"
+
+/* produce.c */
+void handle_produce(struct request *r);
+/* The same, of one whose turn it is. */
+void produce_judge(struct request *r);
+
+/* fetch.c */
+void handle_fetch(struct request *r);
+/* What was being sent to this client is out: its next fetch has its turn. */
+void fetch_on_conn_drained(struct conn *c);
+/* Charges the fetch budget, which may be exceeded by an eighth: by @n_bytes as small as the share
+ * of one who comes when it is full. Return: whether it was. */
+bool fetch_charge(struct broker *b, size_t n_bytes);
+/* Whether fetches wait for what others hold of the budget. */
+bool fetches_wait(const struct broker *b);
+/* There may be room in the fetch budget again. */
+void fetch_resume(struct broker *b);
+/* The node stops: who waits for messages is told who leads, those that read @from_leader, or the
+ * others; what is being read is answered when it is read. */
+void fetch_stop(struct broker *b, bool from_leader);
+void fetch_free_all(struct broker *b);
+
+void handle_group_fetch(struct request *r);
+
+/* group-requests.c */
+/* A request that waits for what becomes of its operations. */
+struct group_call {
+        struct group_ask ask;
+        struct request *request;
+        struct coordinator *coordinator;
+        struct shard *shard;
+        void *message;  /* message_free() */
+        size_t n;       /* of results */
+        size_t n_known; /* of a join: partitions that are there */
+        struct settle_result results[];
+};
+struct group_call *group_call_free(struct group_call *call);
+DEFINE_CLEANUP(struct group_call *, group_call_free)
+/* Nothing is known to have come of it. */
+void group_call_fail(struct group_call *call, int error);
+/* The shard that has all of these partitions, and is led here. Return: whether there is one; the request
+ * is answered otherwise, or put off: @handler takes it up. */
+bool group_route(struct request *r,
+                 const uint64_t *partition_ids,
+                 size_t n,
+                 void (*handler)(struct request *r),
+                 struct shard **ret);
+/* Whether what is said of them may be logged: all nodes can read it. The request is answered otherwise. */
+bool groups_are_known(struct request *r);
+/* Of DRMQ_ERROR_OTHER_MODE, to who is to share. */
+#define GROUP_READS_ALONE                                                                          \
+        "The group reads this topic alone, from a position of its own: it is not shared"
+/* Whether it asks to join over another connection than it is at. */
+bool member_moves(const struct member *m);
+void handle_group_join(struct request *r);
+void handle_group_settle(struct request *r);
+void handle_group_leave(struct request *r);
+/* Of an untrusted table. */
+bool settle_row_is_valid(const struct settle_row *row);
+void settle_row_write(struct byte_writer *w, const struct settle_row *row);
+/* group-status.c */
+void handle_groups(struct request *r);
+void handle_group_change(struct request *r);
+void handle_group_why(struct request *r);
+
+/* offsets.c */
+void handle_offsets(struct request *r);
+void offsets_free_all(struct broker *b);
+
+/* topics.c */
+void handle_metadata(struct request *r);
+void handle_topic_create(struct request *r);
+/* The implementation of topics_make() in node/hooks.h. */
+int topics_make_internal(struct broker *b,
+                         const char *name,
+                         uint32_t n_partitions,
+                         const char *with);
+void handle_topic_alter(struct request *r);
+void handle_topic_delete(struct request *r);
+/* Drops, on the data shard, what shard 0 no longer knows: a delete that a crash interrupted. */
+int topics_reconcile(struct broker *b);
+/* After every event: what was deleted on shard 0 goes from the shards that are led here. */
+void topics_settle(struct broker *b);
+void topics_free_all(struct broker *b);
+
+/* positions.c */
+void handle_position_commit(struct request *r);
+void handle_position_fetch(struct request *r);
