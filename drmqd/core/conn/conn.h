@@ -53,6 +53,8 @@ struct conn_protocol {
         bool (*keeps_open_at_eof)(const struct conn *c);
         /* The reason that is counted if next() fails, or if a finished connection closes. */
         enum conn_end end;
+        /* Its requests are probes: see request.is_probe. */
+        bool is_monitoring;
 };
 
 /* Calls from connections to the services above them. broker.c fills in the table. */

@@ -8,8 +8,6 @@
 #include "base/alloc.h"
 #include "drmqd/core/node/route.h"
 
-#define SMALL_ANSWER_BYTES (UINT32_C(64) << 10)
-
 void error_init(Drmq__Proto__Error *e,
                 const struct broker *b,
                 enum drmq_error code,
@@ -62,6 +60,7 @@ int request_new(
         r->broker = c->broker;
         r->type = type;
         r->send = send;
+        r->is_probe = c->protocol->is_monitoring;
         r->begun_usec = io_now(c->broker->io);
         if (f) {
                 r->correlation = f->correlation;
@@ -240,7 +239,8 @@ __attribute__((format(printf, 4, 0))) static void request_fail_va(struct request
         error_init(&error, r->broker, code, text);
         if (shard)
                 error_set_leader(&error, r->broker, *shard);
-        metrics_count_error(&r->broker->metrics, code);
+        if (!r->is_probe)
+                metrics_count_error(&r->broker->metrics, code);
         answer.error = &error;
         if ((r->conn || r->peer) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
                 request_hang_up(r);

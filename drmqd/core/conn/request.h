@@ -17,6 +17,18 @@
 
 struct request;
 
+/* A response up to this size is sent even if the budget for responses is exhausted. */
+#define SMALL_ANSWER_BYTES (UINT32_C(64) << 10)
+
+/* The type of a health check. Only probes have it: it is not a frame type of the native protocol.
+ * The response is a struct health_response. */
+#define REQUEST_HEALTH ((uint16_t) _FRAME_TYPE_MAX)
+
+struct health_response {
+        bool is_well;
+        const char *text; /* one line */
+};
+
 /* Encodes and queues a response. @message is the protobuf response of the request's type, or an
  * ErrorResponse if @type is FRAME_ERROR. @table and @body are as for frame_queue_push(). It is not
  * called after the client has disconnected.
@@ -53,6 +65,9 @@ struct request {
         struct list in_line; /* conn.line */
 
         request_send_t send;
+        /* A probe comes from a monitoring system. It is served while the node starts or stops, and
+         * does not appear in the metrics that it reads. */
+        bool is_probe;
         /* State of the protocol, and an optional function that releases it. on_free is called for
          * every request, including one that gets no response. */
         void *front;

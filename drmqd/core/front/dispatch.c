@@ -122,9 +122,20 @@ static void peer_dispatch(struct request *r) {
                              r->type);
 }
 
+static void probe_dispatch(struct request *r) {
+        assert(r->type == FRAME_METRICS || r->type == REQUEST_HEALTH);
+
+        if (r->type == FRAME_METRICS)
+                handle_metrics(r);
+        else
+                handle_health(r);
+}
+
 void request_dispatch(struct request *r) {
         if (r->peer)
                 peer_dispatch(r);
+        else if (r->is_probe)
+                probe_dispatch(r);
         else
                 conn_dispatch(r);
 }

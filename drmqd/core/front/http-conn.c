@@ -6,36 +6,36 @@
  */
 #include "drmqd/core/front/http-conn.h"
 
-#include "base/alloc.h"
-#include "drmqd/core/front/http.h"
-#include "drmqd/core/report/report.h"
+#include <stdio.h>
 
-#define SMALL_ANSWER_BYTES (UINT32_C(64) << 10)
+#include "base/alloc.h"
+#include "drmqd/core/front/dispatch.h"
+#include "drmqd/core/front/http.h"
+
 /* What an HTTP client may still send behind its request, and how long, until it hears its answer
  * and ends. */
 #define HTTP_REST_BYTES_MAX (UINT32_C(1) << 20)
 #define HTTP_REST_USEC (2 * USEC_PER_SEC)
 
 struct http_conn {
+        enum http_method method;
         bool is_answered; /* further input is discarded */
         size_t n_rest;    /* of what an HTTP client sent, with its request */
 };
 
-/* Puts an answer into the queue and charges it (I4). @text: takes what was written. Return: 0;
- * -ENOBUFS too many answers wait; -ENOMEM. */
-static int conn_http_send(struct conn *c,
-                          const struct http_request *q,
-                          unsigned status,
-                          struct byte_writer *text) {
+/* Queues a response and charges it (I4 of conn.c). Return: 0; -ENOBUFS if too many responses are
+ * waiting to be read; -ENOMEM. */
+static int conn_http_send(struct conn *c, unsigned status, const char *text, size_t n_text) {
+        const struct http_conn *h = c->front;
         struct budget *answers = &c->broker->answers;
         char head[HTTP_ANSWER_HEAD_BYTES_MAX];
-        size_t n_head, n_body = q->method == HTTP_HEAD ? 0 : text->size;
+        size_t n_head, n_body = h->method == HTTP_HEAD ? 0 : n_text;
 
         n_head = http_answer_head(head,
                                   status,
                                   status == 200 ? "text/plain; version=0.0.4; charset=utf-8"
                                                 : "text/plain; charset=utf-8",
-                                  text->size);
+                                  n_text);
         if (n_body > SMALL_ANSWER_BYTES) {
                 if (budget_charge(answers, n_head + n_body) < 0)
                         return -ENOBUFS;
@@ -44,53 +44,67 @@ static int conn_http_send(struct conn *c,
         c->answered_bytes += n_head + n_body;
         if (frame_queue_bytes(&c->out, head, n_head) < 0)
                 return -ENOMEM;
-        return n_body > 0 ? frame_queue_bytes(&c->out, text->data, n_body) : 0;
+        return n_body > 0 ? frame_queue_bytes(&c->out, text, n_body) : 0;
 }
 
-static int
-conn_http_fail(struct conn *c, const struct http_request *q, unsigned status, const char *why) {
-        struct byte_writer text;
-        int r;
+static int conn_http_send_line(struct conn *c, unsigned status, const char *line) {
+        char text[512];
 
-        byte_writer_init(&text, 0);
-        byte_writer_bytes(&text, why, strlen(why));
-        byte_writer_u8(&text, '\n');
-        r = byte_writer_result(&text);
-        if (r >= 0)
-                r = conn_http_send(c, q, status, &text);
-        byte_writer_done(&text);
-        return r;
+        (void) snprintf(text, sizeof(text), "%s\n", line);
+        return conn_http_send(c, status, text, strlen(text));
 }
 
-static int conn_http_metrics(struct conn *c, const struct http_request *q) {
-        struct byte_writer text;
-        int r;
+static int conn_http_on_response(struct request *r,
+                                 uint16_t type,
+                                 const void *message,
+                                 const void *table,
+                                 size_t table_bytes,
+                                 const struct slice *body,
+                                 size_t n_body) {
+        const Drmq__Proto__MetricsResponse *metrics = message;
+        const Drmq__Proto__ErrorResponse *failure = message;
+        const struct health_response *health = message;
+        int k;
 
-        byte_writer_init(&text, FRAME_HEADER_BYTES_MAX);
-        r = broker_report(c->broker, &text);
-        if (r >= 0)
-                r = conn_http_send(c, q, 200, &text);
-        byte_writer_done(&text);
-        return r == -ENOBUFS ? conn_http_fail(c, q, 503, "too many answers wait to be read") : r;
+        (void) table;
+        (void) table_bytes;
+        (void) body;
+        (void) n_body;
+
+        switch (type) {
+        case REQUEST_HEALTH:
+                return conn_http_send_line(r->conn, health->is_well ? 200 : 503, health->text);
+        case FRAME_METRICS:
+                k = conn_http_send(r->conn, 200, metrics->text, strlen(metrics->text));
+                return k == -ENOBUFS ? conn_http_send_line(
+                                               r->conn, 503, "too many answers wait to be read")
+                                     : k;
+        default:
+                return conn_http_send_line(r->conn, 503, failure->error->text);
+        }
+}
+
+static int conn_http_request(struct conn *c, uint16_t type) {
+        struct request *r;
+
+        if (request_new(c, type, /* f= */ NULL, conn_http_on_response, &r) < 0)
+                return -ENOMEM;
+        request_dispatch(r);
+        return 0;
 }
 
 static int conn_http_answer(struct conn *c, const struct http_request *q) {
-        char why[256];
-
         c->broker->metrics.n_http_requests++;
         if (q->status != 0)
-                return conn_http_fail(c, q, q->status, http_reason(q->status));
+                return conn_http_send_line(c, q->status, http_reason(q->status));
         if (http_path_is(q, "/metrics"))
-                return conn_http_metrics(c, q);
-        if (http_path_is(q, "/health")) {
-                bool is_well = broker_health(c->broker, why, sizeof(why));
-
-                return conn_http_fail(c, q, is_well ? 200 : 503, why);
-        }
-        return conn_http_fail(c, q, 404, "there are /metrics and /health");
+                return conn_http_request(c, FRAME_METRICS);
+        if (http_path_is(q, "/health"))
+                return conn_http_request(c, REQUEST_HEALTH);
+        return conn_http_send_line(c, 404, "there are /metrics and /health");
 }
 
-/* Return: as conn_next(). */
+/* Return: as conn_protocol.next(). */
 static int conn_http_next(struct conn *c) {
         struct http_conn *h = c->front;
         struct http_request q;
@@ -111,6 +125,7 @@ static int conn_http_next(struct conn *c) {
                 if (r <= 0)
                         return r;
                 h->is_answered = true;
+                h->method = q.method;
                 io_timer_cancel(c->broker->io, &c->idle);
                 r = conn_http_answer(c, &q);
                 if (r < 0)
@@ -154,4 +169,5 @@ const struct conn_protocol http_protocol = {
         .settle = conn_http_settle,
         .keeps_open_at_eof = conn_http_is_answering,
         .end = CONN_END_HTTP,
+        .is_monitoring = true,
 };

@@ -310,7 +310,8 @@ static void report_per_connection(struct report *r) {
         uint64_t n_requests = 0, n_bytes = 0;
 
         LIST_FOREACH(&b->conns, c, struct conn, link) {
-                n_requests = MAX(n_requests, (uint64_t) c->n_requests);
+                if (c->protocol && !c->protocol->is_monitoring)
+                        n_requests = MAX(n_requests, (uint64_t) c->n_requests);
                 n_bytes = MAX(n_bytes, (uint64_t) c->out.n_bytes);
         }
         single(r,
@@ -793,4 +794,14 @@ bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
                 }
         (void) snprintf(dest, n_dest, "ok");
         return true;
+}
+
+void handle_health(struct request *r) {
+        char text[256];
+        const struct health_response answer = {
+                .is_well = broker_health(r->broker, text, sizeof(text)),
+                .text = text,
+        };
+
+        request_answer(r, &answer, NULL, 0, NULL, 0);
 }

@@ -7,6 +7,7 @@
 
 /* report.c */
 void handle_metrics(struct request *r);
+void handle_health(struct request *r);
 /* All metrics as text. Return: 0; -ENOMEM; -EMSGSIZE over the writer's limit. */
 int broker_report(struct broker *b, struct byte_writer *w);
 /* Whether clients are served in full, and one line of why not, or "ok" with what an operator should
