@@ -150,6 +150,7 @@ static void request_free(struct request *r) {
         }
         if (r->on_free)
                 r->on_free(r);
+        mem_free(r->batch_offsets);
         frame_done(&r->frame);
         budget_release(r->budget, r->charged_bytes);
         mem_free(r);

@@ -64,6 +64,11 @@ struct request {
         bool is_put_off;     /* of conn.n_put_off */
         struct list in_line; /* conn.line */
 
+        /* Produce only: the position of each batch in frame.body, one for each row of frame.table.
+         * Other bytes may lie between the batches. NULL: they are adjacent and fill the body.
+         * mem_free() */
+        uint32_t *batch_offsets;
+
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and
          * does not appear in the metrics that it reads. */

@@ -72,11 +72,17 @@ static struct produce *produce_free(struct produce *p) {
 }
 DEFINE_CLEANUP(struct produce *, produce_free)
 
+/* The position of batch @i in the body. @after_previous: the end of batch @i - 1. */
+static size_t batch_position(const struct request *r, size_t i, size_t after_previous) {
+        return r->batch_offsets ? r->batch_offsets[i] : after_previous;
+}
+
 /* What has come of each batch: what is committed counts for its partition. */
 static void produce_count(const struct produce *p) {
         struct metrics *m = &p->request->broker->metrics;
         const struct produce_slice *rows = (const void *) p->request->frame.table.data;
-        const uint8_t *batch = p->request->frame.body.data;
+        const uint8_t *body = p->request->frame.body.data;
+        size_t pos = 0;
 
         for (unsigned i = 0; i < p->n_results; i++) {
                 uint32_t code = le32_get(p->results[i].error),
@@ -84,7 +90,8 @@ static void produce_count(const struct produce *p) {
                 struct batch_view v;
                 struct shard *s;
 
-                if (code == DRMQ_ERROR_NONE && batch_view_init(batch, n_bytes, &v) == 0) {
+                pos = batch_position(p->request, i, pos);
+                if (code == DRMQ_ERROR_NONE && batch_view_init(body + pos, n_bytes, &v) == 0) {
                         struct produce_part *part = p->parts + p->part_of[i];
 
                         metrics_add(m,
@@ -99,7 +106,7 @@ static void produce_count(const struct produce *p) {
                 }
                 m->n_duplicates += code == DRMQ_ERROR_DUPLICATE;
                 metrics_count_error(m, (enum drmq_error) code);
-                batch += n_bytes;
+                pos += n_bytes;
         }
         histogram_add(&m->produce_usec,
                       usec_sub(io_now(p->request->broker->io), p->request->begun_usec));
@@ -590,7 +597,8 @@ static int produce_route(struct request *r,
         for (size_t i = 0; i < n; i++) {
                 uint32_t n_bytes = le32_get(rows[i].batch_bytes);
 
-                if (n_bytes > r->frame.body.size - pos) {
+                pos = batch_position(r, i, pos);
+                if (pos > r->frame.body.size || n_bytes > r->frame.body.size - pos) {
                         request_fail(
                                 r, DRMQ_ERROR_MALFORMED, "The batches are longer than the request");
                         return -EPROTO;
@@ -602,7 +610,7 @@ static int produce_route(struct request *r,
                 judged[i].shard_number = broker_shard_number(r->broker, judged[i].partition_id);
                 pos += n_bytes;
         }
-        if (pos != r->frame.body.size) {
+        if (!r->batch_offsets && pos != r->frame.body.size) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The batches are shorter than the request");
                 return -EPROTO;
         }
