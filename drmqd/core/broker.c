@@ -208,7 +208,7 @@ void broker_stop(struct broker *b) {
               LOG_INFO,
               DRMQ_MESSAGE_STOPPING,
               /* fields= */ NULL,
-              "Node %s stops",
+              "Node %s is stopping",
               b->node_name);
         b->stage = BROKER_DRAINING;
         /* else: no limit */
@@ -522,7 +522,7 @@ static int check_feature_level(const struct broker *b, char **reterr_what) {
         if (level <= offered)
                 return 0;
         *reterr_what = mem_asprintf("the cluster uses feature level %" PRIu64
-                                    ", and version %s offers %" PRIu64,
+                                    ", but version %s offers only level %" PRIu64,
                                     level,
                                     b->version,
                                     offered);
@@ -564,7 +564,7 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
         r = cluster_open(b, config, reterr_what);
         if (r < 0) {
                 if (!*reterr_what)
-                        *reterr_what = mem_asprintf("cannot make the first shards in %s",
+                        *reterr_what = mem_asprintf("cannot create the initial shards in %s",
                                                     config->data_dir);
                 return r;
         }
@@ -581,7 +581,7 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
 
         r = snapshots_open(b);
         if (r < 0)
-                *reterr_what = mem_asprintf("cannot look into %s/snapshots", config->data_dir);
+                *reterr_what = mem_asprintf("cannot read %s/snapshots", config->data_dir);
         return r;
 }
 

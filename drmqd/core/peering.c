@@ -34,14 +34,13 @@ static void on_append(void *userdata, const struct raft_message *row, struct sli
                 return;
         r = shard_on_append(s, row, body);
         if (r == -EBADMSG || r == -EPROTO)
-                peers_end(
-                        b->peers, row->from, r, "it sent entries that are not what they should be");
+                peers_end(b->peers, row->from, r, "it sent invalid log entries");
         /* else what was not taken is sent again */
 }
 
 static void on_request(void *userdata, struct link *l, struct frame *f) {
         if (request_new_of_peer(userdata, l, f) < 0)
-                link_end(l, -ENOMEM, "there is no memory for a request of it");
+                link_end(l, -ENOMEM, "out of memory for its request");
 }
 
 static void on_requests_gone(void *userdata, struct list *requests) {
@@ -271,9 +270,10 @@ static int peering_name(struct broker *b, const struct broker_config *config, ch
                 return -ENOMEM;
         for (size_t i = 0; i < config->n_nodes; i++) {
                 if (config->nodes[i].node_id == node_id) {
-                        *reterr_what = mem_asprintf("it is node %" PRIu64
-                                                    "'s, which cluster.peers has among the others",
-                                                    node_id);
+                        *reterr_what =
+                                mem_asprintf("it belongs to node %" PRIu64
+                                             ", but cluster.peers lists that ID as another node",
+                                             node_id);
                         return -EXDEV;
                 }
                 nodes[i].node_id = config->nodes[i].node_id;
@@ -281,7 +281,7 @@ static int peering_name(struct broker *b, const struct broker_config *config, ch
         }
         r = peers_set(b->peers, nodes, config->n_nodes);
         if (r == -EINVAL)
-                *reterr_what = mem_strdup("an address of another node is malformed");
+                *reterr_what = mem_strdup("the address of a peer is malformed");
         for (size_t i = 0; r >= 0 && i < config->n_nodes; i++) {
                 nodes[i].address = mem_strdup(nodes[i].address);
                 if (!nodes[i].address)

@@ -197,20 +197,20 @@ void handle_snapshot_read(struct request *r) {
         if (!snapshot->contents) {
                 request_fail(r,
                              DRMQ_ERROR_DAMAGED,
-                             "The table of contents of %s cannot be read",
+                             "The table of contents of snapshot %s cannot be read",
                              snapshot->name);
                 return;
         }
         if (q->file > snapshot->contents->n_files) {
                 request_fail(r,
                              DRMQ_ERROR_INVALID_ARGUMENT,
-                             "%s has no file %u",
+                             "Snapshot %s has no file %u",
                              snapshot->name,
                              q->file);
                 return;
         }
         if (s->n_waiting >= WAITING_MAX) {
-                request_fail(r, DRMQ_ERROR_BUSY, "Too many wait to read snapshots; try again");
+                request_fail(r, DRMQ_ERROR_BUSY, "Too many snapshot reads are queued; try again");
                 return;
         }
 

@@ -473,23 +473,24 @@ static void making_refuse(struct snapshot_making *m, int error) {
         if (error == -ENODATA)
                 request_fail(r,
                              DRMQ_ERROR_BUSY,
-                             "The log moved on while the snapshot was made; try again");
+                             "The log changed while the snapshot was being created; try again");
         else if (error == -ESTALE && m->n_left > 0)
-                request_fail(r,
-                             DRMQ_ERROR_BUSY,
-                             "Shard %" PRIu64
-                             " may have more than this node knows of, which hears no leader or is "
-                             "far behind; try again, or ask another node; where none is left, stop "
-                             "this one: with --dir its directory is backed up as it is",
-                             m->shards[m->n_left - 1].number);
+                request_fail(
+                        r,
+                        DRMQ_ERROR_BUSY,
+                        "This node may be missing data of shard %" PRIu64
+                        " because it cannot reach a leader or lags far behind. Try again, or use "
+                        "another node. If no other node is left, stop this one and back up its "
+                        "data directory as it is with --dir",
+                        m->shards[m->n_left - 1].number);
         else if (error == -EBADMSG)
                 request_fail(r,
                              DRMQ_ERROR_DAMAGED,
-                             "The end of the log is damaged; drmqctl status says more");
+                             "The end of the log is corrupt; run drmqctl status for details");
         else
                 request_fail(r,
                              drmq_error_from_errno(error),
-                             "The snapshot cannot be made: %s",
+                             "The snapshot cannot be created: %s",
                              strerrordesc_np(-error));
 }
 
@@ -519,9 +520,9 @@ static void making_trace_failure(const struct snapshot_making *m, int error) {
               LOG_WARNING,
               DRMQ_MESSAGE_SNAPSHOT_FAILED,
               FIELDS(FIELD_ERROR(error)),
-              "The snapshot %s was not made: %s",
+              "Snapshot %s was not created: %s",
               m->contents->name,
-              error == -ESTALE ? "this node may not have all that was acknowledged"
+              error == -ESTALE ? "this node may be missing acknowledged data"
                                : strerrordesc_np(-error));
 }
 
@@ -544,7 +545,7 @@ static void making_end(struct snapshot_making *m, int error) {
                       LOG_INFO,
                       DRMQ_MESSAGE_SNAPSHOT_CREATED,
                       FIELDS(FIELD_FILE(m->to)),
-                      "The snapshot %s was made: %zu files, %" PRIu64 " bytes, in %" PRIu64 " us",
+                      "Snapshot %s was created: %zu files, %" PRIu64 " bytes, in %" PRIu64 " us",
                       snapshot->name,
                       snapshot->contents->n_files,
                       snapshot->contents->n_bytes,
@@ -768,7 +769,7 @@ void handle_snapshot_create(struct request *r) {
         if (!snapshot_name_is_valid(q->name)) {
                 request_fail(r,
                              DRMQ_ERROR_INVALID_NAME,
-                             "\"%.100s\" cannot be the name of a snapshot",
+                             "Not a valid snapshot name: \"%.100s\"",
                              q->name);
                 return;
         }
@@ -781,18 +782,18 @@ void handle_snapshot_create(struct request *r) {
                 return;
         }
         if (found) {
-                request_fail(
-                        r, DRMQ_ERROR_SNAPSHOT_EXISTS, "There is a snapshot %s already", q->name);
+                request_fail(r, DRMQ_ERROR_SNAPSHOT_EXISTS, "Snapshot %s already exists", q->name);
                 return;
         }
         if (s->making) {
-                request_fail(r, DRMQ_ERROR_BUSY, "Another snapshot is being made");
+                request_fail(r, DRMQ_ERROR_BUSY, "Another snapshot is being created");
                 return;
         }
         if (s->n_held >= r->broker->snapshots_max) {
                 request_fail(r,
                              DRMQ_ERROR_TOO_MANY_SNAPSHOTS,
-                             "%zu snapshots are held already (limits.snapshots); delete one",
+                             "The node already has %zu snapshots and allows no more "
+                             "(limits.snapshots); delete one",
                              s->n_held);
                 return;
         }
@@ -908,9 +909,9 @@ static void removal_done(struct io_job *job, int r) {
                       LOG_INFO,
                       DRMQ_MESSAGE_SNAPSHOT_DELETED,
                       FIELDS(FIELD_FILE(d->from)),
-                      "The snapshot %s was deleted%s",
+                      "Snapshot %s was deleted%s",
                       d->snapshot->name,
-                      d->request ? "" : ": it was temporary, and nobody reads it");
+                      d->request ? "" : ": it was temporary and no client was reading it");
                 d->snapshot = snapshot_free(d->snapshot);
                 s->n_held--;
         }

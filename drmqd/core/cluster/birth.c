@@ -107,7 +107,7 @@ static void be_born(struct birth *b, const struct birth_record *record, bool fou
 
         r = birth_settle(b->datadir, record); /* I2 */
         if (r < 0) {
-                refuse(b, r, "cannot make the first shards");
+                refuse(b, r, "cannot create the initial shards");
                 return;
         }
 
@@ -115,8 +115,8 @@ static void be_born(struct birth *b, const struct birth_record *record, bool fou
               LOG_NOTICE,
               DRMQ_MESSAGE_BORN,
               /* fields= */ NULL,
-              founds ? "Node %" PRIu64 " founded a cluster of %zu nodes"
-                     : "Node %" PRIu64 " was born into the cluster that %zu nodes found",
+              founds ? "Node %" PRIu64 " bootstrapped a cluster of %zu nodes"
+                     : "Node %" PRIu64 " joined a new cluster as one of its %zu initial nodes",
               my_id(b),
               record->n_members);
         finish(b, record->members, record->n_members);
@@ -170,7 +170,7 @@ static void found_if_all_agree(struct birth *b) {
                 if (a->answer != ANSWER_UNBORN) {
                         wait_for(b,
                                  "Node %" PRIu64
-                                 " belongs to no cluster yet and waits for node %" PRIu64,
+                                 " is not in a cluster yet and is waiting for node %" PRIu64,
                                  my_id(b),
                                  a->node_id);
                         return;
@@ -178,8 +178,8 @@ static void found_if_all_agree(struct birth *b) {
                 if (!a->agrees) {
                         wait_for(b,
                                  "Node %" PRIu64 " and node %" PRIu64
-                                 " were told of different nodes (--peers): no cluster is founded "
-                                 "until they agree",
+                                 " have different peer lists (--peers): the cluster cannot "
+                                 "bootstrap until the lists match",
                                  my_id(b),
                                  a->node_id);
                         return;
@@ -190,8 +190,8 @@ static void found_if_all_agree(struct birth *b) {
                 found(b);
         else
                 wait_for(b,
-                         "All nodes are there: node %" PRIu64 " waits until node %" PRIu64
-                         " has founded the cluster",
+                         "All nodes are up: node %" PRIu64 " is waiting for node %" PRIu64
+                         " to bootstrap the cluster",
                          my_id(b),
                          b->nodes[0]);
 }
@@ -222,14 +222,14 @@ static void be_let_in(struct birth *b, const Drmq__Proto__JoinResponse *m) {
 
                 r = datadir_settle(b->datadir, m->cluster_id.data, &metadata, 1); /* I4 */
                 if (r < 0) {
-                        refuse(b, r, "cannot make an empty shard");
+                        refuse(b, r, "cannot create an empty shard");
                         return;
                 }
                 trace(b->tracer,
                       LOG_NOTICE,
                       DRMQ_MESSAGE_JOINED,
                       /* fields= */ NULL,
-                      "Node %" PRIu64 " was let into a cluster",
+                      "Node %" PRIu64 " joined an existing cluster",
                       my_id(b));
         }
         finish(b, nodes, n);
@@ -291,7 +291,10 @@ static void on_join_answer(struct peer_call *c, int error, const struct frame *a
         else if (m->error && m->error->code == DRMQ_ERROR_BUSY)
                 return; /* it is being found out whether it may */
         else if (m->error && m->error->code != DRMQ_ERROR_NONE)
-                wait_for(b, "Node %" PRIu64 " is not let in: %s", my_id(b), m->error->text);
+                wait_for(b,
+                         "Node %" PRIu64 " cannot join the cluster: %s",
+                         my_id(b),
+                         m->error->text);
         else if (m->cluster_id.len == sizeof(b->cluster_id) &&
                  !cluster_id_is_null(m->cluster_id.data))
                 be_let_in(b, m);
@@ -342,13 +345,13 @@ static bool note_cluster(struct birth *b, uint64_t node_id, const uint8_t cluste
                 return true;
         }
 
-        text = mem_asprintf("node %" PRIu64 " belongs to cluster %s, node %" PRIu64
-                            " to cluster %s: they are not of one",
+        text = mem_asprintf("node %" PRIu64 " belongs to cluster %s, but node %" PRIu64
+                            " belongs to a different cluster, %s",
                             b->cluster_of,
                             format_id128(mine, b->cluster_id),
                             node_id,
                             format_id128(theirs, cluster_id));
-        refuse(b, -EXDEV, text ?: "the listed nodes belong to two clusters");
+        refuse(b, -EXDEV, text ?: "the listed nodes belong to two different clusters");
         return false;
 }
 
@@ -470,21 +473,24 @@ static void tell_silent(struct birth *b, struct asked *a) {
         if (why && why[0] == '\0')
                 return;
         if (!why)
-                text = mem_asprintf("Node %" PRIu64 " has not come to node %" PRIu64
-                                    " at %s yet: is it started, with that number, and with this "
-                                    "node among its peers?",
-                                    a->node_id,
-                                    my_id(b),
-                                    b->address);
+                text = mem_asprintf(
+                        "Node %" PRIu64 " has not connected to node %" PRIu64
+                        " at %s yet: check that it is running with that ID and lists this "
+                        "node as a peer",
+                        a->node_id,
+                        my_id(b),
+                        b->address);
         else if (a->node_id > 0)
-                text = mem_asprintf("Node %" PRIu64 " cannot ask node %" PRIu64 " at %s: %s",
+                text = mem_asprintf("Node %" PRIu64 " cannot contact node %" PRIu64 " at %s: %s",
                                     my_id(b),
                                     a->node_id,
                                     address,
                                     why);
         else
-                text = mem_asprintf(
-                        "Node %" PRIu64 " cannot ask %s to let it in: %s", my_id(b), address, why);
+                text = mem_asprintf("Node %" PRIu64 " cannot contact %s to join the cluster: %s",
+                                    my_id(b),
+                                    address,
+                                    why);
         if (!text || (a->told && streq(a->told, text)))
                 return;
 
@@ -533,10 +539,10 @@ void birth_start(struct birth *b) {
 
         if (is_unborn(b))
                 wait_for(b,
-                         "Node %" PRIu64 " belongs to no cluster yet and asks %s",
+                         "Node %" PRIu64 " is not in a cluster yet and is %s",
                          my_id(b),
-                         b->n_asked > 0 && b->asked[0].node_id == 0 ? "to be let in"
-                                                                    : "the other nodes");
+                         b->n_asked > 0 && b->asked[0].node_id == 0 ? "requesting to join one"
+                                                                    : "contacting the other nodes");
         for (size_t i = 0; i < b->n_asked; i++)
                 b->asked[i].tell_usec = usec_add(io_now(b->io), SILENT_USEC);
         set_timer(b);

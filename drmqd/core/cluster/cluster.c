@@ -74,7 +74,7 @@ static void on_born(void *userdata, const struct birth_member *members, size_t n
 
         r = broker_open_shards(b, &what);
         if (r < 0) {
-                broker_fail(b, r, what ?: "cannot open the first shards");
+                broker_fail(b, r, what ?: "cannot open the initial shards");
                 return;
         }
         broker_start_shards(b);
@@ -88,14 +88,14 @@ static void on_refused(void *userdata, int error, const char *what) {
                       LOG_ERR,
                       DRMQ_MESSAGE_NODE_REMOVED,
                       /* fields= */ NULL,
-                      "This node does not belong to its cluster any more, and stops: %s",
+                      "This node is no longer a member of its cluster and is stopping: %s",
                       what);
         else
                 trace(b->tracer,
                       LOG_ERR,
                       DRMQ_MESSAGE_BIRTH_REFUSED,
                       FIELDS(FIELD_ERROR(error)),
-                      "Node %" PRIu64 " cannot belong to a cluster, and stops: %s",
+                      "Node %" PRIu64 " cannot bootstrap or join a cluster and is stopping: %s",
                       datadir_identity(b->datadir)->node_id,
                       what);
         broker_fail(b, error, what);
@@ -197,7 +197,7 @@ int cluster_open(struct broker *b, const struct broker_config *config, char **re
                 b,
                 &b->birth);
         if (r == -E2BIG)
-                *reterr_what = mem_asprintf("no more than %u nodes can found a cluster",
+                *reterr_what = mem_asprintf("a cluster can be bootstrapped with at most %u nodes",
                                             BIRTH_MEMBERS_MAX);
         return r;
 }
@@ -361,8 +361,8 @@ static void keep_feature_level(struct broker *b) {
         }
         (void) snprintf(what,
                         sizeof(what),
-                        "the cluster uses feature level %" PRIu64 ", and version %s offers %" PRIu64
-                        " (cluster.feature_level)",
+                        "the cluster uses feature level %" PRIu64
+                        ", but version %s offers only level %" PRIu64 " (cluster.feature_level)",
                         level,
                         b->version,
                         b->feature_level);

@@ -136,8 +136,8 @@ static unsigned count_nodes(const struct cluster *c, enum node_state state) {
 static enum drmq_error refuse_leaving(struct decision *d, uint64_t id) {
         return refuse(d,
                       DRMQ_ERROR_INVALID_ARGUMENT,
-                      "Node %" PRIu64 " is leaving the cluster; drmqctl node undrain %" PRIu64
-                      " keeps it",
+                      "Node %" PRIu64
+                      " is leaving the cluster. To keep it, run: drmqctl node undrain %" PRIu64,
                       id,
                       id);
 }
@@ -150,15 +150,16 @@ judge_add(struct decision *d, uint64_t id, const char *address, struct byte_writ
         if (!address_is_good(address))
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "\"%.200s\" is not the address of a node (HOST:PORT)",
+                              "\"%.200s\" is not a valid node address (HOST:PORT)",
                               address);
         if (!address_is_good(d->broker->advertise))
-                return refuse(d,
-                              DRMQ_ERROR_INVALID_ARGUMENT,
-                              "Nobody who came in would find node %" PRIu64 " at %s: start it with "
-                              "its own address as node.advertise first",
-                              my_id(d->broker),
-                              d->broker->advertise);
+                return refuse(
+                        d,
+                        DRMQ_ERROR_INVALID_ARGUMENT,
+                        "New nodes could not reach node %" PRIu64
+                        " at %s: first restart it with node.advertise set to a reachable address",
+                        my_id(d->broker),
+                        d->broker->advertise);
         if (n && n->state == NODE_LEAVING)
                 return refuse_leaving(d, id);
         if (n && n->state != NODE_REMOVED && is_same_address(n->address, address))
@@ -166,32 +167,34 @@ judge_add(struct decision *d, uint64_t id, const char *address, struct byte_writ
         if (n && n->state != NODE_REMOVED)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "Node %" PRIu64 " is in the cluster already, at %s and %s; drmqctl "
-                              "node replace gives it another disk",
+                              "Node %" PRIu64
+                              " is already in the cluster (address %s, state %s). To give it a new "
+                              "disk, use drmqctl node replace",
                               id,
                               n->address,
                               node_state_name(n->state));
         if (find_address(c, address, id) > 0)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "%s is the address of node %" PRIu64,
+                              "%s is already the address of node %" PRIu64,
                               address,
                               find_address(c, address, id));
         if (!n && c->nodes.n_nodes >= CLUSTER_NODES_MAX)
-                return refuse(d,
-                              DRMQ_ERROR_TOO_MANY,
-                              "There are as many nodes as a cluster may have had: %u",
-                              CLUSTER_NODES_MAX);
+                return refuse(
+                        d,
+                        DRMQ_ERROR_TOO_MANY,
+                        "The cluster has reached the limit of %u node IDs, including removed nodes",
+                        CLUSTER_NODES_MAX);
         if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= RAFT_MEMBERS_MAX / 2)
                 return refuse(d,
                               DRMQ_ERROR_TOO_MANY,
-                              "There are as many nodes as a cluster may have: %u",
+                              "The cluster has reached the limit of %u nodes",
                               RAFT_MEMBERS_MAX / 2);
 
         cluster_write_node(w, id, /* incarnation= */ 0, address, NODE_ACTIVE);
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
-                      "Node %" PRIu64 " at %s may come into the cluster",
+                      "Node %" PRIu64 " at %s may now join the cluster",
                       id,
                       address);
 }
@@ -245,24 +248,27 @@ static enum drmq_error judge_remove(struct decision *d, uint64_t id, struct byte
         if (count_nodes(c, NODE_ACTIVE) + count_nodes(c, NODE_DRAINING) == 1)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "Node %" PRIu64 " is the last one of the cluster: there would be "
-                              "nothing left",
+                              "Node %" PRIu64
+                              " is the last node of the cluster and cannot be removed",
                               id);
         if (count_nodes(c, NODE_LEAVING) > 0)
-                return refuse(d,
-                              DRMQ_ERROR_TIMED_OUT, /* who asks tries again for a while */
-                              "Another node is leaving the cluster: wait until it has, or let it "
-                              "stay (drmqctl nodes, drmqctl node undrain)");
+                return refuse(
+                        d,
+                        DRMQ_ERROR_TIMED_OUT, /* who asks tries again for a while */
+                        "Another node is leaving the cluster. Wait until it has left (see drmqctl "
+                        "nodes), or keep it with drmqctl node undrain");
 
         for (unsigned i = 0; i < m->n; i++)
                 if (m->members[i].flags & RAFT_VOTER && voters.n_nodes < SHARD_REPLICAS_MAX)
                         voters.nodes[voters.n_nodes++] = m->members[i].node_id;
         if (!can_do_without(d->broker, &voters, id))
-                return refuse(d,
-                              DRMQ_ERROR_NOT_PERMITTED,
-                              "Without node %" PRIu64 " there would be no majority of shard 0's "
-                              "voters that is up: start the other nodes first, or add one",
-                              id);
+                return refuse(
+                        d,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "Without node %" PRIu64
+                        ", too few voters of shard 0 would be up for a quorum: start the other "
+                        "nodes first, or add a node",
+                        id);
         MAP_FOREACH(&c->shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
 
@@ -271,17 +277,16 @@ static enum drmq_error judge_remove(struct decision *d, uint64_t id, struct byte
                     !can_change(d->broker, s))
                         return refuse(d,
                                       DRMQ_ERROR_NOT_PERMITTED,
-                                      "Shard %" PRIu64
-                                      " has no majority that is up, and cannot let "
-                                      "node %" PRIu64 " go: start its nodes first",
+                                      "Shard %" PRIu64 " has no quorum, so node %" PRIu64
+                                      " cannot be removed from it: start the shard's nodes first",
                                       s->number,
                                       id);
                 if (s->number > 0 && cluster_shard_has(s, id) && s->n_nodes > 1 &&
                     !can_do_without(d->broker, s, id))
                         return refuse(d,
                                       DRMQ_ERROR_NOT_PERMITTED,
-                                      "Without node %" PRIu64 " shard %" PRIu64 " would have no "
-                                      "majority that is up: start its other nodes first",
+                                      "Without node %" PRIu64 ", shard %" PRIu64
+                                      " would have no quorum: start its other nodes first",
                                       id,
                                       s->number);
                 if (s->number > 0 && cluster_shard_has(s, id) && s->n_nodes == 1 &&
@@ -297,7 +302,7 @@ static enum drmq_error judge_remove(struct decision *d, uint64_t id, struct byte
         cluster_write_node(w, id, n->incarnation, n->address, NODE_LEAVING);
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
-                      "Node %" PRIu64 " at %s leaves the cluster",
+                      "Node %" PRIu64 " at %s is leaving the cluster",
                       id,
                       n->address);
 }
@@ -316,8 +321,8 @@ judge_drain(struct decision *d, uint64_t id, bool drains, struct byte_writer *w)
         cluster_write_node(w, id, n->incarnation, n->address, drains ? NODE_DRAINING : NODE_ACTIVE);
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
-                      drains ? "Node %" PRIu64 " at %s is drained"
-                             : "Node %" PRIu64 " at %s takes its part again",
+                      drains ? "Node %" PRIu64 " at %s is being drained"
+                             : "Node %" PRIu64 " at %s is active again",
                       id,
                       n->address);
 }
@@ -329,12 +334,13 @@ judge_replace(struct decision *d, uint64_t id, const char *address, struct byte_
         if (!address_is_good(address))
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "\"%.200s\" is not the address of a node (HOST:PORT)",
+                              "\"%.200s\" is not a valid node address (HOST:PORT)",
                               address);
         if (!n || n->state == NODE_REMOVED)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "There is no node %" PRIu64 "; drmqctl node add lets a new one in",
+                              "There is no node %" PRIu64
+                              ". To add a new node, use drmqctl node add",
                               id);
         if (n->state == NODE_LEAVING) /* who came would not be let in */
                 return refuse_leaving(d, id);
@@ -343,21 +349,20 @@ judge_replace(struct decision *d, uint64_t id, const char *address, struct byte_
         if (find_address(cluster_of(d), address, id) > 0)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "%s is the address of node %" PRIu64,
+                              "%s is already the address of node %" PRIu64,
                               address,
                               find_address(cluster_of(d), address, id));
         if (peers_is_up(d->broker->peers, id))
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "Node %" PRIu64 " at %s is up: stop it before another one takes its "
-                              "place",
+                              "Node %" PRIu64 " at %s is up: stop it before you replace it",
                               id,
                               n->address);
 
         cluster_write_node(w, id, /* incarnation= */ 0, address, n->state);
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
-                      "Node %" PRIu64 " is to be replaced by the one at %s",
+                      "Node %" PRIu64 " will be replaced by the node at %s",
                       id,
                       address);
 }
@@ -368,7 +373,7 @@ static enum drmq_error judge_node_change(struct decision *d, struct byte_writer 
         if (q->node_id == 0 || q->node_id > NODE_ID_MAX)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "Nodes are numbered from 1 to %u",
+                              "A node ID must be between 1 and %u",
                               NODE_ID_MAX);
 
         switch (q->change) {
@@ -385,7 +390,7 @@ static enum drmq_error judge_node_change(struct decision *d, struct byte_writer 
         default:
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "This node does not know that change of a node");
+                              "This node does not support the requested node operation");
         }
 }
 
@@ -441,27 +446,27 @@ judge_displacement(struct decision *d, const struct cluster_node *n, uint64_t in
         if (peers_is_up(d->broker->peers, n->id) && !is_back(d, n->id, incarnation))
                 return refuse(d,
                               DRMQ_ERROR_NOT_PERMITTED,
-                              "node %" PRIu64 " is up already, at %s",
+                              "node %" PRIu64 " is already running at %s",
                               n->id,
                               n->address);
         r = find_needing(d, n->id, n->incarnation, &shard);
         if (r < 0)
-                return refuse(d,
-                              DRMQ_ERROR_BUSY,
-                              "the shards are asked whether they need the disk that node %" PRIu64
-                              " had",
-                              n->id);
+                return refuse(
+                        d,
+                        DRMQ_ERROR_BUSY,
+                        "checking whether any shard still needs the previous disk of node %" PRIu64,
+                        n->id);
         if (r > 0)
-                return refuse(d,
-                              DRMQ_ERROR_NOT_PERMITTED,
-                              "shard %" PRIu64
-                              " has no majority without the disk that node %" PRIu64
-                              " had; where that is lost for ever, drmqctl node replace %" PRIu64
-                              " %s gives it up",
-                              shard,
-                              n->id,
-                              n->id,
-                              n->address);
+                return refuse(
+                        d,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "shard %" PRIu64 " has no quorum without the previous disk of node %" PRIu64
+                        "; if that disk is permanently lost, run: drmqctl node replace %" PRIu64
+                        " %s",
+                        shard,
+                        n->id,
+                        n->id,
+                        n->address);
         return DRMQ_ERROR_NONE;
 }
 
@@ -487,21 +492,24 @@ static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
                        : n->incarnation == 0
                                ? refuse(d,
                                         DRMQ_ERROR_REMOVED,
-                                        "node %" PRIu64 " is awaited with an empty directory, at "
-                                        "%s: this one was removed, or replaced",
+                                        "node %" PRIu64
+                                        " is expected to join with an empty data directory at %s: "
+                                        "this data directory belongs to a removed or replaced node",
                                         n->id,
                                         n->address)
                                : refuse(d,
                                         DRMQ_ERROR_REMOVED,
-                                        "node %" PRIu64 " has another disk since, at %s: this one "
-                                        "was replaced",
+                                        "node %" PRIu64
+                                        " now uses another data directory, at %s: this data "
+                                        "directory was replaced",
                                         n->id,
                                         n->address);
         if (!n || (n->state == NODE_REMOVED && n->incarnation != q->self->incarnation))
                 return refuse(d,
                               DRMQ_ERROR_NOT_PERMITTED,
-                              "node %" PRIu64 " is not in the cluster; drmqctl node add %" PRIu64
-                              " %s lets it in",
+                              "node %" PRIu64
+                              " is not in the cluster; to add it, run: drmqctl node add %" PRIu64
+                              " %s",
                               q->self->node_id,
                               q->self->node_id,
                               q->self->address);
@@ -534,12 +542,12 @@ static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
         cluster_write_node(w, n->id, q->self->incarnation, q->self->address, n->state);
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
-                      "Node %" PRIu64 " %s, at %s",
+                      "Node %" PRIu64 " %s and is now at %s",
                       n->id,
-                      n->incarnation == q->self->incarnation ? "has another address"
-                      : n->incarnation == 0                  ? "came into the cluster"
-                      : peers_is_up(d->broker->peers, n->id) ? "is back with the disk of before"
-                                                             : "came back with an empty disk",
+                      n->incarnation == q->self->incarnation ? "changed its address"
+                      : n->incarnation == 0                  ? "joined the cluster"
+                      : peers_is_up(d->broker->peers, n->id) ? "rejoined with its previous disk"
+                                                             : "rejoined with an empty disk",
                       q->self->address);
 }
 
@@ -580,25 +588,26 @@ static enum drmq_error judge_shard_add(struct decision *d, struct byte_writer *w
         if (n > SHARD_REPLICAS_MAX)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "A shard has at most %u replicas",
+                              "A shard can have at most %u replicas",
                               SHARD_REPLICAS_MAX);
         MAP_FOREACH(&c->shards, i) {
                 const struct cluster_shard *other =
                         CONTAINER_OF(i, struct cluster_shard, by_number);
 
                 if (plan_is_stillborn(c, other))
-                        return refuse(d,
-                                      DRMQ_ERROR_NOT_PERMITTED,
-                                      "Shard %" PRIu64
-                                      " cannot begin any more: most of the disks that were to have "
-                                      "it are lost; drmqctl node recover --shard %" PRIu64
-                                      " lets it begin on one that is left",
-                                      other->number,
-                                      other->number);
+                        return refuse(
+                                d,
+                                DRMQ_ERROR_NOT_PERMITTED,
+                                "Shard %" PRIu64
+                                " can never reach its first quorum because most of its initial "
+                                "disks are lost. To start it on a remaining node, run: drmqctl "
+                                "node recover --shard %" PRIu64,
+                                other->number,
+                                other->number);
                 if (!cluster_shard_is_made(other))
                         return refuse(d,
                                       DRMQ_ERROR_TIMED_OUT, /* as above */
-                                      "Another shard is being made; try again when it is there");
+                                      "Another shard is being created; try again when it is ready");
         }
 
         r = plan_new_shard(c,
@@ -610,21 +619,24 @@ static enum drmq_error judge_shard_add(struct decision *d, struct byte_writer *w
         if (r == -ERANGE)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "There are not %u nodes that can take a replica",
+                              "Fewer than %u nodes can hold a replica",
                               n);
         if (r < 0)
-                return refuse(d, DRMQ_ERROR_TOO_MANY, "There are as many shards as there can be");
+                return refuse(d,
+                              DRMQ_ERROR_TOO_MANY,
+                              "The cluster has reached the maximum number of shards");
         if (!can_do_without(d->broker, &s, /* gone= */ 0))
-                return refuse(d, /* I3: it would never begin, and be in the way of others */
-                              DRMQ_ERROR_NOT_PERMITTED,
-                              "Of %u nodes that would have a replica no majority is up: start them "
-                              "first",
-                              n);
+                return refuse(
+                        d, /* I3: it would never begin, and be in the way of others */
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "Too few of the %u nodes that would hold a replica are up for a quorum: "
+                        "start them first",
+                        n);
 
         s.token = q->token;
         d->shard = s.number;
         cluster_write_shard(w, &s);
-        return decide(d, NULL, "Shard %" PRIu64 " is to be made", s.number);
+        return decide(d, NULL, "Shard %" PRIu64 " is being created", s.number);
 }
 
 /* A shard is to have more replicas, or fewer. */
@@ -645,7 +657,7 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
         if (q->replicas == 0 || q->replicas > SHARD_REPLICAS_MAX)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "A shard has from 1 to %u replicas",
+                              "A shard must have 1 to %u replicas",
                               SHARD_REPLICAS_MAX);
 
         next = *s;
@@ -661,7 +673,7 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
         if (!cluster_shard_is_made(s))
                 return refuse(d,
                               DRMQ_ERROR_NOT_PERMITTED,
-                              "Shard %" PRIu64 " is being made; try again when it is there",
+                              "Shard %" PRIu64 " is being created; try again when it is ready",
                               s->number);
         for (unsigned i = 0; i < s->n_nodes; i++)
                 is_up[i] = s->nodes[i] == my_id(d->broker) ||
@@ -670,9 +682,8 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
         if (next.n_nodes < s->n_nodes && !can_do_without(d->broker, &next, /* gone= */ 0))
                 return refuse(d, /* I3 */
                               DRMQ_ERROR_NOT_PERMITTED,
-                              "With %u replicas shard %" PRIu64
-                              " would have no majority that is up: "
-                              "start its other nodes first",
+                              "With %u replicas, shard %" PRIu64
+                              " would have no quorum: start its other nodes first",
                               q->replicas,
                               s->number);
         if (plan_placement(c,
@@ -685,14 +696,14 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
         if (next.n_nodes < next.n_replicas)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "There are not %u nodes that can have a replica, but %u",
+                              "Cannot place %u replicas: only %u node(s) can hold one",
                               next.n_replicas,
                               next.n_nodes);
 
         cluster_write_shard(w, &next);
         return decide(d,
                       DRMQ_MESSAGE_SHARD_CHANGED,
-                      "Shard %" PRIu64 " is to have %u replica(s), not %u",
+                      "Shard %" PRIu64 " will have %u replica(s) instead of %u",
                       s->number,
                       next.n_replicas,
                       s->n_replicas);
@@ -746,13 +757,12 @@ static enum drmq_error judge_setting_level(struct decision *d) {
                 return refuse(
                         d,
                         DRMQ_ERROR_BUSY,
-                        "The cluster is about to use the feature level that settings need; try "
-                        "again");
-        return refuse(
-                d,
-                DRMQ_ERROR_NOT_PERMITTED,
-                "Not every node of the cluster knows settings of the cluster yet: they are there "
-                "when all run this version (drmqctl nodes)");
+                        "The cluster is about to enable the feature level that cluster settings "
+                        "require; try again");
+        return refuse(d,
+                      DRMQ_ERROR_NOT_PERMITTED,
+                      "Cluster settings are not available until every node runs this version (see "
+                      "drmqctl nodes)");
 }
 
 static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) {
@@ -768,7 +778,7 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
         if (strlen(q->key) > SETTING_KEY_MAX || strlen(q->value) > SETTING_VALUE_MAX)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
-                              "A key has up to %u letters, and a value up to %u",
+                              "A key can be at most %u bytes long, and a value at most %u",
                               SETTING_KEY_MAX,
                               SETTING_VALUE_MAX);
         /* What is there can go, also where this version does not know it. */
@@ -779,24 +789,29 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
         if (r == -ENOMEM)
                 return refuse(d, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         if (r < 0)
-                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", why ?: "There are no settings");
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "%s",
+                              why ?: "This node does not support cluster settings");
         if (is_set ? s && streq(s->value, q->value) : !s)
                 return DRMQ_ERROR_NONE; /* I2 */
         code = judge_setting_level(d);
         if (code != DRMQ_ERROR_NONE)
                 return code;
         if (!s && c->settings.n_nodes >= CLUSTER_SETTINGS_MAX)
-                return refuse(d, DRMQ_ERROR_TOO_MANY, "There are as many settings as there can be");
+                return refuse(d,
+                              DRMQ_ERROR_TOO_MANY,
+                              "The cluster has reached the maximum number of settings");
 
         cluster_write_setting(w, q->key, q->value);
         return is_set ? decide(d,
                                DRMQ_MESSAGE_SETTING_CHANGED,
-                               "The cluster sets %s to %s",
+                               "Cluster setting %s was set to %s",
                                q->key,
                                q->value)
                       : decide(d,
                                DRMQ_MESSAGE_SETTING_CHANGED,
-                               "The cluster does not set %s any more",
+                               "Cluster setting %s was unset",
                                q->key);
 }
 
@@ -830,7 +845,7 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
 
         if (c->nodes.n_nodes == 0) {
                 write_legacy(b, w); /* an older build had no such thing */
-                (void) decide(d, NULL, "the cluster is this node");
+                (void) decide(d, NULL, "this node is the only node of the cluster");
                 return;
         }
 
@@ -840,7 +855,7 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                 cluster_write_node(w, self->id, incarnation, b->advertise, self->state);
                 (void) decide(d,
                               DRMQ_MESSAGE_NODE_CHANGED,
-                              "Node %" PRIu64 " is at %s now",
+                              "Node %" PRIu64 " is now at %s",
                               self->id,
                               b->advertise);
                 return;
@@ -851,7 +866,8 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                 cluster_write_feature_level(w, level);
                 (void) decide(d,
                               DRMQ_MESSAGE_FEATURE_LEVEL,
-                              "All nodes have feature level %" PRIu64 ", which holds from now on",
+                              "All nodes support feature level %" PRIu64
+                              ", so the cluster now uses it",
                               level);
                 return;
         }
@@ -870,14 +886,17 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                         cluster_write_shard(w, &next);
                         (void) decide(d,
                                       DRMQ_MESSAGE_SHARD_MADE,
-                                      "Shard %" PRIu64 " is there",
+                                      "Shard %" PRIu64 " was created",
                                       s->number);
                         return;
                 }
                 if (plan_placement(
                             c, s, up, n_up, shard_append_time_ms(broker_metadata(b)), &next)) {
                         cluster_write_shard(w, &next);
-                        (void) decide(d, NULL, "shard %" PRIu64 " moves", s->number);
+                        (void) decide(d,
+                                      NULL,
+                                      "the placement of shard %" PRIu64 " is changing",
+                                      s->number);
                         return;
                 }
         }
@@ -985,7 +1004,7 @@ static void on_done(struct waiter *w, int error) {
                 request_fail_of(TAKE_PTR(d->request),
                                 SHARD_METADATA,
                                 code,
-                                "It was not decided: %s",
+                                "The cluster change was not committed: %s",
                                 drmq_error_text(code));
         }
         decision_free(d);
@@ -1146,7 +1165,7 @@ void handle_join(struct request *r) {
         if (cluster_is_unborn(r->broker)) {
                 request_fail(r,
                              DRMQ_ERROR_UNBORN,
-                             "node %" PRIu64 " at %s belongs to no cluster yet",
+                             "node %" PRIu64 " at %s is not in a cluster yet",
                              my_id(r->broker),
                              r->broker->advertise);
                 return;

@@ -588,7 +588,7 @@ static void trace_members(const struct shard *s, const char *id, const char *wha
                                "%s%" PRIu64 "%s",
                                i > 0 ? ", " : "",
                                m->members[i].node_id,
-                               m->members[i].flags & RAFT_VOTER ? "" : " (learns)");
+                               m->members[i].flags & RAFT_VOTER ? "" : " (learner)");
         trace(s->tracer,
               LOG_NOTICE,
               id,
@@ -632,7 +632,9 @@ static void drive_shard(struct drive *d, struct shard *s) {
         else
                 plan_shard(cluster_of(d), placement, current, &wanted);
         if (v->is_changing && v->changed_index != current->index)
-                trace_members(s, DRMQ_MESSAGE_MEMBERS_CHANGED, "has the members it was to have:");
+                trace_members(s,
+                              DRMQ_MESSAGE_MEMBERS_CHANGED,
+                              "finished its membership change and is now on");
         v->is_changing = false; /* else the log had no room for it */
         if (drive_leader(d, s, v, &wanted))
                 return;
@@ -655,7 +657,9 @@ static void drive_shard(struct drive *d, struct shard *s) {
         if (shard_change(s, &next) < 0)
                 return;
         if (v->changed_index != index)
-                trace_members(s, DRMQ_MESSAGE_MEMBERS_CHANGING, "changes its members, so far");
+                trace_members(s,
+                              DRMQ_MESSAGE_MEMBERS_CHANGING,
+                              "is changing its membership and is currently on");
         v->is_changing = true;
         v->changed_index = index;
 }
@@ -772,7 +776,7 @@ static bool may_found(struct drive *d) {
 
 static void replica_fail(struct drive *d, int error) {
         if (error == -EIO || error == -EBADMSG) /* the disk, or what a replica before left behind */
-                broker_fail(d->broker, error, "cannot make a shard");
+                broker_fail(d->broker, error, "cannot create a shard");
 }
 
 static void make_replicas(struct drive *d) {
@@ -875,7 +879,7 @@ static void drop_replica(struct drive *d, struct shard *s, uint64_t term) {
               LOG_NOTICE,
               DRMQ_MESSAGE_MEMBERS_CHANGED,
               FIELDS(FIELD_SHARD(number)),
-              "Shard %" PRIu64 " is on other nodes: what this node has of it is removed",
+              "Shard %" PRIu64 " has moved to other nodes: removing the local replica",
               number);
 }
 

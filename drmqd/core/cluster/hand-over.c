@@ -78,20 +78,20 @@ static bool hand_over_answer(struct hand_over *h, const struct shard *s) {
         else if (leader == 0)
                 request_fail(h->request,
                              DRMQ_ERROR_TIMED_OUT,
-                             "Shard %" PRIu64 " has no leader any more",
+                             "Shard %" PRIu64 " no longer has a leader",
                              s->number);
         else if (h->to == 0)
                 request_fail(h->request,
                              DRMQ_ERROR_TIMED_OUT,
-                             "Nobody took shard %" PRIu64 " over in time: node %" PRIu64
-                             " leads it",
+                             "No node took over shard %" PRIu64 " in time: node %" PRIu64
+                             " is the leader",
                              s->number,
                              leader);
         else
                 request_fail(h->request,
                              DRMQ_ERROR_TIMED_OUT,
-                             "Node %" PRIu64 " did not take shard %" PRIu64
-                             " over in time: node %" PRIu64 " leads it",
+                             "Node %" PRIu64 " did not take over shard %" PRIu64
+                             " in time: node %" PRIu64 " is the leader",
                              h->to,
                              s->number,
                              leader);
@@ -117,7 +117,7 @@ void hand_overs_on_gone(struct broker *b, uint64_t shard) {
                 request_fail(h->request,
                              DRMQ_ERROR_TIMED_OUT,
                              "Shard %" PRIu64
-                             " has gone from this node before its leader was known",
+                             " was removed from this node before its new leader was known",
                              shard);
                 list_remove(&h->link);
                 mem_free(h);
@@ -139,8 +139,9 @@ static bool can_lead(struct request *r, uint64_t shard, uint64_t node_id) {
         else if (n->state == NODE_DRAINING)
                 request_fail(r,
                              DRMQ_ERROR_INVALID_ARGUMENT,
-                             "Node %" PRIu64 " is drained, and leads nothing: drmqctl node undrain "
-                             "%" PRIu64 " first",
+                             "Node %" PRIu64
+                             " is drained and cannot be a leader. First run: drmqctl "
+                             "node undrain %" PRIu64,
                              node_id,
                              node_id);
         else if (n->state == NODE_LEAVING)
@@ -177,7 +178,7 @@ static void begin(struct request *r, const Drmq__Proto__TransferLeaderRequest *q
                 request_fail_of(r,
                                 q->shard,
                                 refusal,
-                                "Shard %" PRIu64 " cannot be handed over: %s",
+                                "Cannot transfer the leadership of shard %" PRIu64 ": %s",
                                 q->shard,
                                 drmq_error_text(refusal));
                 return;
@@ -212,19 +213,19 @@ static void begin(struct request *r, const Drmq__Proto__TransferLeaderRequest *q
         if (k == -EINVAL)
                 request_fail(r,
                              DRMQ_ERROR_INVALID_ARGUMENT,
-                             "Node %" PRIu64 " has no vote in shard %" PRIu64
-                             "; drmqctl shards shows which nodes have",
+                             "Node %" PRIu64 " is not a voter of shard %" PRIu64
+                             "; drmqctl shards lists the voters",
                              q->to_node_id,
                              q->shard);
         else if (k == -ENOENT)
                 request_fail(r,
                              DRMQ_ERROR_INVALID_ARGUMENT,
-                             "There is nobody to hand shard %" PRIu64 " over to",
+                             "No other node can take over the leadership of shard %" PRIu64,
                              q->shard);
         else
                 request_fail(r,
                              DRMQ_ERROR_BUSY,
-                             "Shard %" PRIu64 " is being handed over already",
+                             "A leadership transfer of shard %" PRIu64 " is already in progress",
                              q->shard);
 }
 

@@ -49,7 +49,7 @@ static void await_end(struct await *a) {
                                 a->failed_shard,
                                 DRMQ_ERROR_NOT_LEADER,
                                 "Shard %" PRIu64
-                                " has no leader that could be asked, or this node is far behind it",
+                                " has no reachable leader, or this node lags far behind the leader",
                                 a->failed_shard);
         mem_free(a);
 }

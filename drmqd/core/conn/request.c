@@ -125,7 +125,9 @@ void conn_take_up_line(struct conn *c) {
         while (c->n_put_off == 0 && (r = list_pop(&c->line, struct request, in_line))) {
                 r->on_gone = NULL;
                 if (c->refuses_line)
-                        request_fail(r, DRMQ_ERROR_BUSY, "What was sent before it was refused");
+                        request_fail(r,
+                                     DRMQ_ERROR_BUSY,
+                                     "An earlier request on this connection was rejected");
                 else
                         c->broker->conn_events->on_turn(r);
         }
@@ -194,7 +196,7 @@ static void request_hang_up(struct request *r) {
         if (r->conn)
                 conn_close(r->conn, CONN_END_MEMORY);
         else
-                link_end(r->peer, -ENOMEM, "there is no memory for an answer to it");
+                link_end(r->peer, -ENOMEM, "out of memory for a response to it");
 }
 
 void request_answer(struct request *r,
@@ -210,11 +212,13 @@ void request_answer(struct request *r,
         if (r->conn || r->peer) {
                 k = r->send(r, r->type, message, table, table_bytes, body, n_body);
                 if (k == -EMSGSIZE) {
-                        request_fail(r, DRMQ_ERROR_TOO_LARGE, "The answer would be too large");
+                        request_fail(r, DRMQ_ERROR_TOO_LARGE, "The response would be too large");
                         return;
                 }
                 if (k == -ENOBUFS) {
-                        request_fail(r, DRMQ_ERROR_NO_MEMORY, "Too many answers wait to be read");
+                        request_fail(r,
+                                     DRMQ_ERROR_NO_MEMORY,
+                                     "Too many responses are waiting to be read");
                         return;
                 }
                 if (k < 0)

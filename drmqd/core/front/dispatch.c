@@ -52,18 +52,20 @@ static void conn_dispatch(struct request *r) {
 
         r->broker->metrics.n_requests[is_known ? r->type : 0]++;
         if (r->type == FRAME_PEER_HELLO) {
-                request_fail(r,
-                             DRMQ_ERROR_NOT_PERMITTED,
-                             "Node %" PRIu64 " at %s can be reached from other machines and has "
-                             "no cluster secret (cluster.secret_file): it lets no node in",
-                             datadir_identity(r->broker->datadir)->node_id,
-                             r->broker->advertise);
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "Node %" PRIu64
+                        " at %s rejects connections from other nodes because it is reachable from "
+                        "other machines and has no cluster secret (cluster.secret_file)",
+                        datadir_identity(r->broker->datadir)->node_id,
+                        r->broker->advertise);
                 return;
         }
         if (!is_known) {
                 request_fail(r,
                              DRMQ_ERROR_UNKNOWN_TYPE,
-                             "This node does not know requests of type %u",
+                             "This node does not support requests of type %u",
                              r->type);
                 return;
         }
@@ -71,14 +73,15 @@ static void conn_dispatch(struct request *r) {
             r->type != FRAME_NODES) {
                 const char *why = r->broker->birth ? birth_waits_for(r->broker->birth) : "";
 
-                request_fail(r,
-                             DRMQ_ERROR_UNBORN,
-                             "Node %" PRIu64
-                             " at %s does not serve yet: its cluster is not complete%s%s",
-                             datadir_identity(r->broker->datadir)->node_id,
-                             r->broker->advertise,
-                             why[0] ? ". " : "",
-                             why);
+                request_fail(
+                        r,
+                        DRMQ_ERROR_UNBORN,
+                        "Node %" PRIu64
+                        " at %s is not serving requests yet: cluster bootstrap is not complete%s%s",
+                        datadir_identity(r->broker->datadir)->node_id,
+                        r->broker->advertise,
+                        why[0] ? ". " : "",
+                        why);
                 return;
         }
         if (r->broker->stage != BROKER_SERVING && r->type != FRAME_STATUS &&
@@ -118,7 +121,7 @@ static void peer_dispatch(struct request *r) {
         else
                 request_fail(r,
                              DRMQ_ERROR_UNKNOWN_TYPE,
-                             "This node does not know requests of type %u from nodes",
+                             "This node does not support requests of type %u from other nodes",
                              r->type);
 }
 

@@ -76,9 +76,10 @@ static int conn_http_on_response(struct request *r,
                 return conn_http_send_line(r->conn, health->is_well ? 200 : 503, health->text);
         case FRAME_METRICS:
                 k = conn_http_send(r->conn, 200, metrics->text, strlen(metrics->text));
-                return k == -ENOBUFS ? conn_http_send_line(
-                                               r->conn, 503, "too many answers wait to be read")
-                                     : k;
+                return k == -ENOBUFS
+                               ? conn_http_send_line(
+                                         r->conn, 503, "too many responses are waiting to be read")
+                               : k;
         default:
                 return conn_http_send_line(r->conn, 503, failure->error->text);
         }
@@ -101,7 +102,8 @@ static int conn_http_answer(struct conn *c, const struct http_request *q) {
                 return conn_http_request(c, FRAME_METRICS);
         if (http_path_is(q, "/health"))
                 return conn_http_request(c, REQUEST_HEALTH);
-        return conn_http_send_line(c, 404, "there are /metrics and /health");
+        return conn_http_send_line(
+                c, 404, "not found; the available paths are /metrics and /health");
 }
 
 /* Return: as conn_protocol.next(). */

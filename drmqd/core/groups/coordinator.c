@@ -616,8 +616,8 @@ static void coordinator_say_paused(const struct coordinator *c, const struct gro
                      FIELD_TOPIC(p->topic->name),
                      FIELD_PARTITION(g->partition->id),
                      FIELD_GROUP(g->name)),
-              "Group %s is paused on %s/%" PRIu32
-              ": more than half of its last messages were dead letters",
+              "Group %s was paused on %s/%" PRIu32
+              ": more than half of its recent messages became dead letters",
               g->name,
               p->topic->name,
               p->number);

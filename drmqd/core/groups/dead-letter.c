@@ -139,8 +139,8 @@ static void on_no_room(struct dead_letters *d, struct group *g) {
               FIELDS(FIELD_SHARD(d->shard->number),
                      FIELD_TOPIC(source->topic->name),
                      FIELD_GROUP(g->name)),
-              "Dead letters of group %s from %s wait: there are as many partitions as there may be "
-              "(limits.partitions), and topic " DEAD_LETTER_PREFIX "%s.%s cannot be made",
+              "Dead letters of group %s from topic %s are waiting: topic " DEAD_LETTER_PREFIX
+              "%s.%s cannot be created because the partition limit is reached (limits.partitions)",
               g->name,
               source->topic->name,
               g->name,

@@ -163,21 +163,22 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
 
         if (theirs->node_id == mine->node_id) {
                 say(dest,
-                    "Node %" PRIu64 " at %s has the same number as the one at %s: %s",
+                    "Node %" PRIu64 " at %s has the same ID as the node at %s: %s",
                     theirs->node_id,
                     theirs->address,
                     mine->address,
                     theirs->incarnation == mine->incarnation
-                            ? "it is that node itself"
-                            : "each node of a cluster has one of its own (--node-id)");
+                            ? "the node connected to itself"
+                            : "each node of a cluster needs a unique ID (--node-id)");
                 return DRMQ_ERROR_NOT_PERMITTED;
         }
 
         if (theirs->feature_level_max < mine->feature_level_min ||
             theirs->feature_level_min > mine->feature_level_max) {
                 say(dest,
-                    "Node %" PRIu64 " (version %s) has the feature levels %u to %u, node %" PRIu64
-                    " (version %s) has %u to %u: there is none that both have",
+                    "Node %" PRIu64
+                    " (version %s) supports feature levels %u to %u, but node %" PRIu64
+                    " (version %s) supports %u to %u: they have no level in common",
                     theirs->node_id,
                     theirs->version,
                     theirs->feature_level_min,
@@ -191,7 +192,8 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
 
         if (is_limited && theirs->lane == PEER_CONTROL) {
                 say(dest,
-                    "Node %" PRIu64 " at %s belongs to %s, node %" PRIu64 " at %s to %s",
+                    "Node %" PRIu64 " at %s belongs to %s, but node %" PRIu64
+                    " at %s belongs to %s",
                     theirs->node_id,
                     theirs->address,
                     theirs_text,
@@ -205,7 +207,8 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
 
         if (memcmp(mine->cluster_id, theirs->cluster_id, PEER_CLUSTER_ID_BYTES) != 0) {
                 say(dest,
-                    "Node %" PRIu64 " at %s belongs to %s, node %" PRIu64 " at %s to %s",
+                    "Node %" PRIu64 " at %s belongs to %s, but node %" PRIu64
+                    " at %s belongs to %s",
                     theirs->node_id,
                     theirs->address,
                     theirs_text,
@@ -222,7 +225,8 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
         if (known->is_removed &&
             (known->incarnation == 0 || known->incarnation == theirs->incarnation)) {
                 say(dest,
-                    "Node %" PRIu64 " at %s was removed from %s, says node %" PRIu64 " at %s",
+                    "Node %" PRIu64 " at %s was removed from %s, according to node %" PRIu64
+                    " at %s",
                     theirs->node_id,
                     theirs->address,
                     mine_text,
@@ -233,8 +237,8 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
         if (!known->is_removed && known->incarnation != 0 &&
             known->incarnation != theirs->incarnation && !known->is_member) {
                 say(dest,
-                    "Node %" PRIu64 " at %s is of incarnation %s, and node %" PRIu64
-                    " at %s knows it as %s",
+                    "Node %" PRIu64 " at %s has incarnation %s, but node %" PRIu64
+                    " at %s expects incarnation %s",
                     theirs->node_id,
                     theirs->address,
                     format_incarnation(its_text, theirs->incarnation),
@@ -247,8 +251,8 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
         if (known->address && !streq(known->address, theirs->address)) {
                 say(dest,
                     "Node %" PRIu64
-                    " at %s has a copy of the data directory of the one that is up at "
-                    "%s: only one of them may run",
+                    " at %s uses a copy of the data directory of the node running at %s: only one "
+                    "of them may run",
                     theirs->node_id,
                     theirs->address,
                     known->address);

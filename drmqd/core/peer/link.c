@@ -339,7 +339,7 @@ static void link_write(struct link *l) {
                         return;
                 }
                 if (n <= 0) {
-                        link_fail(l, n < 0 ? (int) n : -ECONNRESET, "the connection broke");
+                        link_fail(l, n < 0 ? (int) n : -ECONNRESET, "the connection was lost");
                         return;
                 }
                 frame_queue_consume(&l->out, (size_t) n);
@@ -366,21 +366,21 @@ static int link_check_proof(struct link *l, const uint8_t *proof) {
         const char *why = NULL;
 
         if (!l->peers->secret)
-                why = proof ? "it has a cluster secret, and this node has none "
+                why = proof ? "it has a cluster secret, but this node has none "
                               "(cluster.secret_file)"
                             : NULL;
         else if (!proof)
-                why = "it proves no cluster secret, and this node has one (cluster.secret_file)";
+                why = "it has no cluster secret, but this node requires one (cluster.secret_file)";
         else if (link_proof(l, l->is_dialed ? PEER_ACCEPTS : PEER_DIALS, wanted) < 0)
-                why = "there is no memory to check its proof";
+                why = "out of memory while verifying its cluster secret";
         else if (!auth_is_equal(wanted, proof))
-                why = "its cluster secret is another one than this node's (cluster.secret_file)";
+                why = "its cluster secret differs from this node's (cluster.secret_file)";
         if (!why)
                 return 0;
 
         link_fail(l,
                   -EACCES,
-                  "Node %" PRIu64 " at %s is refused by node %" PRIu64 " at %s: %s",
+                  "Node %" PRIu64 " at %s was rejected by node %" PRIu64 " at %s: %s",
                   l->theirs.node_id,
                   l->theirs.address,
                   l->mine.node_id,
@@ -444,7 +444,8 @@ static int link_judge(struct link *l) {
                 code = DRMQ_ERROR_NOT_PERMITTED;
                 (void) snprintf(text,
                                 sizeof(text),
-                                "Node %" PRIu64 " was expected at %s, and there is node %" PRIu64,
+                                "Node %" PRIu64 " was expected at %s, but node %" PRIu64
+                                " is running there",
                                 l->peer->node_id,
                                 l->peer->address_text,
                                 l->theirs.node_id);
@@ -484,7 +485,8 @@ static int link_take_hello_answer(struct link *l, const struct frame *f) {
                 link_fail(l,
                           -EACCES,
                           "%s",
-                          m->error ? m->error->text : "it does not take connections of nodes");
+                          m->error ? m->error->text
+                                   : "it does not accept connections from other nodes");
                 message_free(m);
                 return 0;
         }
@@ -778,9 +780,9 @@ static void link_take(struct link *l) {
                 int r = link_next(l);
 
                 if (r == -ENOMEM)
-                        link_fail(l, r, "there is no memory for what it sends");
+                        link_fail(l, r, "out of memory for the data it sent");
                 else if (r < 0)
-                        link_fail(l, r, "it breaks the protocol");
+                        link_fail(l, r, "it violated the protocol");
                 if (r <= 0)
                         return;
         }
@@ -795,7 +797,7 @@ static void link_read(struct link *l) {
                 ssize_t n;
 
                 if (frame_reader_space(&l->in, &p, &n_space) < 0) {
-                        link_fail(l, -ENOMEM, "there is no memory for what it sends");
+                        link_fail(l, -ENOMEM, "out of memory for the data it sent");
                         return;
                 }
                 n = io_stream_read(l->stream, p, n_space);
@@ -839,7 +841,7 @@ static void link_on_stream(struct io_stream *s, unsigned events, void *userdata)
                 l->stage = LINK_GREETING;
                 if (io_timer_set(p->io, &l->timer, usec_add(io_now(p->io), LINK_HANDSHAKE_USEC)) <
                     0)
-                        link_fail(l, -ENOMEM, "there is no memory for a timer");
+                        link_fail(l, -ENOMEM, "out of memory for a timer");
         }
         if (events & IO_STREAM_READABLE)
                 link_read(l);
@@ -855,8 +857,8 @@ static void link_on_timer(struct io_timer *t, void *userdata) {
         link_fail(l,
                   -ETIMEDOUT,
                   l->stage == LINK_CONNECTING ? "it cannot be reached"
-                  : l->stage == LINK_STANDS   ? "it was sent away"
-                                              : "it does not answer");
+                  : l->stage == LINK_STANDS   ? "its connection was rejected"
+                                              : "it does not respond");
         p->events->on_event_done(p->userdata);
 }
 

@@ -203,7 +203,7 @@ static void peer_set_removed(struct peer *peer) {
         peer->is_removed = true;
         (void) snprintf(text,
                         sizeof(text),
-                        "Node %" PRIu64 " was removed from the cluster, says node %" PRIu64
+                        "Node %" PRIu64 " was removed from the cluster, according to node %" PRIu64
                         " at %s",
                         peer->node_id,
                         peer->peers->node_id,
@@ -249,7 +249,7 @@ static int peers_set_one(struct peers *p, const struct peer_node *n) {
                 /* A link that stands is to the right one, wherever that is; attempts are not. */
                 peer_set_address(peer, TAKE_PTR(text), &address);
                 if (l && !link_stands(l))
-                        link_end(l, -ECANCELED, "its address is another one now");
+                        link_end(l, -ECANCELED, "its address has changed");
         }
         address_done(&address);
 
@@ -262,7 +262,7 @@ static int peers_set_one(struct peers *p, const struct peer_node *n) {
                     l->theirs.incarnation != n->incarnation &&
                     !(p->events->is_member &&
                       p->events->is_member(p->userdata, n->node_id, l->theirs.incarnation)))
-                        link_end(l, -EPERM, "it is of an incarnation that was replaced");
+                        link_end(l, -EPERM, "its incarnation was replaced");
         }
         if (n->is_removed)
                 peer_set_removed(peer);
@@ -303,7 +303,7 @@ int peers_set(struct peers *p, const struct peer_node *nodes, size_t n) {
                         if (!peer->is_listed || peer->is_marked)
                                 continue;
                         peer->is_listed = false;
-                        peer_end_links(peer, -ENOENT, "it is not known any more");
+                        peer_end_links(peer, -ENOENT, "it is no longer a known node");
                         peer_release(peer);
                 }
         return result;
@@ -316,7 +316,7 @@ void peers_set_cluster(struct peers *p, const uint8_t cluster_id[static PEER_CLU
         LIST_FOREACH(&p->links, l, struct link, link)
                 if (memcmp(l->mine.cluster_id, cluster_id, sizeof(p->cluster_id)) != 0 &&
                     l->lane != PEER_ASK)
-                        link_end(l, -ECANCELED, "this node belongs to a cluster now");
+                        link_end(l, -ECANCELED, "this node has joined a cluster");
         LIST_FOREACH(&p->peers, peer, struct peer, link)
                 peer_dial(peer);
 }
@@ -385,9 +385,11 @@ static void peers_on_tick(struct io_timer *t, void *userdata) {
                                 link_ping(l);
                         continue;
                 }
-                link_end(l, -ETIMEDOUT, "nothing was heard of it for 3 s");
+                link_end(l, -ETIMEDOUT, "nothing was received from it for 3 s");
                 if (peer->links[PEER_BULK])
-                        link_end(peer->links[PEER_BULK], -ETIMEDOUT, "its other lane is silent");
+                        link_end(peer->links[PEER_BULK],
+                                 -ETIMEDOUT,
+                                 "its control connection timed out");
         }
         peers_arm(p);
         p->events->on_event_done(p->userdata);
@@ -417,7 +419,7 @@ static void peers_announce(struct link *l, int error, const char *why) {
                       LOG_NOTICE,
                       DRMQ_MESSAGE_PEER_DOWN,
                       FIELDS(FIELD_PEER(l->theirs.address)),
-                      "Node %" PRIu64 " at %s is not connected any more: %s",
+                      "Node %" PRIu64 " at %s is disconnected: %s",
                       l->theirs.node_id,
                       l->theirs.address,
                       why);
@@ -459,7 +461,7 @@ int peers_on_up(struct link *l) {
                 peer = peers_find(p, l->theirs.node_id);
         if (!(peer && peer->is_listed) && peers_n_guests(p) > PEER_GUESTS_MAX) {
                 p->n_refused++;
-                link_end(l, -EMFILE, "too many nodes that are not known are connected");
+                link_end(l, -EMFILE, "too many unknown nodes are connected");
                 return 0;
         }
         if (!peer && l->lane == PEER_ASK)
@@ -471,7 +473,7 @@ int peers_on_up(struct link *l) {
                 return -ENOMEM;
         before = peer->links[l->lane];
         if (before && before != l) {
-                link_end(before, -ECONNRESET, "a newer connection of it took its place");
+                link_end(before, -ECONNRESET, "it opened a new connection that replaces this one");
                 link_detach(before); /* P1 */
                 before->peer = NULL;
         }
@@ -701,7 +703,7 @@ static void call_on_timer(struct io_timer *t, void *userdata) {
 
         (void) t;
         if (l->heard_usec < c->sent_usec)
-                link_end(l, -ETIMEDOUT, "it does not answer");
+                link_end(l, -ETIMEDOUT, "it does not respond");
         peers_call_cancel(c);
         c->on_done(c, -ETIMEDOUT, NULL);
         p->events->on_event_done(p->userdata);
@@ -711,7 +713,7 @@ void peers_on_answer(struct link *l, const struct frame *f) {
         LIST_FOREACH(&l->calls, c, struct peer_call, link)
                 if (c->correlation == f->correlation) {
                         if (f->type != c->type && f->type != FRAME_ERROR) {
-                                link_end(l, -EPROTO, "it breaks the protocol");
+                                link_end(l, -EPROTO, "it violated the protocol");
                                 return;
                         }
                         peers_call_cancel(c);

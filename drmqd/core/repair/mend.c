@@ -243,8 +243,9 @@ static void on_read(void *userdata, const struct loaded *loaded) {
 
         x->load = NULL;
         if (loaded->error == -EBADMSG || loaded->error == -EIO)
-                request_fail(
-                        x->request, DRMQ_ERROR_DAMAGED, "The entry cannot be read here either");
+                request_fail(x->request,
+                             DRMQ_ERROR_DAMAGED,
+                             "The entry is unreadable on this replica too");
         else if (loaded->error < 0) /* who asks is not to take it for lost */
                 request_fail(
                         x->request, DRMQ_ERROR_BUSY, "The entry cannot be read now; try again");
@@ -269,14 +270,16 @@ void handle_entry_read(struct request *r) {
                 return;
         }
         if (q->index > raft_commit_index(s->raft)) { /* N1 */
-                request_fail(r,
-                             DRMQ_ERROR_BUSY,
-                             "It is not known here yet that the entry is committed; try again");
+                request_fail(
+                        r,
+                        DRMQ_ERROR_BUSY,
+                        "This node does not know yet whether the entry is committed; try again");
                 return;
         }
         x = m->n_reads < MEND_READS_MAX ? new0(struct entry_read, 1) : NULL; /* N2 */
         if (!x) {
-                request_fail(r, DRMQ_ERROR_BUSY, "Too much is read for others already; try again");
+                request_fail(
+                        r, DRMQ_ERROR_BUSY, "Too many repair reads are in progress; try again");
                 return;
         }
 

@@ -512,7 +512,7 @@ static void close_file(struct ship_sink *s) {
 
 static void on_finished(struct ship_sink *s, int r) {
         if (r < 0) {
-                sink_fail(s, r, "what was received is not a log");
+                sink_fail(s, r, "the received files are not a valid log");
                 return;
         }
         s->has_ended = true;
@@ -521,7 +521,7 @@ static void on_finished(struct ship_sink *s, int r) {
 
 static void on_opened(struct ship_sink *s, int r) {
         if (r < 0) {
-                sink_fail(s, r, "looking at what was received before");
+                sink_fail(s, r, "checking previously received files");
                 return;
         }
         s->done_bytes += s->pos;
@@ -536,7 +536,7 @@ static void on_opened(struct ship_sink *s, int r) {
 static void on_written(struct ship_sink *s, int r) {
         slice_done(&s->writing.bytes);
         if (r < 0) {
-                sink_fail(s, r, "writing what was received");
+                sink_fail(s, r, "writing the received files");
                 return;
         }
         if (r > 0) {
@@ -552,14 +552,14 @@ static int run_sync(struct io_job *job) {
 
 static void on_synced(struct ship_sink *s, int r) {
         if (r < 0)
-                sink_fail(s, r, "writing what was received");
+                sink_fail(s, r, "writing the received files");
         else
                 sink_go_on(s);
 }
 
 static void on_prepared(struct ship_sink *s, int r) {
         if (r < 0)
-                sink_fail(s, r, "making room for what is received");
+                sink_fail(s, r, "preparing to store the received files");
         else
                 sink_go_on(s);
 }
@@ -577,12 +577,12 @@ static void on_chunk(struct peer_call *c, int error, const struct frame *answer)
                           &drmq__proto__catch_up_read_response__descriptor,
                           (void **) &m);
         if (r < 0) {
-                sink_wire_failed(s, r, "reading what the leader holds");
+                sink_wire_failed(s, r, "reading the leader's files");
                 return;
         }
         if (answer->body.size != MIN((uint64_t) SHIP_CHUNK_BYTES, f->n_bytes - s->asked_pos) ||
             crc32c(0, answer->body.data, answer->body.size) != m->crc32c) { /* S1 */
-                sink_fail(s, -EPROTO, "a chunk that is not what was asked for");
+                sink_fail(s, -EPROTO, "a received chunk has the wrong size or checksum");
                 return;
         }
 
@@ -627,7 +627,7 @@ static void ask_chunk(struct ship_sink *s) {
         s->call = (struct peer_call){ .on_done = on_chunk, .userdata = s };
         r = s->events->call(s->userdata, &s->call, FRAME_CATCH_UP_READ, &q, SHIP_CALL_USEC);
         if (r < 0)
-                sink_wire_failed(s, r, "asking the leader");
+                sink_wire_failed(s, r, "requesting data from the leader");
         else
                 s->is_asking = true;
 }
@@ -741,7 +741,7 @@ static void on_hold(struct peer_call *c, int error, const struct frame *answer) 
                 r = take_files(s, &answer->table);
         }
         if (r < 0) {
-                sink_fail(s, r, "asking the leader what it has");
+                sink_fail(s, r, "requesting the leader's file list");
                 return;
         }
 
@@ -823,7 +823,7 @@ bool ship_sink_stop(struct ship_sink *s) {
         s->is_asking = false;
         if (s->wire_error == 0) {
                 s->wire_error = -ECANCELED;
-                s->wire_what = "another node leads";
+                s->wire_what = "the leader changed";
         }
         return false;
 }

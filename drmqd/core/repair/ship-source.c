@@ -232,7 +232,7 @@ static int hold_take_segments(struct ship_hold *h) {
 
 static void hold_found(struct ship_hold *h, int r) {
         if (!h->shard) {
-                hold_refuse(h, DRMQ_ERROR_NOT_LEADER, "The shard is not here any more");
+                hold_refuse(h, DRMQ_ERROR_NOT_LEADER, "The shard is no longer on this node");
                 return;
         }
         if (h->has_bad_checkpoint) /* the log may not have any more what another one needs */
@@ -245,7 +245,7 @@ static void hold_found(struct ship_hold *h, int r) {
         if (r < 0) {
                 hold_refuse(h,
                             r == -EBADMSG ? DRMQ_ERROR_DAMAGED : drmq_error_from_errno(r),
-                            "The log cannot be held");
+                            "Cannot retain the log files for catch-up");
                 return;
         }
 
@@ -287,7 +287,7 @@ static void hold_look(struct ship_hold *h) {
         int r;
 
         if (!leads(shard, h->term)) {
-                hold_refuse(h, DRMQ_ERROR_NOT_LEADER, "This node does not lead the shard");
+                hold_refuse(h, DRMQ_ERROR_NOT_LEADER, "This node is not the leader of the shard");
                 return;
         }
         if (closed_index(shard->log) >= h->last_index) {
@@ -299,9 +299,10 @@ static void hold_look(struct ship_hold *h) {
         /* Else who lost its disk would wait until others have room again. */
         r = shard_log_roll_anyway(shard->log);
         if (r < 0 && r != -EBUSY)
-                hold_refuse(h, drmq_error_from_errno(r), "The log cannot be rolled");
+                hold_refuse(h, drmq_error_from_errno(r), "Cannot start a new log segment");
         else if (now >= usec_add(h->begun_usec, SHIP_OPEN_USEC))
-                hold_refuse(h, DRMQ_ERROR_BUSY, "The log is not rolled; try again");
+                hold_refuse(
+                        h, DRMQ_ERROR_BUSY, "The active log segment is not closed yet; try again");
         else if (io_timer_set(io, &h->timer, usec_add(now, POLL_USEC)) < 0)
                 hold_refuse(h, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
 }
@@ -352,7 +353,7 @@ void ship_source_open(struct ship_source *s,
         assert(q);
 
         if (!leads(shard, q->term)) {
-                refuse(s, ask, DRMQ_ERROR_NOT_LEADER, "This node does not lead the shard");
+                refuse(s, ask, DRMQ_ERROR_NOT_LEADER, "This node is not the leader of the shard");
                 return;
         }
         LIST_FOREACH(&s->holds, i, struct ship_hold, link)
@@ -365,7 +366,10 @@ void ship_source_open(struct ship_source *s,
                         hold_close(i);
                 }
         if (s->n_holds >= holds_max(s)) {
-                refuse(s, ask, DRMQ_ERROR_BUSY, "Too much is held already; try again");
+                refuse(s,
+                       ask,
+                       DRMQ_ERROR_BUSY,
+                       "Too many catch-up transfers are in progress; try again");
                 return;
         }
 
@@ -533,7 +537,10 @@ void ship_source_read(struct ship_source *s,
 
         h = find_hold(s, q->hold, node_id);
         if (!h) {
-                refuse(s, ask, DRMQ_ERROR_UNKNOWN_SNAPSHOT, "That is not held any more");
+                refuse(s,
+                       ask,
+                       DRMQ_ERROR_UNKNOWN_SNAPSHOT,
+                       "The files of this catch-up transfer are no longer retained");
                 return;
         }
         if (q->file < log_hold_n(h->segments))
@@ -543,11 +550,14 @@ void ship_source_read(struct ship_source *s,
                 g.n_bytes = h->checkpoint_bytes;
         }
         if (!g.file || q->position >= g.n_bytes || q->max_bytes == 0) {
-                refuse(s, ask, DRMQ_ERROR_INVALID_ARGUMENT, "There is no such part of a file");
+                refuse(s,
+                       ask,
+                       DRMQ_ERROR_INVALID_ARGUMENT,
+                       "The requested file or byte range does not exist");
                 return;
         }
         if (s->n_waiting >= SHIP_WAITING_MAX) {
-                refuse(s, ask, DRMQ_ERROR_BUSY, "Too many wait to read; try again");
+                refuse(s, ask, DRMQ_ERROR_BUSY, "Too many catch-up reads are queued; try again");
                 return;
         }
 

@@ -305,7 +305,7 @@ static void receipt_done(struct receipt *c, const char *how) {
               LOG_NOTICE,
               DRMQ_MESSAGE_CAUGHT_UP,
               FIELDS(FIELD_SHARD(c->number), FIELD_INDEX(s ? shard_log_last_index(s->log) : 0)),
-              "Shard %" PRIu64 " has been sent files by node %" PRIu64 ": %s, %" PRIu64
+              "Shard %" PRIu64 " finished catch-up from node %" PRIu64 ": %s, %" PRIu64
               " bytes in %" PRIu64 " ms",
               c->number,
               c->from,
@@ -365,8 +365,8 @@ static void receipt_failed(struct receipt *c, int error, const char *what) {
                       LOG_WARNING,
                       DRMQ_MESSAGE_CATCH_UP_FAILED,
                       FIELDS(FIELD_SHARD(c->number), FIELD_ERROR(error)),
-                      "Shard %" PRIu64 " cannot take the files that node %" PRIu64
-                      " sends: %s: %s; it is tried again",
+                      "Catch-up of shard %" PRIu64 " from node %" PRIu64
+                      " failed and will be retried: %s: %s",
                       c->number,
                       c->from,
                       what,
@@ -392,7 +392,7 @@ static void receipt_install(struct receipt *c) {
         } else if (r >= 0)
                 c->is_installing = true;
         if (r < 0)
-                receipt_failed(c, r, "installing them");
+                receipt_failed(c, r, "installing the received files");
 }
 
 static void receipt_on_timer(struct io_timer *t, void *userdata) {
@@ -578,9 +578,9 @@ void ship_on_installed(struct ships *ships, struct shard *s) {
         if (!c || !c->is_installing)
                 return;
         if (s->install_result >= 0)
-                receipt_done(c, s->install_result == 0 ? "installed" : "nothing was missing");
+                receipt_done(c, s->install_result == 0 ? "files installed" : "nothing was missing");
         else
-                receipt_failed(c, s->install_result, "installing them");
+                receipt_failed(c, s->install_result, "installing the received files");
 }
 
 void handle_catch_up_offer(struct request *r) {
@@ -596,7 +596,10 @@ void handle_catch_up_offer(struct request *r) {
         s = broker_find_shard(r->broker, q->shard);
         if (!s || !s->raft || raft_term(s->raft) != q->term ||
             raft_leader(s->raft) != r->peer_node_id || shard_is_leader(s)) {
-                request_fail(r, DRMQ_ERROR_BUSY, "It is not known who leads the shard; try again");
+                request_fail(
+                        r,
+                        DRMQ_ERROR_BUSY,
+                        "This node does not recognize the sender as the shard's leader; try again");
                 return;
         }
         c = receipt_find(ships, q->shard);
@@ -607,10 +610,11 @@ void handle_catch_up_offer(struct request *r) {
                 return;
         }
         if (s->heals || io_job_is_pending(&c->removal)) {
-                request_fail(r,
-                             DRMQ_ERROR_BUSY,
-                             s->heals ? "Single entries are being put back; try again"
-                                      : "What was received before is being removed; try again");
+                request_fail(
+                        r,
+                        DRMQ_ERROR_BUSY,
+                        s->heals ? "Individual entries are being repaired; try again"
+                                 : "Files from an earlier catch-up are being removed; try again");
                 return;
         }
         receipt_watch(c);
@@ -618,9 +622,10 @@ void handle_catch_up_offer(struct request *r) {
         if (c->sink && (c->from != r->peer_node_id || c->term != q->term)) {
                 /* What it has goes on under the new leader. */
                 if (!ship_sink_stop(c->sink)) {
-                        request_fail(r,
-                                     DRMQ_ERROR_BUSY,
-                                     "What another leader sent is still being written; try again");
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_BUSY,
+                                "Files from a previous leader are still being written; try again");
                         return;
                 }
                 receipt_end_sink(c);

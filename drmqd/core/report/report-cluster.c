@@ -33,10 +33,8 @@ static const char *number(char dest[static NUMBER_MAX], uint64_t v) {
 static void report_elections(struct report *r) {
         char shard[NUMBER_MAX];
 
-        exposition_family(r->e,
-                          "drmq_elections_total",
-                          COUNTER,
-                          "Elections that this node began, by what made it.");
+        exposition_family(
+                r->e, "drmq_elections_total", COUNTER, "Elections started by this node, by cause.");
         for (size_t i = 0; i < r->b->n_shards; i++) {
                 const struct shard *s = r->b->shards[i];
 
@@ -53,10 +51,11 @@ static void report_elections(struct report *r) {
 static void report_quorum(struct report *r) {
         char shard[NUMBER_MAX];
 
-        exposition_family(r->e,
-                          "drmq_no_quorum_seconds",
-                          GAUGE,
-                          "So long this node has known no leader of the shard, 0: it knows one.");
+        exposition_family(
+                r->e,
+                "drmq_no_quorum_seconds",
+                GAUGE,
+                "Time for which this node has known no leader of the shard; 0 if it knows one.");
         for (size_t i = 0; i < r->b->n_shards; i++) {
                 const struct shard *s = r->b->shards[i];
 
@@ -65,10 +64,11 @@ static void report_quorum(struct report *r) {
                                    1,
                                    vitals_no_quorum_usec(&s->vitals, r->now));
         }
-        exposition_family(r->e,
-                          "drmq_no_quorum_seconds_total",
-                          COUNTER,
-                          "The same in all, since the process began.");
+        exposition_family(
+                r->e,
+                "drmq_no_quorum_seconds_total",
+                COUNTER,
+                "Total time without a known leader of the shard since the process started.");
         for (size_t i = 0; i < r->b->n_shards; i++) {
                 const struct shard *s = r->b->shards[i];
 
@@ -80,7 +80,7 @@ static void report_quorum(struct report *r) {
         exposition_family(r->e,
                           "drmq_below_majority_messages_total",
                           COUNTER,
-                          "Messages that were acknowledged before a majority had them.");
+                          "Messages acknowledged before a majority of replicas had them.");
         for (size_t i = 0; i < r->b->n_shards; i++) {
                 const struct shard *s = r->b->shards[i];
 
@@ -94,10 +94,11 @@ static void report_quorum(struct report *r) {
 static void report_memory(struct report *r) {
         char shard[NUMBER_MAX];
 
-        exposition_family(r->e,
-                          "drmq_tail_used_bytes",
-                          GAUGE,
-                          "The end of the log that is kept in memory for the other members.");
+        exposition_family(
+                r->e,
+                "drmq_tail_used_bytes",
+                GAUGE,
+                "Size of the in-memory cache of recent log entries, kept for replication.");
         for (size_t i = 0; i < r->b->n_shards; i++) {
                 const struct shard *s = r->b->shards[i];
 
@@ -107,7 +108,10 @@ static void report_memory(struct report *r) {
                                   s->tail.n_bytes);
         }
         exposition_family(
-                r->e, "drmq_tail_limit_bytes", GAUGE, "What it may take (limits.tail_bytes).");
+                r->e,
+                "drmq_tail_limit_bytes",
+                GAUGE,
+                "Size limit of the in-memory cache of recent log entries (limits.tail_bytes).");
         for (size_t i = 0; i < r->b->n_shards; i++) {
                 const struct shard *s = r->b->shards[i];
 
@@ -120,7 +124,7 @@ static void report_memory(struct report *r) {
                 r->e,
                 "drmq_member_window_limit_bytes",
                 GAUGE,
-                "What may be sent to a member and not answered (limits.peer_window_bytes).");
+                "Limit on unacknowledged bytes sent to one replica (limits.peer_window_bytes).");
         exposition_number(r->e, NULL, 0, r->b->shard_config.window_bytes);
 }
 
@@ -304,10 +308,11 @@ static void report_hears(struct report *r) {
         char from[NUMBER_MAX], to[NUMBER_MAX];
         struct peer_status p;
 
-        exposition_family(r->e,
-                          "drmq_link_hears",
-                          GAUGE,
-                          "1 where a node hears another one, by its own word.");
+        exposition_family(
+                r->e,
+                "drmq_link_hears",
+                GAUGE,
+                "1 if the node reports that it receives traffic from the node in the hears label.");
         for (size_t i = 0; i < peers_n(r->b->peers); i++) {
                 peers_status(r->b->peers, i, &p);
                 if (p.is_up)
@@ -333,45 +338,52 @@ void report_cluster(struct exposition *e, const struct broker *b) {
         report_elections(&r);
         report_quorum(&r);
         report_memory(&r);
-        report_members(&r,
-                       "drmq_member_lag_entries",
-                       "Entries that a member of a shard that this node leads has not yet.",
-                       sample_entries);
         report_members(
-                &r, "drmq_member_lag_bytes", "Bytes of the log that it has not yet.", sample_bytes);
+                &r,
+                "drmq_member_lag_entries",
+                "Log entries by which the replica lags behind this node, the shard's leader.",
+                sample_entries);
+        report_members(&r,
+                       "drmq_member_lag_bytes",
+                       "Log bytes by which the replica lags behind the leader.",
+                       sample_bytes);
         report_members(&r,
                        "drmq_member_lag_seconds",
-                       "Since when there is something that it has not.",
+                       "Age of the oldest log entry that the replica does not have yet.",
                        sample_seconds);
         report_members(&r,
                        "drmq_member_inflight_bytes",
-                       "What was sent to it and it has not answered.",
+                       "Bytes sent to the replica that it has not acknowledged yet.",
                        sample_inflight);
-        report_members(&r, "drmq_member_active", "Whether it answers.", sample_active);
+        report_members(&r,
+                       "drmq_member_active",
+                       "1 if the replica is responding to the leader, otherwise 0.",
+                       sample_active);
         report_members(&r,
                        "drmq_member_state",
-                       "1 for how it is sent the log, 0 for the other ways.",
+                       "1 for the replica's current replication state, 0 for the other states.",
                        sample_state);
-        report_links(&r, "drmq_link_up", GAUGE, "Whether the link to a node stands.", sample_up);
+        report_links(&r,
+                     "drmq_link_up",
+                     GAUGE,
+                     "1 if the link to the node is up, otherwise 0.",
+                     sample_up);
         report_links(&r,
                      "drmq_link_received_bytes_total",
                      COUNTER,
-                     "Bytes that came from a node.",
+                     "Bytes received from the node.",
                      sample_received);
-        report_links(&r,
-                     "drmq_link_sent_bytes_total",
-                     COUNTER,
-                     "Bytes that went to a node.",
-                     sample_sent);
+        report_links(
+                &r, "drmq_link_sent_bytes_total", COUNTER, "Bytes sent to the node.", sample_sent);
         report_links(&r,
                      "drmq_link_rtt_seconds",
                      GAUGE,
-                     "From a word to a node to its answer, 0: not measured.",
+                     "Round-trip time to the node; 0 if not measured.",
                      sample_rtt);
         report_links(&r,
                      "drmq_links_total",
                      COUNTER,
-                     "How often a link to a node came to stand.",
+                     "Number of times that a link to the node was established.",
                      sample_links);
         report_hears(&r);
 }

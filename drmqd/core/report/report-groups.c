@@ -27,20 +27,25 @@ static const struct {
 } families[_GROUP_VALUE_MAX] = {
         [VALUE_LAG] = { "drmq_group_lag_messages",
                         "gauge",
-                        "Messages that the group is not done with." },
+                        "Messages that the consumer group has not finished processing." },
         [VALUE_MEMBERS] = { "drmq_group_members",
                             "gauge",
-                            "Members, where the partition with most has them." },
-        [VALUE_LEASES] = { "drmq_group_leases_messages", "gauge", "Messages that members have." },
+                            "Members of the consumer group, counted on the partition that "
+                            "has the most." },
+        [VALUE_LEASES] = { "drmq_group_leases_messages",
+                           "gauge",
+                           "Messages currently leased to members." },
         [VALUE_WAITING] = { "drmq_group_waiting_messages",
                             "gauge",
-                            "Messages that were given back, for whoever has room." },
+                            "Messages waiting for redelivery to the next member with "
+                            "free capacity." },
         [VALUE_DELAYED] = { "drmq_group_delayed_messages",
                             "gauge",
-                            "Messages that come again later, after a failure or by their delay." },
+                            "Messages scheduled for later delivery, because of a retry back-off "
+                            "or their own delay." },
         [VALUE_REDELIVERED] = { "drmq_group_redelivered_total",
                                 "counter",
-                                "Deliveries of messages that had been delivered before." },
+                                "Redeliveries of previously delivered messages." },
         [VALUE_DEAD] = { "drmq_group_dead_total", "counter", "Messages that became dead letters." },
 };
 

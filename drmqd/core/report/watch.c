@@ -120,8 +120,10 @@ void handle_watch(struct request *r) {
                 return;
         }
         if (b->n_watchers == WATCHERS_MAX) {
-                request_fail(
-                        r, DRMQ_ERROR_BUSY, "%u clients watch the cluster already", WATCHERS_MAX);
+                request_fail(r,
+                             DRMQ_ERROR_BUSY,
+                             "Too many clients are watching the cluster; the limit is %u",
+                             WATCHERS_MAX);
                 return;
         }
 
@@ -186,7 +188,7 @@ void watch_on_link(struct broker *b, uint64_t node_id, bool is_up, const char *w
                               &e,
                               "Node %" PRIu64 " is down: %s",
                               node_id,
-                              why ?: "the link ended");
+                              why ?: "the connection was closed");
 }
 
 static void observe_member(struct broker *b,
@@ -211,7 +213,7 @@ static void observe_member(struct broker *b,
         else
                 chronicle_add(&b->chronicle,
                               &e,
-                              "Node %" PRIu64 " is no %s of shard %" PRIu64,
+                              "Node %" PRIu64 " is no longer a %s of shard %" PRIu64,
                               m->node_id,
                               m->flags & RAFT_VOTER ? "voter" : "learner",
                               s->number);

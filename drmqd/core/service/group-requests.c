@@ -94,11 +94,10 @@ static bool is_orphaned(const struct request *r, uint64_t partition_id) {
 bool groups_are_known(struct request *r) {
         if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_GROUPS)
                 return true;
-        request_fail(
-                r,
-                DRMQ_ERROR_NOT_PERMITTED,
-                "Not every node of the cluster knows consumer groups yet: they are there when all "
-                "run this version (drmqctl nodes)");
+        request_fail(r,
+                     DRMQ_ERROR_NOT_PERMITTED,
+                     "Consumer groups are not available until every node of the cluster runs this "
+                     "version (see drmqctl nodes)");
         return false;
 }
 
@@ -218,7 +217,7 @@ static bool join_has_room(struct request *r,
                 if (g && g->members.n_nodes >= MEMBERS_MAX && is_new) {
                         request_fail(r,
                                      DRMQ_ERROR_TOO_MANY,
-                                     "Group %s has %u members, and can have no more",
+                                     "Group %s has reached the limit of %u members",
                                      q->group,
                                      MEMBERS_MAX);
                         return false;
@@ -227,8 +226,8 @@ static bool join_has_room(struct request *r,
         if (n_members > 0 && gs->n_members + n_members > r->broker->positions_max) {
                 request_fail(r,
                              DRMQ_ERROR_TOO_MANY,
-                             "The groups of the node have %" PRIu64
-                             " members, each partition for itself; they may have %" PRIu64
+                             "The groups on this node have %" PRIu64
+                             " members, counted once per partition; the limit is %" PRIu64
                              " (limits.positions)",
                              gs->n_members,
                              r->broker->positions_max);
@@ -239,7 +238,7 @@ static bool join_has_room(struct request *r,
                 return true;
         request_fail(r,
                      DRMQ_ERROR_TOO_MANY,
-                     "The node has %zu groups and positions; it may have %" PRIu64
+                     "The node has %zu groups and committed offsets; the limit is %" PRIu64
                      " (limits.positions)",
                      gs->by_id.n_nodes + s->state->positions.n_nodes,
                      r->broker->positions_max);
@@ -257,15 +256,14 @@ static bool join_has_names(struct request *r, const Drmq__Proto__GroupJoinReques
                 if (tp &&
                     strlen(DEAD_LETTER_PREFIX) + strlen(q->group) + 1 + strlen(tp->topic->name) >
                             TOPIC_NAME_MAX) {
-                        request_fail(
-                                r,
-                                DRMQ_ERROR_INVALID_NAME,
-                                "The name of a dead-letter topic, " DEAD_LETTER_PREFIX
-                                "%s.%s, would be longer than %u: a shorter name for the group is "
-                                "needed",
-                                q->group,
-                                tp->topic->name,
-                                TOPIC_NAME_MAX);
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_NAME,
+                                     "The dead-letter topic name " DEAD_LETTER_PREFIX
+                                     "%s.%s would be longer than %u characters; use a shorter "
+                                     "group name",
+                                     q->group,
+                                     tp->topic->name,
+                                     TOPIC_NAME_MAX);
                         return false;
                 }
         }
@@ -280,14 +278,13 @@ static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest
         }
         if (q->n_partition == 0 || q->n_partition > JOIN_PARTITIONS_MAX || q->member == 0 ||
             strlen(q->name) > MEMBER_NAME_MAX || q->window > GROUP_WINDOW_MAX) {
-                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to join is malformed");
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The join request is malformed");
                 return false;
         }
         /* Names are said once, and logged for each partition: an entry has a limit. */
         if (q->n_partition * (strlen(q->group) + strlen(q->name) + JOIN_BYTES) >
             REQUEST_BYTES_MAX) {
-                request_fail(
-                        r, DRMQ_ERROR_TOO_LARGE, "Too many partitions are joined by one request");
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The join request names too many partitions");
                 return false;
         }
         return groups_are_known(r);
@@ -552,7 +549,10 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
 
         for (size_t i = 0; i < n; i++) {
                 if (!settle_row_is_valid(rows + i)) {
-                        request_fail(r, DRMQ_ERROR_MALFORMED, "What is to be settled is malformed");
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_MALFORMED,
+                                "The request to acknowledge, nack or extend leases is malformed");
                         return NULL;
                 }
                 if (i > 0 && le64_get(rows[i].partition_id) == id)
@@ -569,7 +569,8 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
                 if (first && first != s) {
                         request_fail(r,
                                      DRMQ_ERROR_ACROSS_SHARDS,
-                                     "What is settled in one request is of one shard");
+                                     "A request to acknowledge, nack or extend leases may not "
+                                     "span shards");
                         return NULL;
                 }
                 first = s;
@@ -589,7 +590,9 @@ void handle_group_settle(struct request *r) {
         struct shard *s;
 
         if (r->frame.table.size % sizeof(*rows) != 0 || n == 0 || n > SETTLE_ROWS_MAX) {
-                request_fail(r, DRMQ_ERROR_MALFORMED, "What is to be settled is malformed");
+                request_fail(r,
+                             DRMQ_ERROR_MALFORMED,
+                             "The request to acknowledge, nack or extend leases is malformed");
                 return;
         }
         s = settle_route(r, rows, n, &has_orphans);
@@ -599,7 +602,9 @@ void handle_group_settle(struct request *r) {
         for (size_t i = 0; i < n; i++)
                 n_steps += settle_row_steps(s, rows + i);
         if (n_steps > SETTLE_STEPS_MAX) {
-                request_fail(r, DRMQ_ERROR_TOO_LARGE, "Too much is to be settled by one request");
+                request_fail(r,
+                             DRMQ_ERROR_TOO_LARGE,
+                             "The request acknowledges, nacks or extends too many leases");
                 return;
         }
 
@@ -678,7 +683,7 @@ void handle_group_leave(struct request *r) {
         if (!request_unpack(r, &drmq__proto__group_leave_request__descriptor, (void **) &q))
                 return;
         if (q->n_partition_id == 0 || q->n_partition_id > JOIN_PARTITIONS_MAX) {
-                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to leave is malformed");
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The leave request is malformed");
                 return;
         }
         if (!leave_drop_orphans(r, q) ||

@@ -98,7 +98,7 @@ static int listing_add_group(struct listing *l, struct group *g) {
         row->status.n_dying = g->n_waiting[WAITING_DYING];
         if (g->lacks_topic && row->status.n_dying > 0)
                 row->status.why_dying =
-                        (char *) "there are as many partitions as there may be (limits.partitions)";
+                        (char *) "the partition limit is reached (limits.partitions)";
         row->status.n_acked = g->n_acked;
         row->status.n_redelivered = g->n_redelivered;
         row->status.n_dead = g->n_dead;
@@ -264,7 +264,10 @@ static_assert((int) DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE == (int) GROUP_CHANGE
               "the wire has the numbers of the log");
 
 static void fail_unknown_group(struct request *r, const char *group) {
-        request_fail(r, DRMQ_ERROR_UNKNOWN_GROUP, "There is no group %s there", group);
+        request_fail(r,
+                     DRMQ_ERROR_UNKNOWN_GROUP,
+                     "Group %s does not exist on the requested partitions",
+                     group);
 }
 
 static void change_on_done(struct group_ask *ask, int error, const uint8_t *results) {

@@ -85,7 +85,7 @@ static void query_answer(struct query *q) {
                 request_fail_of(r,
                                 q->refusing_shard,
                                 q->refusal,
-                                "What is asked for is damaged here, and is being repaired");
+                                "The requested data is corrupt on this node and is being repaired");
         else if (!pointers)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         else {

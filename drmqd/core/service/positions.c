@@ -46,10 +46,12 @@ static struct commit *commit_free(struct commit *c) {
 DEFINE_CLEANUP(struct commit *, commit_free)
 
 static void fail_shared(struct request *r, const char *group) {
-        request_fail(r,
-                     DRMQ_ERROR_OTHER_MODE,
-                     "Group %s shares this topic among its members: it is not read alone",
-                     group);
+        request_fail(
+                r,
+                DRMQ_ERROR_OTHER_MODE,
+                "Group %s reads this topic as a consumer group, so a standalone consumer cannot "
+                "use that name",
+                group);
 }
 
 /* Whether a group that was on its way to the log before it has taken the place of a position. */
@@ -79,7 +81,7 @@ static void commit_on_done(struct waiter *w, int error) {
                 request_fail_of(c->request,
                                 part->shard->number,
                                 broker_outcome(part->shard, c->error),
-                                "The positions were not committed: %s",
+                                "The offsets were not committed: %s",
                                 drmq_error_text(broker_outcome(part->shard, c->error)));
         else if (c->is_shared)
                 fail_shared(c->request, c->message->group);
@@ -194,7 +196,7 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                         request_fail_of(r,
                                         broker_shard_number(r->broker, id),
                                         error,
-                                        "Cannot commit positions: %s",
+                                        "Cannot commit offsets: %s",
                                         drmq_error_text(error));
                         return false;
                 }
@@ -213,8 +215,8 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                                 return false;
                         request_fail(r,
                                      DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
-                                     "Position %" PRIu64
-                                     " is behind the end of its partition, %" PRIu64,
+                                     "Offset %" PRIu64
+                                     " is past the end of its partition, which is offset %" PRIu64,
                                      q->position[i]->offset,
                                      next);
                         return false;
@@ -242,7 +244,7 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                     s->state->positions.n_nodes + part->n_new > r->broker->positions_max) {
                         request_fail(r,
                                      DRMQ_ERROR_TOO_MANY,
-                                     "The node has %zu committed positions; it may have %" PRIu64
+                                     "The node has %zu committed offsets; the limit is %" PRIu64
                                      " (limits.positions)",
                                      s->state->positions.n_nodes,
                                      r->broker->positions_max);
@@ -280,7 +282,7 @@ void handle_position_commit(struct request *r) {
                 return;
         if (q->n_position == 0 || q->n_position > POSITIONS_MAX ||
             (q->n_instead_of > 0 && q->n_instead_of != q->n_position)) {
-                request_fail(r, DRMQ_ERROR_MALFORMED, "The position commit is malformed");
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The offset commit request is malformed");
                 return;
         }
 
@@ -328,7 +330,8 @@ void handle_position_fetch(struct request *r) {
         if (!request_unpack(r, &drmq__proto__position_fetch_request__descriptor, (void **) &q))
                 return;
         if (q->n_partition_id > POSITIONS_MAX) {
-                request_fail(r, DRMQ_ERROR_MALFORMED, "The position request is malformed");
+                request_fail(
+                        r, DRMQ_ERROR_MALFORMED, "The request for committed offsets is malformed");
                 return;
         }
         if (!group_name_is_valid(q->group)) {

@@ -136,17 +136,17 @@ static void produce_refuse_for_space(struct produce *p) {
 
         shard_log_stats(s->log, &stats);
         if (!stats.is_below_reserve && shard_lacks_room(s))
-                request_fail(
-                        p->request,
-                        DRMQ_ERROR_DISK_FULL,
-                        "The disks of too many nodes are nearly full, no more messages are taken: "
-                        "shard %" PRIu64 " has no majority with more than the reserve",
-                        s->number);
+                request_fail(p->request,
+                             DRMQ_ERROR_DISK_FULL,
+                             "The disks of too many nodes are nearly full, so new messages are "
+                             "rejected: shard %" PRIu64
+                             " has no quorum of replicas with more free space than the reserve",
+                             s->number);
         else if (stats.reserve_bytes > 0 && !stats.is_short_of_space)
                 request_fail(
                         p->request,
                         DRMQ_ERROR_DISK_FULL,
-                        "The disk is nearly full, no more messages are taken: %s is free in %s, "
+                        "The disk is nearly full, so new messages are rejected: %s is free in %s, "
                         "and the reserve is %s",
                         format_bytes(free_text, stats.free_bytes),
                         datadir_path(p->request->broker->datadir),
@@ -154,7 +154,7 @@ static void produce_refuse_for_space(struct produce *p) {
         else
                 request_fail(p->request,
                              DRMQ_ERROR_DISK_FULL,
-                             "The disk is full, no more messages are taken: %s is free in %s",
+                             "The disk is full, so new messages are rejected: %s is free in %s",
                              format_bytes(free_text, stats.free_bytes),
                              datadir_path(p->request->broker->datadir));
         produce_free(p);
@@ -566,7 +566,7 @@ static bool produce_is_refused(struct produce *p, const struct judged *judged, b
                              code,
                              "An atomic request may not span shards: topic %s is on shard %" PRIu64
                              ", topic %s on shard %" PRIu64
-                             "; topics that are created --with each other share one",
+                             "; use drmqctl topics create --with to put topics on the same shard",
                              topic_name(r->broker, judged + first->first),
                              first->shard->number,
                              topic_name(r->broker, judged + second->first),
@@ -662,7 +662,7 @@ static void produce_on_barrier(struct group_barrier *barrier, int error) {
                                 shard,
                                 error == -ESTALE ? DRMQ_ERROR_NOT_LEADER
                                                  : drmq_error_from_errno(error),
-                                "Another node leads now");
+                                "Another node is now the leader");
         else {
                 r->awaited |= AWAITED_GROUPS;
                 produce_judge(r);
@@ -683,14 +683,17 @@ static bool produce_awaits_groups(struct request *r, const Drmq__Proto__ProduceR
         for (size_t i = 0; i < n; i++)
                 if (!settle_row_is_valid(rows + i) || rows[i].kind != SETTLE_ACK ||
                     le64_get(rows[i].partition_id) != le64_get(rows[0].partition_id)) {
-                        request_fail(
-                                r, DRMQ_ERROR_MALFORMED, "What is to be acknowledged is malformed");
+                        request_fail(r,
+                                     DRMQ_ERROR_MALFORMED,
+                                     "The acknowledgements in the produce request are malformed");
                         return true;
                 }
         if (q->settle.len % sizeof(*rows) != 0 || !q->atomic ||
             q->acks != DRMQ__PROTO__ACKS__ACKS_ALL) {
-                request_fail(
-                        r, DRMQ_ERROR_MALFORMED, "What acknowledges is atomic, with acks of all");
+                request_fail(r,
+                             DRMQ_ERROR_MALFORMED,
+                             "A produce request that acknowledges messages must be atomic and "
+                             "use acks=all");
                 return true;
         }
         if (r->awaited & AWAITED_GROUPS)
@@ -798,8 +801,8 @@ void produce_judge(struct request *r) {
                 request_fail(
                         r,
                         DRMQ_ERROR_ACROSS_SHARDS,
-                        "What is acknowledged is on another shard than where messages are to go; "
-                        "topics that are created --with each other share one");
+                        "The acknowledged messages and the destination topic are on different "
+                        "shards; use drmqctl topics create --with to put topics on the same shard");
                 return;
         }
         if (!produce_is_refused(p, judged, q->atomic)) {

@@ -56,7 +56,8 @@ bool group_route(struct request *r,
 bool groups_are_known(struct request *r);
 /* Of DRMQ_ERROR_OTHER_MODE, to who is to share. */
 #define GROUP_READS_ALONE                                                                          \
-        "The group reads this topic alone, from a position of its own: it is not shared"
+        "A standalone consumer has committed offsets for this topic under this name, so a "        \
+        "consumer group cannot use it"
 /* Whether it asks to join over another connection than it is at. */
 bool member_moves(const struct member *m);
 void handle_group_join(struct request *r);

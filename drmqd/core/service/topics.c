@@ -139,7 +139,7 @@ static bool has_room(const struct broker *b, uint64_t n_new) {
 /* What is refused for want of room for partitions says of what. */
 static const char *error_words(enum drmq_error code) {
         return code == DRMQ_ERROR_TOO_MANY
-                       ? "there are as many partitions as the node may have (limits.partitions)"
+                       ? "the node's partition limit is reached (limits.partitions)"
                        : drmq_error_text(code);
 }
 
@@ -263,7 +263,7 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
                 }
         if (n_partitions > FRAME_HEADER_BYTES_MAX / PARTITION_ANSWER_BYTES_MIN) {
                 /* before it takes memory */
-                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The answer would be too large");
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The response would be too large");
                 return;
         }
         if (metadata_init(&m,
@@ -608,7 +608,7 @@ static void answer_alter(struct change *c) {
                              q->name,
                              q->partitions,
                              c->errors[0] == DRMQ_ERROR_INVALID_ARGUMENT
-                                     ? "their number can only grow, up to 10000"
+                                     ? "the partition count can only be increased, up to 10000"
                                      : error_words(c->errors[0]));
 }
 
@@ -649,11 +649,11 @@ static void change_answer(struct change *c, int error) {
                 return;
         if (error == -ESTALE) {
                 /* Who asks again is to know that it may be in the log. */
-                request_fail_of(
-                        TAKE_PTR(c->request),
-                        SHARD_METADATA,
-                        DRMQ_ERROR_TIMED_OUT,
-                        "This node does not lead any more: the topics may have been changed");
+                request_fail_of(TAKE_PTR(c->request),
+                                SHARD_METADATA,
+                                DRMQ_ERROR_TIMED_OUT,
+                                "This node is no longer the leader; the topics may or may not have "
+                                "been changed");
                 return;
         }
         if (error < 0) {
@@ -717,8 +717,8 @@ static int reconcile_shard(struct broker *b, struct shard *s) {
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(s->number)),
                       "Shard %" PRIu64
-                      " holds partitions that shard %u does not know to have given: its log has lost "
-                      "its end; they are kept, as topics lost.ID",
+                      " holds partitions that shard %u has no record of, because the end of the "
+                      "metadata log was lost; they are kept as topics named lost.ID",
                       s->number,
                       SHARD_METADATA);
                 return 0;
@@ -880,7 +880,7 @@ static void change_trace(const struct change *c) {
                       LOG_INFO,
                       id,
                       NULL,
-                      "The same happened to %zu more topics by one request",
+                      "The same request applied this change to %zu more topics",
                       c->n_topics - TRACED_MAX);
 }
 

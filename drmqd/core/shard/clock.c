@@ -56,8 +56,8 @@ static void tell(struct clock *c, usec_t now) {
                       LOG_WARNING,
                       DRMQ_MESSAGE_CLOCK_OFF,
                       /* fields= */ NULL,
-                      "The clock of this node is %s %s those of the others: what is logged has their "
-                      "time",
+                      "The clock of this node is %s %s the other nodes' clocks: new log entries "
+                      "use the other nodes' time",
                       format_duration(
                               by,
                               (usec_t) (is_ahead ? own_ms - median_ms : median_ms - own_ms) / 1000 *
@@ -68,7 +68,7 @@ static void tell(struct clock *c, usec_t now) {
                       LOG_NOTICE,
                       DRMQ_MESSAGE_CLOCK_OFF,
                       /* fields= */ NULL,
-                      "The clock of this node is near to those of the others again");
+                      "The clock of this node agrees with the other nodes' clocks again");
 }
 
 void clock_init(struct clock *c, struct io *io, const struct tracer *tracer) {

@@ -92,7 +92,7 @@ static void retention_fail(struct retention *r, int error) {
                       LOG_DEBUG,
                       /* message_id= */ NULL,
                       FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(r->to_index), FIELD_ERROR(error)),
-                      "The beginning of shard %" PRIu64 " cannot be dropped now: %s",
+                      "Retention cannot remove the oldest entries of shard %" PRIu64 " now: %s",
                       s->number,
                       strerrordesc_np(-error));
         retention_give_up(r);
@@ -183,8 +183,8 @@ static void on_logged(struct waiter *w, int error) {
                               LOG_INFO,
                               DRMQ_MESSAGE_LOG_DROPPED,
                               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(r->to_index)),
-                              "Shard %" PRIu64 " drops its entries up to %" PRIu64
-                              ", with messages of %zu partitions",
+                              "Retention is removing the entries of shard %" PRIu64
+                              " up to index %" PRIu64 ", with messages from %zu partitions",
                               s->number,
                               r->to_index,
                               n_ends);

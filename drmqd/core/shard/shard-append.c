@@ -539,7 +539,7 @@ static void trace_bad_append(struct shard *s, const struct raft_message *m, int 
               LOG_WARNING,
               DRMQ_MESSAGE_BAD_APPEND,
               FIELDS(FIELD_SHARD(s->number), FIELD_PEER(peer), FIELD_ERROR(error)),
-              "Node %s sent entries of shard %" PRIu64 " that are not what they should be",
+              "Node %s sent invalid log entries for shard %" PRIu64,
               peer,
               s->number);
 }
@@ -564,8 +564,8 @@ static void shard_on_loss(struct shard *s, const struct raft_message *m) {
               LOG_ERR,
               DRMQ_MESSAGE_CORRUPTION_FOUND,
               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(index)),
-              "Shard %" PRIu64 " has entries up to %" PRIu64 " that node %" PRIu64
-              ", which leads it, lost before they were synced: its replica here is replaced",
+              "Shard %" PRIu64 " has entries up to index %" PRIu64 " that its leader, node %" PRIu64
+              ", lost before syncing them: the local replica will be replaced",
               s->number,
               index,
               m->from);

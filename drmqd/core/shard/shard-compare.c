@@ -87,8 +87,8 @@ static void shard_compare(struct shard *s) {
                       LOG_ERR,
                       DRMQ_MESSAGE_CHECKPOINT_MISMATCH,
                       FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(other->index)),
-                      "Shard %" PRIu64 " has another state at index %" PRIu64
-                      " here than on node %" PRIu64,
+                      "The state of shard %" PRIu64 " at index %" PRIu64
+                      " differs between this node and node %" PRIu64,
                       s->number,
                       other->index,
                       other->node_id);
@@ -103,8 +103,9 @@ static void shard_compare(struct shard *s) {
                       LOG_ERR,
                       DRMQ_MESSAGE_CHECKPOINT_MISMATCH,
                       FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(h->index)),
-                      "A majority has another state of shard %" PRIu64 " at index %" PRIu64
-                      " than this node: its replica here is replaced",
+                      "The state of shard %" PRIu64 " at index %" PRIu64
+                      " on this node differs from that of the majority: the local replica will "
+                      "be replaced",
                       s->number,
                       h->index);
                 s->report.n_damaged_regions++;

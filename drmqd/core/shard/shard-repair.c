@@ -146,10 +146,10 @@ static void shard_go_on(struct shard *s, bool is_unled) {
               LOG_ERR,
               DRMQ_MESSAGE_CATCH_UP_FAILED,
               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(s->report.first_damaged_index)),
-              "Shard %" PRIu64 " stays damaged, and goes on: %s",
+              "Shard %" PRIu64 " is still corrupt and continues without repair: %s",
               s->number,
-              is_unled ? "nobody leads who could repair it"
-                       : "the other replicas are damaged, too, and cannot repair it");
+              is_unled ? "there is no leader to repair it from"
+                       : "the other replicas are also corrupt");
         shard_act(s);
 }
 
@@ -210,7 +210,7 @@ void shard_take_damage(struct shard *s, uint64_t index) {
               DRMQ_MESSAGE_CORRUPTION_FOUND,
               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(index), FIELD_FILE(s->dir)),
               "Entry %" PRIu64 " of shard %" PRIu64
-              " cannot be read any more: the log is repaired from the other replicas",
+              " has become unreadable: repairing the log from the other replicas",
               index,
               s->number);
         s->report.n_damaged_regions++;
@@ -255,7 +255,7 @@ static void on_mended(void *userdata, int r) {
         s->mend = NULL;
         s->mend_index = 0;
         if (r == -EIO)
-                shard_fail(s, r, "putting back an entry");
+                shard_fail(s, r, "cannot write a repaired entry");
         if (s->has_failed || index == 0)
                 return; /* the log is another one */
 
@@ -268,7 +268,7 @@ static void on_mended(void *userdata, int r) {
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(index), FIELD_FILE(s->dir)),
                       "Entry %" PRIu64 " of shard %" PRIu64
-                      " could not be read any more: it was put back from another replica",
+                      " was unreadable and has been repaired from another replica",
                       index,
                       s->number);
                 if (s->cannot_apply && may_mend(s)) {

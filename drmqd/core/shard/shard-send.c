@@ -188,7 +188,7 @@ static void trace_unreadable(struct shard *s, const struct sender *d) {
               DRMQ_MESSAGE_CORRUPTION_FOUND,
               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(d->prev_index + 1)),
               "Entry %" PRIu64 " of shard %" PRIu64
-              " cannot be read, and so not be sent to node %" PRIu64,
+              " is unreadable and cannot be sent to node %" PRIu64,
               d->prev_index + 1,
               s->number,
               d->node_id);

@@ -29,7 +29,7 @@ void shard_fail(struct shard *s, int error, const char *what) {
               LOG_ERR,
               DRMQ_MESSAGE_FATAL_DISK,
               FIELDS(FIELD_SHARD(s->number), FIELD_ERROR(error)),
-              "Shard %" PRIu64 " cannot go on, the node stops: %s: %s",
+              "Shard %" PRIu64 " failed, so the node is stopping: %s: %s",
               s->number,
               what,
               strerrordesc_np(-error));
@@ -89,8 +89,8 @@ static void trace_gap(const struct shard *s) {
               LOG_ERR,
               DRMQ_MESSAGE_CORRUPTION_FOUND,
               FIELDS(FIELD_SHARD(s->number)),
-              "Entries of shard %" PRIu64
-              " are damaged, and with them what the next offsets are: nothing is appended",
+              "Shard %" PRIu64
+              " has corrupt entries, so its next offsets are unknown: it rejects all appends",
               s->number);
 }
 
@@ -256,8 +256,8 @@ static void shard_wake(struct shard *s, const struct raft_message *m) {
               LOG_INFO,
               /* message_id= */ NULL,
               FIELDS(FIELD_SHARD(s->number)),
-              "Node %" PRIu64 " has shard %" PRIu64
-              ", too, which the damaged log here does not say",
+              "Node %" PRIu64 " also has a replica of shard %" PRIu64
+              ", which the corrupt local log does not record",
               m->from,
               s->number);
         s->raft = TAKE_PTR(s->sleeping_raft);
@@ -443,7 +443,7 @@ static int shard_load_checkpoint(struct shard *s) {
                       LOG_WARNING,
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(s->number), FIELD_FILE(s->dir)),
-                      "%u damaged checkpoint(s) of shard %" PRIu64 " passed over",
+                      "Skipped %u corrupt checkpoint(s) of shard %" PRIu64,
                       n_bad,
                       s->number);
         if (r == 0)
@@ -474,8 +474,8 @@ static void shard_check_start(struct shard *s) {
               LOG_ERR,
               DRMQ_MESSAGE_CORRUPTION_FOUND,
               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(from_index), FIELD_FILE(s->dir)),
-              "The log of shard %" PRIu64 " begins at entry %" PRIu64 ", and should at %" PRIu64
-              " at the latest: a file is missing",
+              "The log of shard %" PRIu64 " starts at entry %" PRIu64
+              ", but should start at entry %" PRIu64 " or earlier: a file is missing",
               s->number,
               first_index,
               from_index);
