@@ -32,7 +32,7 @@ const char *drmq_error_name(uint32_t code) {
 const char *drmq_error_text(uint32_t code) {
         const struct error_info *e = error_find(code);
 
-        return e ? e->text : "an error that this build does not know";
+        return e ? e->text : "unknown error code";
 }
 
 bool drmq_error_is_retriable(uint32_t code) {

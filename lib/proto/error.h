@@ -11,44 +11,44 @@
 /* code, id, errno, retriable, text */
 #define DRMQ_ERROR_TABLE(X)                                                                        \
         X(0, NONE, 0, false, "no error")                                                           \
-        X(1, UNKNOWN_TYPE, EOPNOTSUPP, false, "this node does not know that request")              \
+        X(1, UNKNOWN_TYPE, EOPNOTSUPP, false, "this node does not support the request type")       \
         X(2, MALFORMED, EPROTO, false, "the request is malformed")                                 \
         X(3, UNKNOWN_TOPIC, ENOENT, false, "there is no such topic")                               \
         X(4, UNKNOWN_PARTITION, ENXIO, false, "there is no such partition")                        \
-        X(5, TOPIC_EXISTS, EEXIST, false, "a topic of that name exists")                           \
+        X(5, TOPIC_EXISTS, EEXIST, false, "a topic with that name already exists")                 \
         X(6, INVALID_NAME, EINVAL, false, "not a valid name")                                      \
         X(7, INVALID_ARGUMENT, EINVAL, false, "an argument is out of range")                       \
-        X(8, CORRUPT_BATCH, EBADMSG, false, "a batch fails its checksum or its format")            \
-        X(9, TOO_LARGE, EMSGSIZE, false, "larger than the limit")                                  \
+        X(8, CORRUPT_BATCH, EBADMSG, false, "a batch has a bad checksum or an invalid format")     \
+        X(9, TOO_LARGE, EMSGSIZE, false, "the size limit is exceeded")                             \
         X(10, UNKNOWN_CODEC, EOPNOTSUPP, false, "unknown compression codec")                       \
         X(11, OUT_OF_SEQUENCE, EILSEQ, false, "the producer's sequence has a gap")                 \
-        X(12, FENCED, ESTALE, false, "a newer producer of that id has taken over")                 \
-        X(13, DUPLICATE, EALREADY, false, "it had been appended already")                          \
-        X(14, OFFSET_OUT_OF_RANGE, ERANGE, false, "the offset is outside of what is there")        \
-        X(15, DAMAGED, EIO, false, "what is stored there is damaged")                              \
-        X(16, NOT_LEADER, EAGAIN, true, "this node does not lead the shard")                       \
-        X(17, BUSY, EAGAIN, true, "too much is under way; try again")                              \
+        X(12, FENCED, ESTALE, false, "a newer producer with the same id has taken over")           \
+        X(13, DUPLICATE, EALREADY, false, "the batch or acknowledgement is a duplicate")           \
+        X(14, OFFSET_OUT_OF_RANGE, ERANGE, false, "the offset is out of range")                    \
+        X(15, DAMAGED, EIO, false, "the stored data is corrupt")                                   \
+        X(16, NOT_LEADER, EAGAIN, true, "this node is not the shard's leader")                     \
+        X(17, BUSY, EAGAIN, true, "the node is busy; try again")                                   \
         X(18, DISK_FULL, ENOSPC, true, "the disk is full")                                         \
-        X(19, TIMED_OUT, ETIMEDOUT, true, "it was not done in time; it may still be")              \
+        X(19, TIMED_OUT, ETIMEDOUT, true, "the request timed out but may still complete")          \
         X(20, STOPPING, ECANCELED, true, "the node is stopping")                                   \
-        X(21, NOT_WRITABLE, EROFS, false, "the log's end is damaged; see drmqctl status")          \
+        X(21, NOT_WRITABLE, EROFS, false, "the log's tail is corrupt; see drmqctl status")         \
         X(22, NO_MEMORY, ENOMEM, true, "the node is out of memory")                                \
-        X(23, INTERNAL, EIO, false, "the node failed")                                             \
+        X(23, INTERNAL, EIO, false, "internal error on the node")                                  \
         X(24, NOT_PERMITTED, EPERM, false, "not permitted")                                        \
         X(25, ACROSS_SHARDS, EXDEV, false, "an atomic request may not span shards")                \
         X(26, UNKNOWN_SNAPSHOT, ENOENT, false, "there is no such snapshot")                        \
-        X(27, SNAPSHOT_EXISTS, EEXIST, false, "a snapshot of that name exists")                    \
-        X(28, TOO_MANY_SNAPSHOTS, EMFILE, false, "as many snapshots are held as may be")           \
-        X(29, TOO_MANY, ENOBUFS, false, "there are as many as the node may have")                  \
+        X(27, SNAPSHOT_EXISTS, EEXIST, false, "a snapshot with that name already exists")          \
+        X(28, TOO_MANY_SNAPSHOTS, EMFILE, false, "too many snapshots; delete one first")           \
+        X(29, TOO_MANY, ENOBUFS, false, "the node's limit for this resource is reached")           \
         X(30, REMOVED, EPERM, false, "that node was removed from the cluster")                     \
         X(31, WRONG_CLUSTER, EPERM, false, "that node belongs to another cluster")                 \
         X(32, NO_QUORUM, EAGAIN, true, "the leader cannot reach a majority")                       \
-        X(33, WRONG_INCARNATION, EPERM, false, "that node is not the one that is known")           \
+        X(33, WRONG_INCARNATION, EPERM, false, "that node has an unexpected incarnation")          \
         X(34, UNBORN, EAGAIN, true, "the node does not belong to a cluster yet")                   \
         X(35, UNKNOWN_GROUP, ENOENT, false, "there is no such group")                              \
         X(36, UNKNOWN_MEMBER, ESRCH, false, "the group has no such member")                        \
         X(37, STALE_LEASE, ESTALE, false, "the lease has ended; another member may have it")       \
-        X(38, OTHER_MODE, EBUSY, false, "the group is used in the other mode")
+        X(38, OTHER_MODE, EBUSY, false, "standalone and group consumers cannot be mixed")
 
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,
