@@ -129,7 +129,7 @@ int client_no_memory(drmq_client *c) {
 }
 
 int client_no_sense(drmq_client *c) {
-        client_say(c, "the node's answer makes no sense");
+        client_say(c, "invalid response from the node");
         return -EPROTO;
 }
 
@@ -289,7 +289,7 @@ int client_check_idle(drmq_client *c) {
         if (!c->is_running)
                 return 0;
 
-        client_say(c, "a delivery or partition callback may call nothing of its client");
+        client_say(c, "a delivery or partition callback must not call functions on its client");
         return -EDEADLK;
 }
 
@@ -310,7 +310,7 @@ static int client_step(drmq_client *c, usec_t wait_usec) {
         if (r == -ECHILD)
                 client_say(
                         c,
-                        "the client was made before a fork(2), and is of use to the parent only");
+                        "the client was created before fork(2); only the parent process can use it");
         else if (r < 0)
                 client_say(c, "the event loop failed: %s", strerrordesc_np(-r) ?: "unknown error");
         return r;
@@ -470,7 +470,7 @@ _public_ int drmq_client_attach_event(drmq_client *c, struct sd_event *event, in
         assert_return(event && event != c->event, -EINVAL);
 
         if (c->outer) {
-                client_say(c, "the client is attached to an event loop already");
+                client_say(c, "the client is already attached to an event loop");
                 return -EBUSY;
         }
 

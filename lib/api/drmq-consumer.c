@@ -122,7 +122,7 @@ _public_ int drmq_consumer_set_stop_at_end(drmq_consumer *k, bool on) {
 
         assert_return(k, -EINVAL);
 
-        r = consumer_may_set(k, true, "the end");
+        r = consumer_may_set(k, true, "the stop-at-end setting");
         if (r >= 0)
                 k->config.stop_at_end = on;
         return r;
@@ -155,7 +155,7 @@ _public_ int drmq_consumer_set_wait_for_topic(drmq_consumer *k, bool on) {
 
         assert_return(k, -EINVAL);
 
-        r = consumer_may_set(k, true, "waiting for topics");
+        r = consumer_may_set(k, true, "the wait-for-topic setting");
         if (r >= 0)
                 k->config.wait_for_topic = on;
         return r;
@@ -167,7 +167,7 @@ _public_ int drmq_consumer_set_out_of_range(drmq_consumer *k, enum drmq_out_of_r
         assert_return(k, -EINVAL);
 
         r = consumer_may_set(
-                k, (unsigned) what <= DRMQ_OUT_OF_RANGE_END, "what is done out of range");
+                k, (unsigned) what <= DRMQ_OUT_OF_RANGE_END, "the offset reset policy");
         if (r >= 0)
                 k->config.out_of_range = (enum consumer_out_of_range) what;
         return r;
@@ -182,7 +182,7 @@ drmq_consumer_set_read_from(drmq_consumer *k, enum drmq_read_from what, uint64_t
         r = consumer_may_set(k,
                              (unsigned) what <= DRMQ_READ_NODE &&
                                      (node_id != 0) == (what == DRMQ_READ_NODE),
-                             "where to read from");
+                             "the read-from setting");
         if (r >= 0) {
                 k->config.read_from = (enum consumer_read_from) what;
                 k->config.read_node = node_id;
@@ -195,7 +195,7 @@ _public_ int drmq_consumer_set_auto_commit(drmq_consumer *k, bool on) {
 
         assert_return(k, -EINVAL);
 
-        r = consumer_may_set(k, true, "the automatic commit");
+        r = consumer_may_set(k, true, "the auto-commit setting");
         if (r >= 0)
                 k->config.auto_commit = on;
         return r;
@@ -206,7 +206,7 @@ _public_ int drmq_consumer_set_commit_interval(drmq_consumer *k, uint64_t usec) 
 
         assert_return(k, -EINVAL);
 
-        r = consumer_may_set(k, usec <= USEC_PER_DAY, "the interval of automatic commits");
+        r = consumer_may_set(k, usec <= USEC_PER_DAY, "the auto-commit interval");
         if (r >= 0)
                 k->config.commit_usec = usec;
         return r;
@@ -485,7 +485,7 @@ _public_ int drmq_consumer_poll(drmq_consumer *k, size_t n_max, uint64_t timeout
         assert_return(n_max > 0, -EINVAL);
 
         if (!k->consumer) {
-                client_say(k->client, "nothing is subscribed to");
+                client_say(k->client, "not subscribed to any topic");
                 return -EINVAL;
         }
         n_max = MIN(n_max, (size_t) INT32_MAX);
@@ -558,7 +558,7 @@ static int consumer_before_commit(drmq_consumer *k) {
         if (r < 0 || consumer_commit_result(k->consumer) != -EINPROGRESS)
                 return r;
         if (k->client->is_nonblocking) {
-                client_say(k->client, "the commit before has not ended");
+                client_say(k->client, "the previous commit is still in progress");
                 return -EAGAIN;
         }
         r = consumer_wait_commit(k); /* what became of it is told to who asked for it */
@@ -633,7 +633,7 @@ _public_ int drmq_consumer_commit(drmq_consumer *k, bool all) {
         assert_return(k, -EINVAL);
 
         if (!k->group) {
-                client_say(k->client, "a position cannot be committed without a group");
+                client_say(k->client, "an offset cannot be committed without a group");
                 return -EINVAL;
         }
         return k->consumer ? consumer_commit_all(k, all) : 0;
@@ -671,7 +671,7 @@ static int on_committed(int r, const ProtobufCMessage *answer, void *userdata) {
         if (m->n_position != 1 || m->position[0]->partition_id != c->id)
                 return client_no_sense(c->client);
         if (!m->position[0]->is_set) {
-                client_say(c->client, "the group has committed nothing there");
+                client_say(c->client, "the group has no committed offset for this partition");
                 return -ENODATA;
         }
         c->offset = m->position[0]->offset;
@@ -714,7 +714,7 @@ _public_ int drmq_consumer_committed(drmq_consumer *k,
         assert_return(ret_offset, -EINVAL);
 
         if (!k->group) {
-                client_say(k->client, "a committed position needs a group");
+                client_say(k->client, "a committed offset requires a group");
                 return -EINVAL;
         }
         c.client = k->client;

@@ -607,8 +607,8 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
         k = single_gather(c, group, topic, &alone);
         if (k > 0) {
                 client_say(c,
-                           "it reads %s alone, from a position of its own: only what members share "
-                           "can be paused; stop who reads instead",
+                           "the group reads topic %s as a standalone consumer, which cannot be "
+                           "paused; stop the consumer instead",
                            alone[0].topic);
                 return -EBUSY;
         }

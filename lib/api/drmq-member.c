@@ -141,7 +141,7 @@ _public_ int drmq_member_set_tries(drmq_member *m, uint32_t n) {
 
         assert_return(m, -EINVAL);
 
-        r = member_may_set(m, n > 0, "the number of tries");
+        r = member_may_set(m, n > 0, "the number of attempts");
         if (r >= 0)
                 m->config.tries = n;
         return r;
@@ -186,7 +186,7 @@ _public_ int drmq_member_set_auto_ack(drmq_member *m, bool on) {
 
         assert_return(m, -EINVAL);
 
-        r = member_may_set(m, true, "the automatic acknowledgement");
+        r = member_may_set(m, true, "the auto-ack setting");
         if (r >= 0)
                 m->config.auto_ack = on;
         return r;
@@ -197,7 +197,7 @@ _public_ int drmq_member_set_keep_leases(drmq_member *m, bool on) {
 
         assert_return(m, -EINVAL);
 
-        r = member_may_set(m, true, "what becomes of its leases");
+        r = member_may_set(m, true, "the keep-leases setting");
         if (r >= 0)
                 m->config.keeps_leases = on;
         return r;
@@ -208,7 +208,7 @@ _public_ int drmq_member_set_wait_for_topic(drmq_member *m, bool on) {
 
         assert_return(m, -EINVAL);
 
-        r = member_may_set(m, true, "waiting for topics");
+        r = member_may_set(m, true, "the wait-for-topic setting");
         if (r >= 0)
                 m->config.wait_for_topic = on;
         return r;
@@ -324,7 +324,7 @@ _public_ int drmq_member_poll(drmq_member *m, size_t n_max, uint64_t timeout_use
         assert_return(n_max > 0, -EINVAL);
 
         if (!m->sharer) {
-                client_say(m->client, "nothing is subscribed to");
+                client_say(m->client, "not subscribed to any topic");
                 return -EINVAL;
         }
         r = client_check_idle(m->client);
@@ -443,7 +443,9 @@ static int member_wait_room(drmq_member *m) {
         if (m->client->is_nonblocking) {
                 r = client_poll(m->client);
                 if (r >= 0 && sharer_is_full(m->sharer)) {
-                        client_say(m->client, "not now: too much that was settled is unanswered");
+                        client_say(
+                                m->client,
+                                "too many acknowledgements are waiting for a response; try again later");
                         return -EAGAIN;
                 }
                 return r;
@@ -451,7 +453,9 @@ static int member_wait_room(drmq_member *m) {
         while (sharer_is_full(m->sharer)) {
                 r = client_run(m->client, deadline_usec);
                 if (r == -ETIMEDOUT)
-                        return client_timed_out(m->client, "what was settled is not answered");
+                        return client_timed_out(
+                                m->client,
+                                "timed out waiting for the node to confirm acknowledgements");
                 if (r < 0)
                         return r;
         }
@@ -489,7 +493,7 @@ static int member_settle(drmq_member *m,
         assert_return(delay_usec <= 30 * USEC_PER_DAY, -EINVAL);
 
         if (!m->sharer) {
-                client_say(m->client, "nothing is subscribed to");
+                client_say(m->client, "not subscribed to any topic");
                 return -EINVAL;
         }
         r = client_check_idle(m->client);
@@ -550,7 +554,9 @@ _public_ int drmq_member_flush(drmq_member *m) {
         while (!sharer_is_settled(m->sharer)) {
                 r = client_run(m->client, deadline_usec);
                 if (r == -ETIMEDOUT)
-                        return client_timed_out(m->client, "what was settled is not answered");
+                        return client_timed_out(
+                                m->client,
+                                "timed out waiting for the node to confirm acknowledgements");
                 if (r < 0)
                         return r;
         }
@@ -560,7 +566,8 @@ _public_ int drmq_member_flush(drmq_member *m) {
         if (n_stale == 0)
                 return 0;
         client_say(m->client,
-                   "%" PRIu64 " messages were settled too late: another member may have had them",
+                   "%" PRIu64 " messages were acknowledged or returned after their leases ended; "
+                   "another member may have received them",
                    n_stale);
         return -ESTALE;
 }
@@ -595,7 +602,7 @@ static int member_send_with(drmq_member *m,
         int r = 0;
 
         if (sharer_place(m->sharer, run->partition_id, &number, &shard) < 0) {
-                client_say(m->client, "the lease is of no topic that is subscribed to");
+                client_say(m->client, "the lease does not belong to a subscribed topic");
                 return -EINVAL;
         }
         if (!m->producer) {
@@ -626,7 +633,7 @@ _public_ int drmq_member_ack_with(drmq_member *m,
         assert_return(messages || n_messages == 0, -EINVAL);
 
         if (!m->sharer) {
-                client_say(m->client, "nothing is subscribed to");
+                client_say(m->client, "not subscribed to any topic");
                 return -EINVAL;
         }
         if (n_messages == 0) {

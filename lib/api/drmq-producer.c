@@ -119,7 +119,7 @@ _public_ int drmq_producer_set_codec(drmq_producer *p, enum drmq_codec codec, in
                              codec_is_known((enum codec) codec) &&
                                      ((codec == DRMQ_CODEC_NONE && level == 0) ||
                                       codec_level_is_valid((enum codec) codec, level)),
-                             "the codec, or its level,");
+                             "the codec or compression level");
         if (r >= 0) {
                 p->config.codec = (enum codec) codec;
                 p->config.level = level;
@@ -132,7 +132,7 @@ _public_ int drmq_producer_set_linger(drmq_producer *p, uint64_t usec) {
 
         assert_return(p, -EINVAL);
 
-        r = producer_may_set(p, usec < USEC_PER_DAY, "the linger");
+        r = producer_may_set(p, usec < USEC_PER_DAY, "the linger time");
         if (r >= 0)
                 p->config.linger_usec = usec;
         return r;
@@ -357,14 +357,15 @@ static int producer_begin(drmq_producer *p) {
         p->config.on_waiting = on_waiting;
         p->config.userdata = p;
         if (p->config.is_atomic && p->config.acks == PRODUCER_ACKS_NONE) {
-                client_say(p->client, "what nobody answers cannot be atomic: choose other acks");
+                client_say(p->client,
+                           "an atomic producer cannot use acks none; use acks all or leader");
                 return -EINVAL;
         }
         r = producer_new(p->client->roster, &p->config, &p->producer);
         if (r < 0)
                 client_say(p->client,
                            r == -ENOMEM ? "out of memory"
-                                        : "the producer's settings do not go together");
+                                        : "the producer's settings are incompatible");
         return r;
 }
 
@@ -411,15 +412,16 @@ static int producer_wait_ready(drmq_producer *p, usec_t deadline_usec) {
                 p->wants_room = !producer_is_ready(p->producer);
                 if (p->wants_room)
                         client_say(p->client,
-                                   "not now: the buffer is full, or the topic's partitions are "
-                                   "being asked for");
+                                   "the buffer is full, or the topic's partitions are not "
+                                   "known yet; try again later");
                 return p->wants_room ? -EAGAIN : 0;
         }
         while (!producer_is_ready(p->producer)) {
                 r = client_run(p->client, deadline_usec);
                 if (r == -ETIMEDOUT)
-                        return client_timed_out(p->client,
-                                                "the buffer is full, and nothing is acknowledged");
+                        return client_timed_out(
+                                p->client,
+                                "the buffer is full, and no acknowledgement arrived in time");
                 if (r < 0)
                         return r;
         }
@@ -520,7 +522,7 @@ drmq_producer_send_sync(drmq_producer *p, const struct drmq_outgoing *m, uint64_
 
         if (p->config.is_atomic) {
                 client_say(p->client,
-                           "messages of an atomic producer are acknowledged together, by a flush");
+                           "an atomic producer cannot send synchronously; send, then flush");
                 return -EINVAL;
         }
         is_nonblocking = p->client->is_nonblocking;
@@ -573,7 +575,7 @@ static int producer_flush_until(drmq_producer *p, usec_t deadline_usec) {
                 r = deadline_usec == 0 ? -ETIMEDOUT : client_run(p->client, deadline_usec);
                 if (r == -ETIMEDOUT) {
                         client_say(p->client,
-                                   "%" PRIu64 " messages are on their way",
+                                   "%" PRIu64 " messages are still in flight",
                                    producer_n_pending(p->producer));
                         return -EINPROGRESS;
                 }

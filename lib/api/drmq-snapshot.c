@@ -17,7 +17,7 @@ static int check_name(drmq_client *c, const char *name) {
         if (name && name[0] && strlen(name) <= NAME_MAX_BYTES)
                 return 0; /* the node knows the rest */
 
-        client_say(c, "\"%.100s\" is not a valid name of a snapshot", name ?: "");
+        client_say(c, "\"%.100s\" is not a valid snapshot name", name ?: "");
         return -EINVAL;
 }
 
@@ -165,7 +165,7 @@ static int on_read(int r, const ProtobufCMessage *answer, void *userdata) {
         if (body.size > piece->n_max)
                 return client_no_sense(piece->client);
         if (crc32c(0, body.data, body.size) != m->crc32c) {
-                client_say(piece->client, "what was read came damaged");
+                client_say(piece->client, "the snapshot data was corrupted in transit");
                 return -EBADMSG;
         }
 

@@ -167,7 +167,7 @@ int bootstrap_describe(const struct bootstrap *b, char *dest, size_t n_dest) {
                              "%s%s: %s",
                              i > 0 ? ", " : "",
                              name ?: "?",
-                             e < 0 ? error_words(e) : "no answer");
+                             e < 0 ? error_words(e) : "no response");
                 mem_free(name);
                 at = MIN(at + (size_t) n, n_dest - 1);
 
@@ -178,9 +178,9 @@ int bootstrap_describe(const struct bootstrap *b, char *dest, size_t n_dest) {
         (void) snprintf(dest + at,
                         n_dest - at,
                         "); %s",
-                        all_permission ? "may you use that socket?"
+                        all_permission ? "check the permissions of the socket"
                         : all_protocol ? "is that a DRMQ port?"
-                        : any_unborn   ? "start the nodes that they wait for"
+                        : any_unborn   ? "start the remaining nodes to bootstrap the cluster"
                                        : "is drmqd running?");
 
         return all_permission ? -EPERM : all_protocol ? -EPROTO : -ENOTCONN;

@@ -275,7 +275,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
         if (r < 0) {
                 call_end(c,
                          r,
-                         r == -ENOMEM ? "out of memory" : "the node's answer makes no sense",
+                         r == -ENOMEM ? "out of memory" : "invalid response from the node",
                          NULL);
                 return;
         }
@@ -293,8 +293,9 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
         }
         if (code == DRMQ_ERROR_NONE) {
                 if (c->type == FRAME_METADATA && roster_on_metadata(c->roster, c->session, m) < 0) {
-                        (void) snprintf(
-                                c->text, sizeof(c->text), "the node is not of this cluster");
+                        (void) snprintf(c->text,
+                                        sizeof(c->text),
+                                        "the node does not belong to this cluster");
                         call_retry_later(c, -ENOTCONN);
                         return;
                 }

@@ -216,11 +216,11 @@ static int consumer_send_commit(struct consumer *k) {
 
 static int consumer_begin_commit(struct consumer *k) {
         if (!k->group) {
-                consumer_say(k, "a position cannot be committed without a group");
+                consumer_say(k, "an offset cannot be committed without a group");
                 return -EINVAL;
         }
         if (call_is_pending(&k->commit)) {
-                consumer_say(k, "the commit before has not ended");
+                consumer_say(k, "the previous commit is still in progress");
                 return -EBUSY;
         }
         k->is_commit_told = false;

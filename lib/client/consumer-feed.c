@@ -150,7 +150,7 @@ static void source_check_node(struct source *s) {
                     k->config.read_node,
                     source_keeps_node(s) || !feed_session(s->feed, &is_failing)
                             ? "cannot be reached"
-                            : "has no replica of it");
+                            : "has no replica of this partition");
 }
 
 void source_move(struct source *s) {

@@ -32,7 +32,8 @@ static int source_take_batch(struct source *s, const struct fetch_slice *row, st
                 source_fail(s,
                             -EBADMSG,
                             s->fetch_offset,
-                            "%s/%" PRIu32 ": the batch at offset %" PRIu64 " arrived damaged",
+                            "%s/%" PRIu32 ": the batch at offset %" PRIu64
+                            " was corrupted in transit",
                             s->subscription->topic,
                             s->number,
                             s->fetch_offset);
@@ -107,8 +108,8 @@ static void source_on_damaged(struct source *s, uint64_t good_offset) {
                 source_fail(s,
                             -EIO,
                             s->good_offset,
-                            "%s/%" PRIu32 ": what is stored at offset %" PRIu64
-                            " is damaged; messages %" PRIu64 " to %" PRIu64 " cannot be read",
+                            "%s/%" PRIu32 ": the stored data at offset %" PRIu64
+                            " is corrupt; messages %" PRIu64 " to %" PRIu64 " cannot be read",
                             s->subscription->topic,
                             s->number,
                             s->fetch_offset,
@@ -118,8 +119,8 @@ static void source_on_damaged(struct source *s, uint64_t good_offset) {
                 source_fail(s,
                             -EIO,
                             UINT64_MAX,
-                            "%s/%" PRIu32 ": what is stored at offset %" PRIu64
-                            " is damaged, and where the next message is is not known",
+                            "%s/%" PRIu32 ": the stored data at offset %" PRIu64
+                            " is corrupt, and the offset of the next intact message is unknown",
                             s->subscription->topic,
                             s->number,
                             s->fetch_offset);
@@ -142,7 +143,7 @@ static void source_await_repair(struct source *s) {
                     -ETIMEDOUT,
                     UINT64_MAX,
                     "%s/%" PRIu32 ": node %" PRIu64
-                    " answers, but does not serve it: its replica may stay damaged",
+                    " responds but does not serve this partition; its replica may be corrupt",
                     s->subscription->topic,
                     s->number,
                     k->config.read_node);
@@ -327,7 +328,7 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
                                     "%s/%" PRIu32 ": %s",
                                     s->subscription->topic,
                                     s->number,
-                                    r == -EPROTO ? "the node's answer makes no sense" : text);
+                                    r == -EPROTO ? "invalid response from the node" : text);
         }
 
         for (size_t i = 0; r >= 0 && i < m->n_partition; i++) {

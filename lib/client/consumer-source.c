@@ -133,15 +133,15 @@ static void source_fail_range(struct source *s, uint64_t offset, uint64_t first,
         source_fail(s,
                     -ERANGE,
                     UINT64_MAX,
-                    "%s/%" PRIu32 ": %s %" PRIu64 " is %s, the first is %" PRIu64
-                    " and the next to come %" PRIu64,
+                    "%s/%" PRIu32 ": %s %" PRIu64 " %s; the first offset is %" PRIu64
+                    " and the end offset is %" PRIu64,
                     s->subscription->topic,
                     s->number,
                     s->subscription->from == CONSUMER_FROM_POSITION && !s->subscription->was_read
-                            ? "the group's position"
+                            ? "the group's committed offset"
                             : "offset",
                     offset,
-                    offset < first ? "gone" : "not there yet",
+                    offset < first ? "is no longer available" : "does not exist yet",
                     first,
                     next);
 }

@@ -246,14 +246,14 @@ static int subscription_compare(struct subscription *s, const Drmq__Proto__Topic
                 struct source *source;
 
                 if (p->number != i) { /* they are told in order */
-                        subscription_fail(s, -EPROTO, "the node's answer makes no sense");
+                        subscription_fail(s, -EPROTO, "invalid response from the node");
                         return -EPROTO;
                 }
                 if (!subscription_wants(s, p->number))
                         continue;
                 source = by_number[i];
                 if (source && source->id != p->id) {
-                        subscription_fail(s, -ENOENT, "it was deleted, and made anew");
+                        subscription_fail(s, -ENOENT, "it was deleted and recreated");
                         return -ENOENT;
                 }
                 if (!source)
@@ -288,7 +288,7 @@ static void subscription_on_metadata(struct subscription *s,
         uint32_t code;
 
         if (!topic || !streq(topic->name, s->topic)) {
-                subscription_fail(s, -EPROTO, "the node's answer makes no sense");
+                subscription_fail(s, -EPROTO, "invalid response from the node");
                 return;
         }
 
@@ -339,7 +339,7 @@ static void subscription_on_metadata(struct subscription *s,
 static void subscription_on_positions(struct subscription *s,
                                       const Drmq__Proto__PositionFetchResponse *m) {
         if (m->n_position != s->n_run) {
-                subscription_fail(s, -EPROTO, "the node's answer makes no sense");
+                subscription_fail(s, -EPROTO, "invalid response from the node");
                 return;
         }
 
@@ -347,7 +347,7 @@ static void subscription_on_positions(struct subscription *s,
                 const Drmq__Proto__Position *p = m->position[i];
 
                 if (p->partition_id != s->resolving[s->run[i]]->id) {
-                        subscription_fail(s, -EPROTO, "the node's answer makes no sense");
+                        subscription_fail(s, -EPROTO, "invalid response from the node");
                         return;
                 }
                 s->bounds[s->run[i]].position = p->is_set ? p->offset : UINT64_MAX;
@@ -438,7 +438,7 @@ static void subscription_on_offsets(struct subscription *s, const Drmq__Proto__O
         size_t n_each = subscription_n_queries(s);
 
         if (m->n_answer != s->n_run * n_each) {
-                subscription_fail(s, -EPROTO, "the node's answer makes no sense");
+                subscription_fail(s, -EPROTO, "invalid response from the node");
                 return;
         }
         for (size_t i = 0; i < m->n_answer; i++) {
@@ -463,7 +463,7 @@ static void subscription_on_offsets(struct subscription *s, const Drmq__Proto__O
                 }
                 if (a->partition_id != s->resolving[s->run[i / n_each]]->id ||
                     (i % n_each == 1 && a->offset < m->answer[i - 1]->offset)) {
-                        subscription_fail(s, -EPROTO, "the node's answer makes no sense");
+                        subscription_fail(s, -EPROTO, "invalid response from the node");
                         return;
                 }
         }

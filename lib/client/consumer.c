@@ -161,15 +161,15 @@ int consumer_subscribe(struct consumer *k,
                 return -EINVAL;
         }
         if ((from == CONSUMER_FROM_OFFSET || from == CONSUMER_FROM_LAST) && value < 0) {
-                consumer_say(k, "an offset is not negative");
+                consumer_say(k, "the offset must not be negative");
                 return -EINVAL;
         }
         if (from == CONSUMER_FROM_POSITION && !k->group) {
-                consumer_say(k, "a committed position needs a group");
+                consumer_say(k, "a committed offset requires a group");
                 return -EINVAL;
         }
         if (subscription_find(k, topic)) {
-                consumer_say(k, "topic \"%s\" is subscribed to already", topic);
+                consumer_say(k, "already subscribed to topic \"%s\"", topic);
                 return -EEXIST;
         }
 
@@ -400,7 +400,7 @@ int consumer_take(struct consumer *k, size_t n_max) {
                                     s->number,
                                     (uint64_t) c->view.base_offset,
                                     next - 1,
-                                    r == -EOPNOTSUPP ? "uses a compression that is not known here"
+                                    r == -EOPNOTSUPP ? "uses an unsupported compression codec"
                                     : r == -EMSGSIZE ? "is too large when decompressed"
                                                      : "cannot be decoded");
                         continue;

@@ -193,12 +193,11 @@ static void batch_fail_alone(struct pending_batch *b, int error, const char *tex
         lane->n_ended++;
         b->error = error;
         slice_done(&b->bytes);
-        b->text =
-                mem_asprintf("%s/%" PRIu32 ": %s%s",
-                             lane->route->name,
-                             lane->number,
-                             text,
-                             was_in_doubt ? "; these messages may be in the log all the same" : "");
+        b->text = mem_asprintf("%s/%" PRIu32 ": %s%s",
+                               lane->route->name,
+                               lane->number,
+                               text,
+                               was_in_doubt ? "; these messages may still have been written" : "");
 }
 
 /* To be followed by lane_settle(); for an atomic producer by producer_settle_all(). */
@@ -231,7 +230,7 @@ bool batch_forget(struct pending_batch *b) {
             (io_now(io) < usec_add(b->sent_usec, PRODUCER_IDLE_USEC) &&
              io_wall_ms(io) - b->sent_ms < idle_ms))
                 return false;
-        batch_fail(b, -ETIMEDOUT, "no answer for so long that it might be doubled");
+        batch_fail(b, -ETIMEDOUT, "no response for so long that a retry could create duplicates");
         return true;
 }
 
@@ -313,7 +312,7 @@ static void lane_relabel(struct lane *lane) {
                         batch_fail(
                                 b,
                                 -EILSEQ,
-                                "a batch before it failed, and it cannot be sent in another epoch");
+                                "an earlier batch failed, and this one cannot be resent in a new producer epoch");
 
         lane->needs_id = false;
         lane_next_epoch(lane);

@@ -79,7 +79,7 @@ static int route_set_lanes(struct route *route, const Drmq__Proto__Topic *topic)
                         lanes[i] = route->lanes[i];
                 else
                         lane_dismiss(
-                                route->lanes[i], -ENOENT, "the topic was deleted, and made anew");
+                                route->lanes[i], -ENOENT, "the topic was deleted and recreated");
         route_drop_lanes(route);
         route->only_lane = lanes[0];
         if (n == 1)
@@ -131,7 +131,7 @@ static void on_metadata(
                 return; /* without memory: with the next question */
         }
         if (!topic || !streq(topic->name, route->name))
-                route_fail(route, -EPROTO, "the node's answer makes no sense");
+                route_fail(route, -EPROTO, "invalid response from the node");
         else if (topic->error && topic->error->code != DRMQ_ERROR_NONE) {
                 uint32_t code = topic->error->code;
 
@@ -150,14 +150,14 @@ static void on_metadata(
                                            ? topic->error->text
                                            : drmq_error_text(code));
         } else if (topic->n_partition == 0 || topic->n_partition > UINT32_MAX / 2)
-                route_fail(route, -EPROTO, "the node's answer makes no sense");
+                route_fail(route, -EPROTO, "invalid response from the node");
         else {
                 r = route_set_lanes(route, topic);
                 if (r < 0 && is_fresh)
                         route_fail(route,
                                    r,
                                    r == -ENOMEM ? "out of memory"
-                                                : "the node's answer makes no sense");
+                                                : "invalid response from the node");
         }
         route_drop_call(route);
         producer_pump(p);

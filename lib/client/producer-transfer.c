@@ -68,7 +68,7 @@ static void batch_on_answer(struct pending_batch *b,
 
         if (!text[0])
                 text = code == DRMQ_ERROR_TOO_LARGE
-                               ? "the batch is larger than the node takes (limits.batch_size)"
+                               ? "the batch is larger than the node's limit (limits.batch_size)"
                                : drmq_error_text(code);
 
         if (code == DRMQ_ERROR_OUT_OF_SEQUENCE && lane->producer_id >= 0) {
@@ -201,7 +201,7 @@ static void transfer_end(struct transfer *t, int r, const struct frame *answer) 
                 for (size_t i = 0; i < t->n; i++)
                         if (t->batches[i])
                                 batch_fail(
-                                        t->batches[i], -EPROTO, "the node's answer makes no sense");
+                                        t->batches[i], -EPROTO, "invalid response from the node");
                 return;
         }
 

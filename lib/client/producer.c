@@ -259,7 +259,8 @@ static int producer_pick(struct route *route, const struct producer_message *m, 
                 i = p->config.pick(p->config.pick_userdata, m->key, m->key_size, route->n_lanes);
                 if (i >= route->n_lanes) {
                         producer_say(p,
-                                     "the partitioner gave partition %" PRIu32 " of %" PRIu32,
+                                     "the partitioner returned partition %" PRIu32
+                                     ", but the partition count is %" PRIu32,
                                      i,
                                      route->n_lanes);
                         return -ENXIO;
@@ -331,7 +332,7 @@ int producer_append(struct producer *p, const struct producer_message *m) {
                         return p->unit_error;
                 if (!producer_fits_atomic(p, m, n_bytes)) {
                         producer_say(p,
-                                     "more than an atomic request can hold (%u bytes)",
+                                     "the atomic request would exceed its size limit (%u bytes)",
                                      (unsigned) REQUEST_BYTES_MAX);
                         return -EMSGSIZE;
                 }
@@ -368,8 +369,8 @@ int producer_append(struct producer *p, const struct producer_message *m) {
 
         if (!lane_has_times_of(lane, m) && p->config.is_atomic) {
                 producer_say(p,
-                             "messages of an atomic request to one partition (%s/%" PRIu32
-                             ") are delivered, and expire, at the same time",
+                             "in an atomic request, all messages for one partition (%s/%" PRIu32
+                             ") must have the same delivery time and expiry time",
                              route->name,
                              lane->number);
                 return -EINVAL;
@@ -446,14 +447,15 @@ int producer_settle_with(struct producer *p, const struct settle_row *row, uint6
         assert(p->config.is_atomic && !p->is_flushing);
 
         if (producer_n_pending(p) > 0 && p->unit_lane->outlet->shard != shard) {
-                producer_say(p,
-                             "topic \"%s\" is on shard %" PRIu64
-                             ", and what is acknowledged on shard %" PRIu64
-                             ": both in one request is not possible (drmqctl topics create --with "
-                             "puts topics together)",
-                             p->unit_lane->route->name,
-                             p->unit_lane->outlet->shard,
-                             shard);
+                producer_say(
+                        p,
+                        "topic \"%s\" is on shard %" PRIu64
+                        ", but the acknowledged message is on shard %" PRIu64
+                        ": an atomic request may not span shards (drmqctl topics create --with "
+                        "puts topics together)",
+                        p->unit_lane->route->name,
+                        p->unit_lane->outlet->shard,
+                        shard);
                 return -EXDEV;
         }
         p->settle = *row;

@@ -940,11 +940,12 @@ int roster_describe(struct roster *c, uint64_t target, char *dest, size_t n_dest
                                         n_dest,
                                         "shard %" PRIu64 " has no leader that can be reached%s",
                                         s->number,
-                                        c->n_nodes == 0 ? ": the node belongs to no cluster yet"
-                                                        : "");
+                                        c->n_nodes == 0
+                                                ? ": the node does not belong to a cluster yet"
+                                                : "");
                         return -EAGAIN;
                 }
         }
-        (void) snprintf(dest, n_dest, "no answer in time");
+        (void) snprintf(dest, n_dest, "timed out waiting for a response");
         return -ETIMEDOUT;
 }

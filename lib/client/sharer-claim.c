@@ -278,7 +278,7 @@ static void claim_on_offsets(struct claim *c, const Drmq__Proto__OffsetsResponse
                         continue;
                 if (m->n_answer - at < n_each || m->answer[at]->partition_id != sh->id ||
                     m->answer[at + 1]->offset < m->answer[at]->offset) {
-                        claim_give_up(c, -EPROTO, "the node's answer makes no sense");
+                        claim_give_up(c, -EPROTO, "invalid response from the node");
                         return;
                 }
                 sh->anew_offset = claim_first_offset(c, m->answer + at);
@@ -347,14 +347,14 @@ static int claim_compare(struct claim *c, const Drmq__Proto__Topic *topic) {
                         return r;
                 }
                 if (r < 0) {
-                        claim_fail(c, -EPROTO, "the node's answer makes no sense");
+                        claim_fail(c, -EPROTO, "invalid response from the node");
                         return -EPROTO;
                 }
         }
         LIST_FOREACH(&c->shares, sh, struct share, of_claim)
                 if (sh->number >= topic->n_partition ||
                     topic->partition[sh->number]->id != sh->id) {
-                        claim_fail(c, -ENOENT, "it was deleted, and made anew");
+                        claim_fail(c, -ENOENT, "it was deleted and recreated");
                         return -ENOENT;
                 }
         return 0;
@@ -376,7 +376,7 @@ static void claim_on_metadata(struct claim *c, const Drmq__Proto__MetadataRespon
         uint32_t code;
 
         if (!topic || !streq(topic->name, c->topic)) {
-                claim_give_up(c, -EPROTO, "the node's answer makes no sense");
+                claim_give_up(c, -EPROTO, "invalid response from the node");
                 return;
         }
 

@@ -101,7 +101,8 @@ static int share_take_batch(struct share *sh,
         if (batch_view_init(bytes.data, bytes.size, &v) != 0 || batch_verify(&v) < 0) {
                 sharer_fail(sh->claim->sharer,
                             -EBADMSG,
-                            "%s/%" PRIu32 ": the batch at offset %" PRIu64 " arrived damaged",
+                            "%s/%" PRIu32 ": the batch at offset %" PRIu64
+                            " was corrupted in transit",
                             sh->claim->topic,
                             sh->number,
                             le64_get(row->base_offset));
@@ -275,7 +276,7 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
                             r,
                             "group \"%s\": %s",
                             s->group,
-                            r == -ENOMEM ? "out of memory" : "the node's answer makes no sense");
+                            r == -ENOMEM ? "out of memory" : "invalid response from the node");
                 return DRMQ_ERROR_BUSY;
         }
 

@@ -175,8 +175,11 @@ static void settling_fail(struct settling *g, uint32_t code, int error, const ch
         for (size_t i = 0; i < g->n; i++)
                 settling_end_row(g, &g->rows[i], is_gone ? code : DRMQ_ERROR_INTERNAL);
         if (!is_gone)
-                sharer_fail(
-                        s, error, "group \"%s\": what was settled is refused: %s", s->group, text);
+                sharer_fail(s,
+                            error,
+                            "group \"%s\": the node rejected an acknowledgement: %s",
+                            s->group,
+                            text);
         settling_free(g);
 }
 
@@ -206,7 +209,7 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
             answer->table.size != g->n * sizeof(struct settle_result))
                 r = -EPROTO;
         if (r < 0 && r != -ENOMEM) {
-                settling_fail(g, DRMQ_ERROR_INTERNAL, r, "the node's answer makes no sense");
+                settling_fail(g, DRMQ_ERROR_INTERNAL, r, "invalid response from the node");
                 if (t->is_leaving)
                         seat_leave(t);
                 return;

@@ -185,15 +185,15 @@ int sharer_subscribe(struct sharer *s, const char *topic, enum consumer_from fro
                 return -EINVAL;
         }
         if ((from == CONSUMER_FROM_OFFSET || from == CONSUMER_FROM_LAST) && value < 0) {
-                sharer_say(s, "an offset is not negative");
+                sharer_say(s, "the offset must not be negative");
                 return -EINVAL;
         }
         if (from == CONSUMER_FROM_POSITION) {
-                sharer_say(s, "committed positions are of single mode");
+                sharer_say(s, "only a standalone consumer can start from a committed offset");
                 return -EINVAL;
         }
         if (claim_find(s, topic)) {
-                sharer_say(s, "topic \"%s\" is subscribed to already", topic);
+                sharer_say(s, "already subscribed to topic \"%s\"", topic);
                 return -EEXIST;
         }
         sharer_plan_tick(s);
@@ -295,7 +295,7 @@ static void parcel_fail(struct parcel *p, int error) {
                     sh->number,
                     (uint64_t) p->view.base_offset,
                     (uint64_t) batch_last_offset(&p->view),
-                    error == -EOPNOTSUPP ? "uses a compression that is not known here"
+                    error == -EOPNOTSUPP ? "uses an unsupported compression codec"
                     : error == -EMSGSIZE ? "is too large when decompressed"
                                          : "cannot be decoded");
         for (; p->at < p->n; p->at++)
@@ -411,7 +411,7 @@ int sharer_settle(struct sharer *s,
 
         if (run->last_offset < run->first_offset || run->last_offset > INT64_MAX ||
             run->delivery == 0 || kind <= 0 || kind >= SETTLE_EXTEND) {
-                sharer_say(s, "that is not a lease");
+                sharer_say(s, "invalid lease");
                 return -EINVAL;
         }
         if (!sh) {
