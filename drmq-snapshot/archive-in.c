@@ -160,7 +160,7 @@ decompress(struct archive_in *a, ZSTD_DCtx *zstd, uint8_t *in_data, const char *
         if (p && p->n > 0)
                 put_full(a);
         if (n_read == 0 || k != 0) {
-                *ret_text = n_read == 0 ? "it is empty" : "it ends too early";
+                *ret_text = n_read == 0 ? "the input is empty" : "the compressed data is truncated";
                 return -EBADMSG;
         }
         return 0;
@@ -202,10 +202,11 @@ take_all(struct archive_in *a, struct archive_reader *reader, struct progress *p
         if (a->error == -ECANCELED)
                 return log_error_errno(-ECANCELED, "Interrupted");
         if (a->error == -EBADMSG)
-                return log_error_errno(a->error,
-                                       "%s is not whole, or not an archive of drmq-snapshot: %s",
-                                       a->path,
-                                       a->text);
+                return log_error_errno(
+                        a->error,
+                        "%s is incomplete, corrupt or not a drmq-snapshot archive: %s",
+                        a->path,
+                        a->text);
         if (a->error < 0)
                 return log_error_errno(a->error, "Cannot read %s: %m", a->path);
         if (progress)

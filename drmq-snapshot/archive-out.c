@@ -57,7 +57,7 @@ static int open_partial(struct archive_out *o) {
         int r;
 
         if (lstat(o->path, &st) >= 0)
-                return log_error_errno(-EEXIST, "%s is there already", o->path);
+                return log_error_errno(-EEXIST, "%s already exists", o->path);
         if (errno != ENOENT)
                 return log_error_errno(-errno, "Cannot write %s: %m", o->path);
 
@@ -73,7 +73,9 @@ static int open_partial(struct archive_out *o) {
         /* Who had the lock before may have renamed it away. */
         if (fstat(o->fd, &st) < 0 || lstat(o->partial, &named) < 0 || st.st_ino != named.st_ino ||
             st.st_dev != named.st_dev || !S_ISREG(st.st_mode))
-                return log_error_errno(-EBUSY, "%s is not a file of ours", o->partial);
+                return log_error_errno(-EBUSY,
+                                       "%s is not a regular file, or another process replaced it",
+                                       o->partial);
         o->is_ours = true;
         if (ftruncate(o->fd, 0) < 0 || fchmod(o->fd, 0600) < 0) {
                 r = -errno;
@@ -114,8 +116,9 @@ int archive_out_new(const char *path, int level, struct archive_out **ret) {
         o->fd = -EBADF;
         if (streq(path, "-")) {
                 if (isatty(STDOUT_FILENO))
-                        return log_error_errno(-EINVAL,
-                                               "An archive is not for a terminal: redirect it");
+                        return log_error_errno(
+                                -EINVAL,
+                                "Cannot write an archive to a terminal. Redirect stdout or use --to FILE");
                 o->fd = STDOUT_FILENO;
         } else {
                 o->path = mem_strdup(path);
@@ -227,7 +230,7 @@ static int name_it(struct archive_out *o) {
                         (void) unlink(o->partial);
         }
         if (r == -EEXIST)
-                return log_error_errno(r, "%s is there already", o->path);
+                return log_error_errno(r, "%s already exists", o->path);
         if (r < 0)
                 return log_error_errno(r, "Cannot rename %s: %m", o->partial);
 
@@ -237,7 +240,7 @@ static int name_it(struct archive_out *o) {
                                : mem_strdup(".");
         r = dir ? fs_sync_dir(dir) : -ENOMEM;
         if (r < 0)
-                return log_error_errno(r, "Cannot sync the folder of %s: %m", o->path);
+                return log_error_errno(r, "Cannot sync the directory of %s: %m", o->path);
         return 0;
 }
 

@@ -77,7 +77,7 @@ static int show_manifest(const struct manifest *m, enum output_form form) {
 
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
-                return log_error_errno(r, "Cannot show it: %m");
+                return log_error_errno(r, "Cannot format the output: %m");
         output_text(o, m->name);
         output_time(o, m->created_ms);
         output_number(o, m->node_id);
@@ -116,7 +116,7 @@ static int show_verified(const char *file, const struct manifest *m, enum output
 
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
-                return log_error_errno(r, "Cannot show it: %m");
+                return log_error_errno(r, "Cannot format the output: %m");
         output_text(o, file);
         output_number(o, true);
         output_text(o, m->name);

@@ -9,13 +9,13 @@ local -A opt_args
 
 _arguments -C -s -S \
         '--to=[create\: write an archive to FILE; - is stdout]:file:_files' \
-        '--dir=[create\: of the directory of a node that is stopped]:dir:_files -/' \
+        '--dir=[create\: back up a stopped node'\''s data directory]:dir:_files -/' \
         '--name=[create\: the name of the snapshot]:name: ' \
-        '--level=[create\: compress so hard, 1 (default) to 19]:n: ' \
-        '--data-dir=[restore\: the directory to make]:dir:_files -/' \
-        '--progress[create, restore, verify\: show how far it is]' \
-        '--json[answer in JSON, an object a line]' \
-        '(-b --brokers)'{-b+,--brokers=}'[where the brokers are\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
+        '--level=[create\: zstd compression level, 1 (default) to 19]:n: ' \
+        '--data-dir=[restore\: the data directory to create]:dir:_files -/' \
+        '--progress[create, restore, verify\: show progress]' \
+        '--json[print JSON, one object per line]' \
+        '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \
@@ -25,12 +25,12 @@ _arguments -C -s -S \
 case $state in
 first)
         verbs=(
-                'create:make a snapshot\: held by the node, or with --to an archive'
-                'list:the snapshots that the node holds'
-                'delete:give back what they hold'
-                'inspect:what an archive holds'
-                'verify:check all of an archive'
-                'restore:make a node'\''s directory of an archive'
+                'create:create a snapshot on the node, or an archive (--to)'
+                'list:list the snapshots stored on the node'
+                'delete:delete snapshots from the node'
+                'inspect:show the contents of an archive'
+                'verify:check an archive and the log inside it'
+                'restore:create a data directory from an archive'
         )
         _describe verb verbs
         ;;

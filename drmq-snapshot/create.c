@@ -82,7 +82,10 @@ static int write_file(struct archive_out *o,
                 if (r < 0)
                         return r;
                 if (n_read < n)
-                        return log_error_errno(-EBADMSG, "%s is shorter than it was", f->path);
+                        return log_error_errno(
+                                -EBADMSG,
+                                "%s is shorter than the size recorded in the snapshot",
+                                f->path);
                 f->crc = crc32c(f->crc, buffer, n);
                 r = archive_out_data(o, buffer, n);
                 if (r >= 0 && !c->is_damaged)
@@ -149,7 +152,7 @@ static int create_archive(const struct tool *t) {
         r = write_archive(o, s, &c, t);
         segments_done(&c.segments);
         if (r == -EPIPE)
-                return log_error_errno(r, "Nobody reads the archive any more");
+                return log_error_errno(r, "Cannot write the archive: the reader closed the pipe");
         if (r < 0)
                 return r;
 
@@ -167,7 +170,7 @@ static int create_archive(const struct tool *t) {
         }
         if (c.is_damaged) {
                 log_error(
-                        "The archive is as the log was, and that was damaged: it cannot be restored");
+                        "The archive was written, but it cannot be restored because the node's log is corrupt");
                 return r < 0 ? r : -EBADMSG;
         }
         return r == 0 && s->lacks_shards ? EXIT_PARTLY : r;
@@ -178,7 +181,7 @@ int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
 
         if (t->name && !snapshot_name_is_valid(t->name)) {
                 log_error(
-                        "\"%s\" cannot be the name of a snapshot: 1 to %u of [a-zA-Z0-9._-], no dot first",
+                        "Invalid snapshot name \"%s\": use 1 to %u characters from [a-zA-Z0-9._-], not starting with a dot",
                         t->name,
                         SNAPSHOT_NAME_MAX);
                 return EXIT_USAGE;

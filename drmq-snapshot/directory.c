@@ -252,7 +252,7 @@ static int close_shard(struct dir_source *d, uint64_t number) {
         if (r == -EBADMSG)
                 return log_error_errno(
                         r,
-                        "The end of the log in %s is damaged: drmqctl log salvage saves what is good",
+                        "The end of the log in %s is corrupt. Save the intact messages with: drmqctl log salvage",
                         dir);
         if (r < 0)
                 return log_error_errno(r,
@@ -261,15 +261,15 @@ static int close_shard(struct dir_source *d, uint64_t number) {
                                        c.what ? ": " : "",
                                        c.what ?: "");
         if (number > 0 /* a shard of messages */ && shard_log_last_index(log) == 0) {
-                log_warning("This node has nothing of shard %" PRIu64
-                            " yet: it is missing in the snapshot",
+                log_warning("This node has no entries of shard %" PRIu64
+                            " yet, so the snapshot omits that shard",
                             number);
                 d->source.lacks_shards = true;
                 return 0;
         }
         r = note_shard(d->source.contents, number, log);
         if (r < 0)
-                return log_error_errno(r, "There is nothing in %s: %m", dir);
+                return log_error_errno(r, "Cannot add %s to the snapshot: %m", dir);
         return 0;
 }
 
@@ -280,7 +280,7 @@ static int check_directory(struct dir_source *d, const char *dir) {
         int r;
 
         r = path ? io_stat(d->io, path, &st) : -ENOMEM;
-        return r < 0 ? log_error_errno(r, "%s is not a node's directory: %m", dir) : 0;
+        return r < 0 ? log_error_errno(r, "%s is not a DRMQ data directory: %m", dir) : 0;
 }
 
 static void note_head(struct dir_source *d, const struct tool *t) {
@@ -333,7 +333,7 @@ int snapshot_source_of_directory(const struct tool *t, struct snapshot_source **
         if (r == -EBUSY)
                 return log_error_errno(
                         r,
-                        "A node runs in %s: make the snapshot without --dir, or stop it",
+                        "A running node is using %s. Omit --dir, or stop the node first",
                         t->dir);
         if (r < 0)
                 return log_error_errno(

@@ -80,7 +80,7 @@ int held_print_created(const struct held_snapshot *h, enum output_form form) {
 
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
-                return log_error_errno(r, "Cannot show it: %m");
+                return log_error_errno(r, "Cannot format the output: %m");
         output_text(o, h->name);
         output_time(o, h->created_ms);
         output_number(o, h->n_files);
@@ -105,14 +105,15 @@ static int tell_others(drmq_client *c) {
         if (r == -EOPNOTSUPP)
                 return 0; /* one from before there were clusters */
         if (r < 0)
-                return connect_error(c, r, "Cannot ask for the shards");
+                return connect_error(c, r, "Cannot list the shards");
         r = 0;
         for (size_t i = 0; i < n; i++)
                 if (!views[i].role[0] && !views[i].is_being_made) {
-                        log_warning("Node %" PRIu64 " has no replica of shard %" PRIu64
-                                    ": the messages there are not in the snapshot (drmqctl shards)",
-                                    node_id,
-                                    views[i].shard);
+                        log_warning(
+                                "Node %" PRIu64 " has no replica of shard %" PRIu64
+                                ", so the snapshot omits that shard's messages (see drmqctl shards)",
+                                node_id,
+                                views[i].shard);
                         r = 1;
                 }
         return r;
@@ -132,9 +133,10 @@ int held_create(const struct tool *t) {
         r = drmq_snapshot_create(c, t->name, /* is_temporary= */ false, &info);
         if (r == -ECANCELED)
                 return log_error_errno(
-                        r, "Interrupted; drmq-snapshot list tells whether a snapshot was made");
+                        r,
+                        "Interrupted. To see whether the snapshot was created, run: drmq-snapshot list");
         if (r < 0)
-                return connect_error(c, r, "Cannot make a snapshot");
+                return connect_error(c, r, "Cannot create a snapshot");
 
         r = held_print_created(
                 &(struct held_snapshot){
@@ -153,7 +155,7 @@ int list_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
                 { "CREATED", "created", OUTPUT_TIME },
                 { "FILES", "files", OUTPUT_NUMBER },
                 { "SIZE", "bytes", OUTPUT_BYTES },
-                { "HELD FOR IT ALONE", "pinned_bytes", OUTPUT_BYTES },
+                { "PINNED", "pinned_bytes", OUTPUT_BYTES },
                 { "TEMPORARY", "is_temporary", OUTPUT_YES_NO },
                 { "DAMAGED", "is_damaged", OUTPUT_YES_NO },
         };
@@ -173,7 +175,7 @@ int list_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
 
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
-                return log_error_errno(r, "Cannot show them: %m");
+                return log_error_errno(r, "Cannot format the output: %m");
         for (size_t i = 0; i < n; i++) {
                 output_text(o, infos[i].name);
                 output_time(o, infos[i].created_ms);
@@ -230,10 +232,13 @@ static void node_source_free(struct snapshot_source *s) {
                 r = drmq_snapshot_delete(n->client, n->name);
                 interrupt_hold(false);
                 if (r == -ECANCELED)
-                        log_error("Interrupted; the node deletes snapshot %s by itself", n->name);
+                        log_error("Interrupted; the node will delete snapshot %s automatically",
+                                  n->name);
                 else if (r < 0 && r != -ENOENT)
-                        connect_error(
-                                n->client, r, "The node goes on holding snapshot %s", n->name);
+                        connect_error(n->client,
+                                      r,
+                                      "Cannot delete temporary snapshot %s from the node",
+                                      n->name);
         }
         disconnect(n->client);
         manifest_free(s->contents);
@@ -278,7 +283,7 @@ static int read_contents(struct node_source *n) {
 
         r = manifest_parse(text, n_text, &n->source.contents, /* reterr_line= */ NULL);
         if (r < 0)
-                return log_error_errno(r, "The node's table of contents makes no sense: %m");
+                return log_error_errno(r, "The node sent an invalid table of contents: %m");
         return 0;
 }
 
@@ -290,7 +295,7 @@ int snapshot_source_of_node(const struct tool *t, struct snapshot_source **ret) 
 
         n = new0(struct node_source, 1);
         if (!n)
-                return log_error_errno(-ENOMEM, "Cannot make a snapshot: %m");
+                return log_error_errno(-ENOMEM, "Cannot create a snapshot: %m");
         n->source.ops = &node_source_ops;
         s = &n->source;
 
@@ -304,9 +309,10 @@ int snapshot_source_of_node(const struct tool *t, struct snapshot_source **ret) 
         r = drmq_snapshot_create(n->client, t->name, /* is_temporary= */ true, &info);
         if (r == -ECANCELED)
                 return log_error_errno(
-                        r, "Interrupted; if a snapshot was made, the node deletes it by itself");
+                        r,
+                        "Interrupted; if a snapshot was created, the node will delete it automatically");
         if (r < 0)
-                return connect_error(n->client, r, "Cannot make a snapshot");
+                return connect_error(n->client, r, "Cannot create a snapshot");
         n->name = mem_strdup(info->name);
         if (!n->name)
                 return log_error_errno(-ENOMEM, "Cannot read the snapshot: %m");

@@ -25,13 +25,13 @@ enum {
 
 static const struct option_spec options[] = {
         { ARG_TO, "to", "FILE", "create: write an archive to FILE; - is stdout", true },
-        { ARG_DIR, "dir", "DIR", "create: of the directory of a node that is stopped", true },
+        { ARG_DIR, "dir", "DIR", "create: back up a stopped node's data directory", true },
         { ARG_NAME, "name", "NAME", "create: the name of the snapshot", true },
-        { ARG_LEVEL, "level", "N", "create: compress so hard, 1 (default) to 19", true },
-        { ARG_DATA_DIR, "data-dir", "DIR", "restore: the directory to make", true },
-        { ARG_PROGRESS, "progress", NULL, "create, restore, verify: show how far it is", true },
-        { ARG_JSON, "json", NULL, "answer in JSON, an object a line", false },
-        { 'b', "brokers", "LIST", "where the brokers are: host:port,unix:/path,...", false },
+        { ARG_LEVEL, "level", "N", "create: zstd compression level, 1 (default) to 19", true },
+        { ARG_DATA_DIR, "data-dir", "DIR", "restore: the data directory to create", true },
+        { ARG_PROGRESS, "progress", NULL, "create, restore, verify: show progress", true },
+        { ARG_JSON, "json", NULL, "print JSON, one object per line", false },
+        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
 };
@@ -46,25 +46,31 @@ static const struct verb verbs[] = {
           0,
           0,
           create_options,
-          "make a snapshot: held by the node, or with --to an archive",
+          "create a snapshot on the node, or an archive (--to)",
           create_run },
-        { "list", "", 0, 0, NULL, "the snapshots that the node holds", list_run },
-        { "delete", "NAME...", 1, VERB_ANY, NULL, "give back what they hold", delete_run },
-        { "inspect", "FILE", 1, 1, NULL, "what an archive holds", inspect_run },
-        { "verify", "FILE", 1, 1, verify_options, "check all of an archive", verify_run },
+        { "list", "", 0, 0, NULL, "list the snapshots stored on the node", list_run },
+        { "delete", "NAME...", 1, VERB_ANY, NULL, "delete snapshots from the node", delete_run },
+        { "inspect", "FILE", 1, 1, NULL, "show the contents of an archive", inspect_run },
+        { "verify",
+          "FILE",
+          1,
+          1,
+          verify_options,
+          "check an archive and the log inside it",
+          verify_run },
         { "restore",
           "FILE",
           1,
           1,
           restore_options,
-          "make a node's directory of an archive",
+          "create a data directory from an archive",
           restore_run },
 };
 
 static const struct program program = {
         .name = "drmq-snapshot",
         .usage = "[OPTION]... VERB [ARGUMENT]...",
-        .summary = "Back up a node while it runs, and bring it back.",
+        .summary = "Back up a running node, or restore a node from a backup.",
         .options = options,
         .n_options = ELEMENTSOF(options),
         .verbs = verbs,
@@ -138,9 +144,10 @@ static int parse_argv(int argc, char **argv) {
                 return r;
 
         if (arg_tool.dir && !arg_tool.to)
-                return options_error(&o, "--dir needs --to: a stopped node holds no snapshots");
+                return options_error(
+                        &o, "--dir needs --to: a stopped node can only be backed up to an archive");
         if (arg_tool.level > 0 && !arg_tool.to)
-                return options_error(&o, "--level needs --to: nothing else is compressed");
+                return options_error(&o, "--level needs --to: only archives are compressed");
         r = options_exclude(&o, ARG_DIR, 'b');
         if (r < 0)
                 return r;
@@ -157,7 +164,7 @@ int main(int argc, char **argv) {
         fs_raise_nofile();
         r = interrupt_setup(on_signal);
         if (r < 0)
-                return exit_code_of(log_error_errno(r, "Cannot watch for signals: %m"));
+                return exit_code_of(log_error_errno(r, "Cannot set up signal handling: %m"));
 
         r = parse_argv(argc, argv);
         if (r < 0)

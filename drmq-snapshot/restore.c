@@ -77,7 +77,7 @@ static int sync_oldest(struct restore *d, size_t n_left) {
                 d->n_unsynced--;
                 memmove(d->unsynced, d->unsynced + 1, d->n_unsynced * sizeof(d->unsynced[0]));
                 if (r < 0)
-                        return log_error_errno(r, "Cannot sync what is in %s: %m", d->partial);
+                        return log_error_errno(r, "Cannot sync the files in %s: %m", d->partial);
         }
         return 0;
 }
@@ -93,7 +93,8 @@ static int on_contents(void *userdata, const struct manifest *m) {
 
                 r = path ? io_mkdir(d->io, path) : -ENOMEM;
                 if (r < 0)
-                        return log_error_errno(r, "Cannot make a folder in %s: %m", d->partial);
+                        return log_error_errno(
+                                r, "Cannot create a directory in %s: %m", d->partial);
         }
         return segments_events.on_contents(&d->segments, m);
 }
@@ -148,7 +149,7 @@ static int on_file_end(void *userdata, size_t i) {
                 return r;
         (void) sync_file_range(d->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
         if (!grow(d->unsynced, d->n_unsynced_allocated, d->n_unsynced + 1))
-                return log_error_errno(-ENOMEM, "Cannot sync what is in %s: %m", d->partial);
+                return log_error_errno(-ENOMEM, "Cannot sync the files in %s: %m", d->partial);
         d->unsynced[d->n_unsynced++] = TAKE_FD(d->fd);
         return sync_oldest(d, d->n_unsynced_max);
 }
@@ -183,7 +184,7 @@ static int check_target(struct io *io, const char *dir) {
         if (lstat(dir, &st) < 0)
                 return errno == ENOENT ? 0 : log_error_errno(-errno, "Cannot use %s: %m", dir);
         if (!S_ISDIR(st.st_mode))
-                return log_error_errno(-ENOTDIR, "%s is there, and no folder", dir);
+                return log_error_errno(-ENOTDIR, "%s exists and is not a directory", dir);
 
         r = io_list(io, dir, &names, &n);
         if (r < 0)
@@ -194,7 +195,7 @@ static int check_target(struct io *io, const char *dir) {
         if (!can_be_replaced(dir))
                 return log_error_errno(
                         -EBUSY,
-                        "%s cannot be replaced: name a new folder, below it for example",
+                        "Cannot restore to %s because it cannot be replaced by a rename. Specify a new directory, such as a subdirectory of it",
                         dir);
         return 0;
 }
@@ -270,7 +271,10 @@ static int make_partial(struct restore *d) {
                 give_partial(d);
         if (r == -EEXIST) {
                 if (!is_left_over(d, lock))
-                        return log_error_errno(r, "%s is in the way: remove it", d->partial);
+                        return log_error_errno(
+                                r,
+                                "%s already exists and cannot be reused. Move or remove it",
+                                d->partial);
                 r = 0;
         }
         if (r >= 0)
@@ -281,7 +285,7 @@ static int make_partial(struct restore *d) {
                 d->is_ours = true;
                 r = empty_partial(d);
         }
-        return r < 0 ? log_error_errno(r, "Cannot make %s: %m", d->partial) : 0;
+        return r < 0 ? log_error_errno(r, "Cannot create %s: %m", d->partial) : 0;
 }
 
 static int write_hardstates(struct restore *d) {
@@ -398,7 +402,7 @@ static int show(const struct restore *d,
 
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
-                return log_error_errno(r, "Cannot show it: %m");
+                return log_error_errno(r, "Cannot format the output: %m");
         output_text(o, m->name);
         output_text(o, d->dir);
         output_time(o, m->created_ms);
@@ -459,10 +463,12 @@ static int restore(struct restore *d, const char *file, const struct tool *t) {
         if (r < 0)
                 return log_error_errno(r, "Cannot finish %s: %m", d->partial);
         if (d->n_anew > 0)
-                log_warning("%" PRIu64 " partition(s) are empty: their shards had no replica on "
-                            "node %" PRIu64 ", of which the snapshot is",
-                            d->n_anew,
-                            m->node_id);
+                log_warning(
+                        "%" PRIu64
+                        " partition(s) were restored empty because their shards had no replica on "
+                        "node %" PRIu64 ", where the snapshot was taken",
+                        d->n_anew,
+                        m->node_id);
         return show(d, m, &id, t->form);
 }
 

@@ -19,7 +19,7 @@ static const struct manifest_file *file_of(const struct segments *s) {
 
 static int damaged(const struct segments *s, const char *what) {
         return log_error_errno(
-                -EBADMSG, "%s is damaged at byte %" PRIu64 ": %s", file_of(s)->path, s->pos, what);
+                -EBADMSG, "%s is corrupt at byte %" PRIu64 ": %s", file_of(s)->path, s->pos, what);
 }
 
 static int on_contents(void *userdata, const struct manifest *m) {
@@ -39,7 +39,7 @@ static int end_shard(const struct segments *s) {
         if (s->shard_last_index != shard->last_index)
                 return log_error_errno(-EBADMSG,
                                        "Shard %" PRIu64 " ends with entry %" PRIu64
-                                       ", and should end with %" PRIu64,
+                                       ", but should end with entry %" PRIu64,
                                        s->shard,
                                        s->shard_last_index,
                                        shard->last_index);
@@ -99,9 +99,9 @@ static int take_header(struct segments *s, const uint8_t *p) {
         if (r == -EPROTONOSUPPORT)
                 return log_error_errno(r, "%s was written by a newer version", f->path);
         if (r < 0)
-                return damaged(s, "its header is bad");
+                return damaged(s, "the header is invalid");
         if (s->header.shard != f->shard || s->header.first_index != f->index)
-                return damaged(s, "it is not the file that its name says");
+                return damaged(s, "the header does not match the file name");
 
         s->has_header = true;
         s->last_term = s->header.previous_term;
@@ -113,11 +113,11 @@ static int take_footer(struct segments *s, const uint8_t *p) {
         struct segment_footer footer;
 
         if (segment_footer_decode(p, s->header.salt, &footer) < 0)
-                return damaged(s, "its footer is bad");
+                return damaged(s, "the footer is invalid");
         if (footer.pos != s->pos || footer.last_index != s->last_index ||
             footer.n_entries != s->n_entries || footer.last_term != s->last_term ||
             footer.last_term > shard->term)
-                return damaged(s, "its footer does not fit what is before it");
+                return damaged(s, "the footer does not match the entries before it");
 
         s->has_footer = true;
         return 0;
@@ -129,7 +129,7 @@ static int take_entries(struct segments *s, const struct group_header *g, const 
         int r;
 
         if (g->first_index != s->last_index + 1)
-                return damaged(s, "entries are missing before it");
+                return damaged(s, "entries are missing before this position");
         while (at < n) {
                 struct entry e;
                 size_t n_bytes;
@@ -145,8 +145,8 @@ static int take_entries(struct segments *s, const struct group_header *g, const 
                         return log_error_errno(r, "Cannot check %s: %m", file_of(s)->path);
                 if (r < 0 || e.index != s->last_index + 1 || e.term < s->last_term)
                         return log_error_errno(-EBADMSG,
-                                               "%s is damaged at byte %" PRIu64 ": entry %" PRIu64
-                                               " is bad",
+                                               "%s is corrupt at byte %" PRIu64 ": entry %" PRIu64
+                                               " is invalid",
                                                file_of(s)->path,
                                                s->pos + at,
                                                s->last_index + 1);
@@ -156,10 +156,10 @@ static int take_entries(struct segments *s, const struct group_header *g, const 
                 at += n_bytes;
         }
         if (s->last_index != g->last_index)
-                return damaged(s, "a group ends too early");
+                return damaged(s, "a group write has fewer entries than its header lists");
         for (size_t i = n; i < group_padded_bytes(n); i++)
                 if (p[i] != 0)
-                        return damaged(s, "something stands behind a group's entries");
+                        return damaged(s, "the padding of a group write is not zero");
         return 0;
 }
 
@@ -170,7 +170,7 @@ static ssize_t take_part(struct segments *s, const uint8_t *p, size_t n) {
         int r;
 
         if (s->has_footer)
-                return damaged(s, "something stands behind its footer");
+                return damaged(s, "unexpected data follows the footer");
         if (!s->has_header) {
                 if (n < SEGMENT_HEADER_BYTES)
                         return 0;
@@ -185,10 +185,10 @@ static ssize_t take_part(struct segments *s, const uint8_t *p, size_t n) {
         }
 
         if (group_header_decode(p, s->header.salt, &g) < 0)
-                return damaged(s, "neither a group nor a footer stands there");
+                return damaged(s, "expected a group write or a footer");
         padded = group_padded_bytes(g.length_bytes);
         if (padded > file_of(s)->n_bytes - s->pos)
-                return damaged(s, "a group is longer than the file");
+                return damaged(s, "a group write extends past the end of the file");
         if (n < padded)
                 return 0;
         r = take_entries(s, &g, p);
@@ -275,14 +275,15 @@ static int check_start(const struct segments *s) {
                                  s->data + CHECKPOINT_HEADER_BYTES,
                                  s->n_data - CHECKPOINT_HEADER_BYTES);
         if (r == -EBADMSG)
-                return damaged(s, "its state is bad");
+                return damaged(s, "the checkpoint state is invalid");
         if (r < 0)
                 return log_error_errno(r, "Cannot check %s: %m", file_of(s)->path);
         if (shard->first_index <= state->log_start_index + 1)
                 return 0;
         return log_error_errno(-EBADMSG,
                                "Shard %" PRIu64 " begins with entry %" PRIu64
-                               ", and should with %" PRIu64 ": a file is missing before it",
+                               ", but should begin with entry %" PRIu64
+                               ": a segment file is missing",
                                shard->shard,
                                shard->first_index,
                                state->log_start_index + 1);
@@ -294,12 +295,12 @@ static int end_checkpoint(const struct segments *s) {
 
         if (!s->has_header || memcmp(p + 4, CHECKPOINT_MAGIC, 4) != 0 ||
             crc32c(0, p + 4, CHECKPOINT_HEADER_BYTES - 4) != le32_load(p))
-                return damaged(s, "its header is bad");
+                return damaged(s, "the header is invalid");
         if (le64_load(p + 16) != f->shard || le64_load(p + 24) != f->index)
-                return damaged(s, "it is not the file that its name says");
+                return damaged(s, "the header does not match the file name");
         if (le64_load(p + 48) != f->n_bytes - CHECKPOINT_HEADER_BYTES ||
             le32_load(p + 12) != s->body_crc)
-                return damaged(s, "its checksum is wrong");
+                return damaged(s, "the checksum does not match");
         return s->keeps_body ? check_start(s) : 0;
 }
 
@@ -328,7 +329,7 @@ static int on_file_end(void *userdata, _unused_ size_t i) {
                 return 0;
 
         if (!s->has_footer || s->n_data > 0)
-                return damaged(s, "its footer is missing");
+                return damaged(s, "the footer is missing");
         s->shard_last_index = s->last_index;
         return 0;
 }

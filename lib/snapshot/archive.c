@@ -94,17 +94,15 @@ static int begin_member(struct archive_reader *a) {
 
         r = tar_header_decode(a->block, &m);
         if (r < 0)
-                return refuse(
-                        a,
-                        r,
-                        a->contents
-                                ? "where \"%s\" should begin there is no header of a file"
-                                : "this is not an archive of drmq-snapshot: where \"%s\" should begin there is something else",
-                        name);
+                return refuse(a,
+                              r,
+                              a->contents ? "the tar header of \"%s\" is missing or invalid"
+                                          : "the data does not start with a tar header for \"%s\"",
+                              name);
         if (r == 0)
                 return refuse(a, -EBADMSG, "the archive ends before \"%s\"", name);
         if (!streq(m.name, name))
-                return refuse(a, -EBADMSG, "where \"%s\" should be there is \"%s\"", name, m.name);
+                return refuse(a, -EBADMSG, "expected \"%s\", but found \"%s\"", name, m.name);
 
         a->left_bytes = m.n_bytes;
         a->padding_bytes = tar_padded_bytes(m.n_bytes) - m.n_bytes;
@@ -118,7 +116,7 @@ static int begin_member(struct archive_reader *a) {
         if (m.n_bytes != a->contents->files[a->n_done].n_bytes)
                 return refuse(a,
                               -EBADMSG,
-                              "\"%s\" has %" PRIu64 " bytes, and should have %" PRIu64,
+                              "\"%s\" has %" PRIu64 " bytes, but should have %" PRIu64,
                               name,
                               m.n_bytes,
                               a->contents->files[a->n_done].n_bytes);
@@ -133,14 +131,14 @@ static int take_contents(struct archive_reader *a) {
 
         r = manifest_parse(a->text.data, a->text.size, &a->contents, &line);
         if (r == -EPROTONOSUPPORT)
-                return refuse(a, r, "it was made by a newer version of DRMQ");
+                return refuse(a, r, "the archive was created by a newer version of DRMQ");
         if (r == -ENOMEM)
                 return r;
         if (r < 0)
                 return refuse(
-                        a, -EBADMSG, "line %zu of \"" MANIFEST_CONTENTS_NAME "\" is bad", line);
+                        a, -EBADMSG, "line %zu of \"" MANIFEST_CONTENTS_NAME "\" is invalid", line);
         if (a->contents->n_files == 0 || a->contents->has_checksums)
-                return refuse(a, -EBADMSG, "\"" MANIFEST_CONTENTS_NAME "\" names no files");
+                return refuse(a, -EBADMSG, "\"" MANIFEST_CONTENTS_NAME "\" lists no files");
 
         a->crcs = new0(uint32_t, a->contents->n_files);
         if (!a->crcs)
@@ -158,18 +156,18 @@ static int take_manifest(struct archive_reader *a) {
         if (r == -ENOMEM)
                 return r;
         if (r < 0)
-                return refuse(a, -EBADMSG, "line %zu of \"" MANIFEST_NAME "\" is bad", line);
+                return refuse(a, -EBADMSG, "line %zu of \"" MANIFEST_NAME "\" is invalid", line);
         if (!m->has_checksums || !manifest_is_same(a->contents, m))
                 return refuse(a,
                               -EBADMSG,
-                              "\"" MANIFEST_NAME "\" does not belong to \"" MANIFEST_CONTENTS_NAME
+                              "\"" MANIFEST_NAME "\" does not match \"" MANIFEST_CONTENTS_NAME
                               "\"");
         for (size_t i = 0; i < m->n_files; i++)
                 if (m->files[i].crc != a->crcs[i])
                         return refuse(a,
                                       -EBADMSG,
-                                      "\"%s\" is damaged: its checksum is %08" PRIx32
-                                      ", and should be %08" PRIx32,
+                                      "\"%s\" is corrupt: its checksum is %08" PRIx32
+                                      ", but should be %08" PRIx32,
                                       m->files[i].path,
                                       a->crcs[i],
                                       m->files[i].crc);
@@ -233,8 +231,8 @@ static ssize_t take_some(struct archive_reader *a, const uint8_t *p, size_t n) {
                         if (p[i] != 0)
                                 return refuse(a,
                                               -EBADMSG,
-                                              a->manifest ? "something follows \"%s\""
-                                                          : "something stands before \"%s\"",
+                                              a->manifest ? "unexpected data after \"%s\""
+                                                          : "unexpected data before \"%s\"",
                                               a->manifest ? MANIFEST_NAME : expected_name(a));
                 if (a->stage == ARCHIVE_ZEROES)
                         a->n_zeroes += n_taken;
@@ -274,13 +272,15 @@ int archive_reader_end(struct archive_reader *a) {
         if (a->stage != ARCHIVE_ZEROES)
                 return refuse(a,
                               -EBADMSG,
-                              "the archive is not whole: it ends %s \"%s\"",
+                              "the archive is truncated: it ends %s \"%s\"",
                               a->stage == ARCHIVE_HEADER || a->stage == ARCHIVE_PADDING ? "before"
                                                                                         : "within",
-                              a->stage == ARCHIVE_PADDING && a->manifest ? "its end"
+                              a->stage == ARCHIVE_PADDING && a->manifest ? "end-of-archive marker"
                                                                          : expected_name(a));
         if (a->n_zeroes < (uint64_t) 2 * TAR_BLOCK_BYTES)
-                return refuse(a, -EBADMSG, "the archive is not whole: its end is missing");
+                return refuse(a,
+                              -EBADMSG,
+                              "the archive is truncated: the end-of-archive marker is missing");
         return 0;
 }
 
