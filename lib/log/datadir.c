@@ -287,7 +287,7 @@ static int check_contents(struct datadir *d, bool *ret_has_node, char **reterr_w
         else if (!c.has_node && c.foreign)
                 r = refuse(reterr_what,
                            -ENOTEMPTY,
-                           "%s is not a node's directory: it holds \"%s\"",
+                           "%s is not a DRMQ data directory: it contains \"%s\"",
                            d->path,
                            c.foreign);
         mem_free(c.foreign);
@@ -396,9 +396,9 @@ static int read_node(struct datadir *d, uint64_t node_id, char **reterr_what) {
 
         r = node_read(d->file, &d->node);
         if (r == -EBADMSG)
-                return refuse(reterr_what, r, "%s: both copies are damaged", path);
+                return refuse(reterr_what, r, "%s: both copies are corrupt", path);
         if (r == -EPROTONOSUPPORT)
-                return refuse(reterr_what, r, "%s is of a newer format", path);
+                return refuse(reterr_what, r, "%s was written in a newer format", path);
         if (r < 0)
                 return r;
 
@@ -471,7 +471,7 @@ static int check_shards(struct datadir *d, const struct tracer *tracer, char **r
                               DRMQ_MESSAGE_LOG_UNFINISHED_CREATION,
                               FIELDS(FIELD_SHARD(shard), FIELD_FILE(path)),
                               "Shard %" PRIu64
-                              " had not been made, or removed, completely: what was left of it was removed",
+                              " was only partly created or removed; its leftover files were deleted",
                               shard);
         }
         io_names_free(names, n);

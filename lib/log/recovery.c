@@ -43,7 +43,7 @@ static void note_damage(struct recovery_report *report,
                       LOG_ERR,
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(shard), FIELD_INDEX(first)),
-                      "Entries %" PRIu64 " to %" PRIu64 " of shard %" PRIu64 " are damaged: %s",
+                      "Entries %" PRIu64 " to %" PRIu64 " of shard %" PRIu64 " are corrupt: %s",
                       first,
                       last,
                       shard,
@@ -53,7 +53,7 @@ static void note_damage(struct recovery_report *report,
                       LOG_ERR,
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(shard), FIELD_INDEX(first)),
-                      "Shard %" PRIu64 " is damaged from entry %" PRIu64 " on: %s",
+                      "Shard %" PRIu64 " is corrupt from entry %" PRIu64 " on: %s",
                       shard,
                       first,
                       what);
@@ -248,7 +248,7 @@ static void settle_bad(struct scan *s, uint64_t next_index) {
                     s->segment->header.shard,
                     s->bad.first_index,
                     next_index - 1,
-                    "the bytes are bad, and what follows them is not");
+                    "the data is invalid, but valid data follows it");
         s->bad.is_set = false;
 }
 
@@ -414,7 +414,7 @@ static void trace_cut(const struct scan *s) {
                              FIELD_INDEX(report->cut_index),
                              FIELD_FILE(segment->path)),
                       "Entries %" PRIu64 " to %" PRIu64 " of shard %" PRIu64
-                      " were not synced yet and are lost: the log ends before them",
+                      " were lost because they had not been synced; the log now ends before them",
                       report->cut_index,
                       report->lost_index,
                       segment->header.shard);
@@ -426,7 +426,7 @@ static void trace_cut(const struct scan *s) {
                              FIELD_INDEX(report->cut_index),
                              FIELD_FILE(segment->path)),
                       "Entries of shard %" PRIu64
-                      " were not synced yet and are lost: the log ends before entry %" PRIu64,
+                      " were lost because they had not been synced; the log now ends before entry %" PRIu64,
                       segment->header.shard,
                       report->cut_index);
         else
@@ -436,8 +436,8 @@ static void trace_cut(const struct scan *s) {
                       FIELDS(FIELD_SHARD(segment->header.shard),
                              FIELD_INDEX(report->cut_index),
                              FIELD_FILE(segment->path)),
-                      "A write to shard %" PRIu64
-                      " did not finish and was cut: the log ends before entry %" PRIu64,
+                      "An incomplete write to shard %" PRIu64
+                      " was truncated; the log now ends before entry %" PRIu64,
                       segment->header.shard,
                       report->cut_index);
 }
@@ -461,21 +461,23 @@ static int scan_judge_tail(struct scan *s) {
         if (s->is_cut)
                 what = NULL;
         else if (is_clean)
-                what = "they are missing, and something names them as durable";
+                what = "the entries are missing, but were recorded as durable";
         else if (next_index <= s->durable_index)
-                what = "the bytes are bad, and something names them as durable";
+                what = "the data is invalid, but was recorded as durable";
         else if (s->bad.follows_bad)
-                what = "behind bytes that are bad, and the last to name them";
+                what = "the data is invalid, and its header is the only record of earlier corrupt entries";
         else if (s->bad.has_header &&
                  (s->bad.nonzero_pos == segment->end_pos || s->bad.group.is_weak)) {
                 r = group_is_unfinished(s);
                 if (r < 0)
                         return r;
-                what = r > 0 ? NULL : "the group was written whole";
+                what = r > 0 ? NULL : "the data is invalid, although the group write completed";
         } else
-                what = s->bad.begins_zero ? NULL : "the bytes are not those of an unfinished write";
+                what = s->bad.begins_zero
+                               ? NULL
+                               : "the data is invalid and does not look like an incomplete write";
         if (!what && s->proof_index > (s->bad.has_header ? s->bad.durable_index : s->durable_index))
-                what = "they are the last to name bytes before them that are bad"; /* I4 */
+                what = "the write is incomplete, but is the only record that earlier corrupt entries were durable"; /* I4 */
 
         if (what) {
                 note_damage(report,
@@ -741,7 +743,7 @@ static int open_segments(struct recovered *out,
                                     shard,
                                     expected,
                                     indices[i] - 1,
-                                    "a file is missing");
+                                    "a segment file is missing");
                         is_whole = false;
                 }
 
@@ -752,7 +754,7 @@ static int open_segments(struct recovered *out,
                                     shard,
                                     indices[i],
                                     next - 1,
-                                    "the header of the file is bad");
+                                    "the segment header is invalid");
                         report->tail_is_damaged |= is_newest;
                         report->cannot_vote |= is_newest;
                         is_whole = false;
@@ -777,7 +779,7 @@ static int open_segments(struct recovered *out,
                                     shard,
                                     indices[i],
                                     next - 1,
-                                    "the footer of the file is bad");
+                                    "the segment footer is invalid");
                 } else
                         out->commit_index = MAX(out->commit_index, s->footer.commit_index);
                 is_whole = r > 0;
@@ -867,7 +869,7 @@ static int run(struct io *io,
                             shard,
                             checkpoint_index + 1,
                             indices[0] - 1,
-                            "a file is missing");
+                            "a segment file is missing");
 
         r = open_segments(out, io, dir, shard, tracer, indices, n);
         if (r < 0)

@@ -287,7 +287,7 @@ static void on_truncate_done(struct io_job *job, int r) {
                       LOG_ERR,
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(l->config.shard), FIELD_FILE(l->config.dir)),
-                      "The end of shard %" PRIu64 " is damaged",
+                      "The end of shard %" PRIu64 " is corrupt",
                       l->config.shard);
         if (l->save_is_pending)
                 hardstate_save_start(l);

@@ -85,7 +85,8 @@ static int open_hardstate(struct io *io,
                       LOG_WARNING,
                       DRMQ_MESSAGE_HARDSTATE_REPAIRED,
                       FIELDS(FIELD_SHARD(shard), FIELD_FILE(path)),
-                      "One copy of the hard state of shard %" PRIu64 " was renewed from the other",
+                      "One copy of the hard state of shard %" PRIu64
+                      " was repaired from the other copy",
                       shard);
 
         installs = h->intent == INTENT_INSTALL;
@@ -98,10 +99,10 @@ static int open_hardstate(struct io *io,
               LOG_NOTICE,
               DRMQ_MESSAGE_INTENT_CARRIED_OUT,
               FIELDS(FIELD_SHARD(shard), FIELD_INDEX(h->intent_index)),
-              installs ? "An installation of shard %" PRIu64 " up to entry %" PRIu64
-                         " was carried out"
-                       : "A truncation of shard %" PRIu64 " behind entry %" PRIu64
-                         " was carried out",
+              installs ? "Completed an interrupted installation of shard %" PRIu64
+                         " up to entry %" PRIu64
+                       : "Completed an interrupted truncation of shard %" PRIu64
+                         " after entry %" PRIu64,
               shard,
               h->intent_index);
         return 0;

@@ -36,7 +36,7 @@ static void on_trim_done(struct io_job *job, int r) {
         l->trim.segment->zeroed_pos = l->trim.to_pos; /* or the next start tries again */
         l->trim.segment = segment_unref(l->trim.segment);
         if (r == -EIO)
-                shard_log_fail(l, r, "cutting a closed segment behind its footer");
+                shard_log_fail(l, r, "truncating a closed segment after its footer");
         else
                 shard_log_try_start(l);
 }

@@ -380,7 +380,7 @@ void shard_log_set_idle_timer(struct shard_log *l) {
         l->idle_is_set = true;
         r = io_timer_set(l->io, &l->idle_timer, usec_add(io_now(l->io), IDLE_USEC));
         if (r < 0)
-                shard_log_fail(l, r, "a timer");
+                shard_log_fail(l, r, "setting a timer");
 }
 
 /* What a header written now could say of what is committed. */
@@ -407,7 +407,7 @@ static void on_idle_timer(struct io_timer *t, void *userdata) {
         if (shard_log_has_news(l)) {
                 r = begin_group(l, 0, plan_rolls(l, 0), &g);
                 if (r < 0)
-                        shard_log_fail(l, r, "a group write");
+                        shard_log_fail(l, r, "starting a group write");
                 else
                         shard_log_try_start(l);
                 return;
@@ -432,7 +432,7 @@ static void set_sync_timer(struct shard_log *l) {
 
         r = io_timer_set(l->io, &l->sync_timer, usec_add(l->unsynced_usec, interval));
         if (r < 0)
-                shard_log_fail(l, r, "a timer");
+                shard_log_fail(l, r, "setting a timer");
 }
 
 static void note_sync(struct shard_log *l, usec_t usec) {
@@ -556,7 +556,7 @@ static void on_group_done(struct io_job *job, int r) {
         l->writing = NULL;
         release_group(l, g);
         if (r < 0) {
-                shard_log_fail(l, r, "indexing what was written");
+                shard_log_fail(l, r, "indexing new entries");
                 return;
         }
 

@@ -105,7 +105,7 @@ static void set_space_timer(struct shard_log *l) {
         l->space_is_set = true;
         r = io_timer_set(l->io, &l->space_timer, usec_add(io_now(l->io), SPACE_RETRY_USEC));
         if (r < 0)
-                shard_log_fail(l, r, "a timer");
+                shard_log_fail(l, r, "setting a timer");
 }
 
 static void note_short(struct shard_log *l, bool is_refused) {
@@ -118,10 +118,10 @@ static void note_short(struct shard_log *l, bool is_refused) {
                       FIELDS(FIELD_SHARD(l->config.shard),
                              FIELD_FILE(l->config.dir),
                              FIELD_ERROR(-ENOSPC)),
-                      is_refused ? "Only the reserve is left for shard %" PRIu64
-                                   " to grow, new messages are refused"
-                                 : "There is no space for shard %" PRIu64
-                                   " to grow, new entries are refused",
+                      is_refused ? "Only reserved disk space is left for shard %" PRIu64
+                                   "; new messages are rejected"
+                                 : "No disk space is left for shard %" PRIu64
+                                   "; new log entries are rejected",
                       l->config.shard);
         l->is_below_reserve = true;
         l->is_short_of_space =
@@ -142,7 +142,7 @@ static void note_space(struct shard_log *l) {
               LOG_NOTICE,
               DRMQ_MESSAGE_DISK_SPACE,
               FIELDS(FIELD_SHARD(l->config.shard), FIELD_FILE(l->config.dir)),
-              "There is space again for shard %" PRIu64 " to grow",
+              "Disk space is available again for shard %" PRIu64,
               l->config.shard);
         l->events->on_drained(l->userdata);
 }
@@ -153,7 +153,7 @@ static void start_giving_back(struct shard_log *l) {
 
         z->path = mem_asprintf("%s/%s", l->config.dir, NEXT_FILE_NAME);
         if (!z->path) {
-                shard_log_fail(l, -ENOMEM, "giving space back");
+                shard_log_fail(l, -ENOMEM, "releasing preallocated space");
                 return;
         }
         l->next_file = io_file_unref(l->next_file);
@@ -170,7 +170,7 @@ static void on_zero_done(struct io_job *job, int r) {
                 z->gives_back = false;
                 zero_done(z);
                 if (r < 0)
-                        shard_log_fail(l, r, "giving space back");
+                        shard_log_fail(l, r, "releasing preallocated space");
                 else
                         shard_log_try_start(l);
                 return;

@@ -112,7 +112,7 @@ static int send_missing(unsigned n_lost) {
 
         snprintf(text,
                  sizeof(text),
-                 "MESSAGE=The journal took no messages for a while: %u are missing here",
+                 "MESSAGE=Dropped %u log message(s) that the journal did not accept",
                  n_lost);
         snprintf(identifier,
                  sizeof(identifier),

@@ -128,16 +128,17 @@ int offline_node_open(struct io *io,
 
         r = datadir_read(io, path, &n->info);
         if (r == -ENOTDIR)
-                return refuse(reterr_what, r, path, " is not a node's directory");
+                return refuse(reterr_what, r, path, " is not a DRMQ data directory");
         if (r == -EPROTONOSUPPORT)
-                return refuse(reterr_what, r, path, "/node is of a newer format");
+                return refuse(reterr_what, r, path, "/node was written in a newer format");
         if (r < 0)
                 return r;
 
         if (n->info.n_shards > 0 && n->info.shards[0] == 0) {
                 r = load_topics(n);
                 if (r == -EPROTONOSUPPORT)
-                        return refuse(reterr_what, r, path, "/shard-0 is of a newer format");
+                        return refuse(
+                                reterr_what, r, path, "/shard-0 was written in a newer format");
                 if (r == -ENOENT) { /* lost: the names, not the messages */
                         n->meta = offline_log_free(n->meta);
                         n->topics = state_free(n->topics);

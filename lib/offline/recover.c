@@ -85,7 +85,7 @@ static int look_at(struct recover *r, uint64_t number, char **reterr_what) {
 
         k = appender_open(r->io, dir, number, &a, &time_ms);
         if (k == -EBADMSG)
-                *reterr_what = mem_asprintf("the end of the log in %s is damaged", dir);
+                *reterr_what = mem_asprintf("the end of the log in %s is corrupt", dir);
         if (k < 0)
                 return k;
 
@@ -125,7 +125,8 @@ static int count_voters(struct recover *r, struct recover_shard *s, char **reter
                 return -ENOMEM;
         k = load_state(r->io, dir, s->number, &state);
         if (k == -EBADMSG)
-                *reterr_what = mem_asprintf("the log in %s is damaged, or begins too late", dir);
+                *reterr_what = mem_asprintf(
+                        "the log in %s is corrupt, or its first entries are missing", dir);
         if (k < 0)
                 return k;
 

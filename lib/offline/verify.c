@@ -173,7 +173,10 @@ static int verify_hardstate(struct verify *v, const char *dir) {
                 if (r == -ENOMEM || r == -ECANCELED)
                         return r;
                 if (r < 0 || n != 2 * (size_t) HARDSTATE_COPY_BYTES) {
-                        tell_file(v, path, 0, r < 0 ? strerrordesc_np(-r) : "it has another size");
+                        tell_file(v,
+                                  path,
+                                  0,
+                                  r < 0 ? strerrordesc_np(-r) : "the file has the wrong size");
                         return 0;
                 }
                 for (unsigned i = 0; i < ELEMENTSOF(state); i++) {
@@ -190,8 +193,8 @@ static int verify_hardstate(struct verify *v, const char *dir) {
                         tell_file(v,
                                   path,
                                   (uint64_t) i * HARDSTATE_COPY_BYTES,
-                                  state[!i] < 0 ? "both copies are damaged"
-                                                : "one copy is damaged; the other is good");
+                                  state[!i] < 0 ? "both copies are corrupt"
+                                                : "one copy is corrupt; the other is intact");
         return 0;
 }
 
@@ -259,8 +262,8 @@ tell_offsets(struct shard_verify *s, uint64_t pos, uint64_t id, uint64_t first, 
                      .partition_id = id,
                      .first_offset = first,
                      .last_offset = last,
-                     .what = last == UINT64_MAX ? "the batch is damaged"
-                                                : "the offsets before this place are missing",
+                     .what = last == UINT64_MAX ? "the batch is corrupt"
+                                                : "the offsets before this position are missing",
              });
         return 0;
 }
@@ -298,7 +301,7 @@ static int check_slices(struct shard_verify *s, const struct entry *e, uint64_t 
                 if (r < 0)
                         return r;
                 if (slice->base_offset < f->next_offset) {
-                        tell_entries(s, true, pos, e->index, e->index, "its offsets go back");
+                        tell_entries(s, true, pos, e->index, e->index, "the offsets go backwards");
                         is_good = false;
                 } else if (slice->base_offset > f->next_offset) {
                         (void) tell_offsets(s, pos, f->id, f->next_offset, slice->base_offset - 1);
@@ -346,7 +349,7 @@ static int compare_checkpoint(struct shard_verify *s, const struct checkpoint *c
                      0,
                      c->index,
                      c->index,
-                     "the checkpoint after this entry is not what the log says");
+                     "the checkpoint at this entry does not match the log");
         return 0;
 }
 
@@ -365,8 +368,12 @@ static int apply(struct shard_verify *s, const struct entry *e, uint64_t pos) {
         if (r == -ENOMEM)
                 return r;
         if (r < 0) {
-                tell_entries(
-                        s, true, pos, e->index, e->index, "it does not follow from the others");
+                tell_entries(s,
+                             true,
+                             pos,
+                             e->index,
+                             e->index,
+                             "the entry is inconsistent with earlier entries");
                 return 0;
         }
         for (size_t i = 0; s->state && i < s->n_checkpoints; i++)
@@ -383,7 +390,7 @@ static int take_entry(struct shard_verify *s, const struct entry *e, uint64_t po
         int r;
 
         if (e->append_time_ms < s->last_time_ms)
-                tell_entries(s, true, pos, e->index, e->index, "its time goes back");
+                tell_entries(s, true, pos, e->index, e->index, "the append time goes backwards");
         s->last_time_ms = MAX(s->last_time_ms, e->append_time_ms);
         s->last_term = e->term;
         s->v->sums.n_entries++;
@@ -492,7 +499,7 @@ static int check_entries(struct shard_verify *s, const struct group_header *g, u
                                      pos + at,
                                      index,
                                      r > 0 ? le64_load(p + next + 8) - 1 : g->last_index,
-                                     "the bytes are bad");
+                                     "the data is corrupt");
                         if (r == 0)
                                 return 0;
                         index = le64_load(p + next + 8);
@@ -500,7 +507,8 @@ static int check_entries(struct shard_verify *s, const struct group_header *g, u
                         continue;
                 }
                 if (e.index != index)
-                        tell_entries(s, true, pos + at, index, e.index - 1, "they are missing");
+                        tell_entries(
+                                s, true, pos + at, index, e.index - 1, "the entries are missing");
 
                 r = take_entry(s, &e, pos + at);
                 if (r < 0)
@@ -510,13 +518,22 @@ static int check_entries(struct shard_verify *s, const struct group_header *g, u
         }
 
         if (index <= g->last_index)
-                tell_entries(s, true, pos + at, index, g->last_index, "they are missing");
+                tell_entries(s, true, pos + at, index, g->last_index, "the entries are missing");
         else if (g->last_index >= g->first_index && s->last_term != g->last_term)
-                tell_entries(
-                        s, true, pos, g->first_index, g->last_index, "the term is another one");
+                tell_entries(s,
+                             true,
+                             pos,
+                             g->first_index,
+                             g->last_index,
+                             "the term does not match the group write header");
         if (!bytes_are_zero(p + g->length_bytes, n_padded - g->length_bytes) ||
             count_zero_sectors(p, n_padded) != g->n_zero_sectors)
-                tell_entries(s, true, pos, 0, 0, "what pads the group write is not zero");
+                tell_entries(s,
+                             true,
+                             pos,
+                             0,
+                             0,
+                             "the padding or the zero-sector count of the group write is wrong");
         return 0;
 }
 
@@ -600,9 +617,10 @@ static int settle_bad(struct shard_verify *s, struct bad *bad, uint64_t pos, uin
                              bad->pos,
                              first_index > s->next_index ? s->next_index : 0,
                              first_index > s->next_index ? first_index - 1 : 0,
-                             "the bytes are bad, and what follows them is not");
+                             "the data is invalid, but valid data follows it");
         else if (first_index > s->next_index)
-                tell_entries(s, true, pos, s->next_index, first_index - 1, "they are missing");
+                tell_entries(
+                        s, true, pos, s->next_index, first_index - 1, "the entries are missing");
         if (bad->is_set && first_index > s->next_index)
                 r = follow_bad(s, bad->pos, pos, first_index);
         bad->is_set = false;
@@ -620,7 +638,10 @@ static int check_footer(struct shard_verify *s, const struct segment_footer *f, 
             f->last_time_ms != s->last_time_ms ||
             f->n_entries != f->last_index + 1 - g->header.first_index) {
                 if (s->builder) /* else what it speaks of is known to be damaged */
-                        tell_file(s->v, g->path, pos, "the footer does not fit what is before it");
+                        tell_file(s->v,
+                                  g->path,
+                                  pos,
+                                  "the footer does not match the entries before it");
         }
         s->durable_index = MAX(s->durable_index, f->last_index);
 
@@ -636,7 +657,7 @@ static int check_footer(struct shard_verify *s, const struct segment_footer *f, 
                 if (r == -EIO && io_file_size(g->file, &size) >= 0 && size == pos)
                         return 0; /* a node that runs has just cut it there */
                 if (r == -EIO || !bytes_are_zero(p, n)) {
-                        tell_file(s->v, g->path, at, "something stands behind the footer");
+                        tell_file(s->v, g->path, at, "unexpected data follows the footer");
                         return 0;
                 }
         }
@@ -644,7 +665,7 @@ static int check_footer(struct shard_verify *s, const struct segment_footer *f, 
              (struct verify_finding){
                      .path = g->path,
                      .pos = pos,
-                     .what = "zeroes follow the footer; the node cuts them off",
+                     .what = "zeroes follow the footer; the node will truncate them",
              });
         return 0;
 }
@@ -661,8 +682,8 @@ static int judge_end(struct shard_verify *s, const struct bad *bad, const struct
                              s->next_index,
                              s->durable_index,
                              bad->is_set && bad->nonzero_pos > bad->pos
-                                     ? "the bytes are bad, and something names them as durable"
-                                     : "they are missing, and something names them as durable");
+                                     ? "the data is invalid, but was recorded as durable"
+                                     : "the entries are missing, but were recorded as durable");
                 return 0;
         }
         if (!bad->is_set || bad->nonzero_pos == bad->pos)
@@ -679,16 +700,18 @@ static int judge_end(struct shard_verify *s, const struct bad *bad, const struct
                 what = r >= 0 && bad->nonzero_pos <= bad->pos + n &&
                                        count_zero_sectors(p, n) > g->n_zero_sectors
                                ? NULL
-                               : "the group was written whole";
+                               : "the data is invalid, although the group write completed";
         } else
-                what = bad->begins_zero ? NULL : "the bytes are not those of an unfinished write";
+                what = bad->begins_zero
+                               ? NULL
+                               : "the data is invalid and does not look like an incomplete write";
 
         tell_entries(s,
                      what != NULL,
                      bad->pos,
                      s->next_index,
                      g ? g->last_index : s->next_index,
-                     what ?: "a write that did not finish; a start cuts it");
+                     what ?: "incomplete write; the node will truncate it at the next start");
         return 0;
 }
 
@@ -797,7 +820,7 @@ static int walk(struct shard_verify *s, bool is_newest) {
                                              pos,
                                              g.first_index,
                                              g.last_index,
-                                             "they cannot be read");
+                                             "the entries cannot be read");
                         s->next_index = g.last_index + 1;
                         s->last_term = g.last_term;
                         pos += group_padded_bytes(g.length_bytes);
@@ -826,8 +849,12 @@ static int walk(struct shard_verify *s, bool is_newest) {
         }
 
         if (!is_newest) {
-                tell_entries(
-                        s, true, bad.is_set ? bad.pos : pos, 0, 0, "the footer is missing or bad");
+                tell_entries(s,
+                             true,
+                             bad.is_set ? bad.pos : pos,
+                             0,
+                             0,
+                             "the footer is missing or invalid");
                 return bad.is_set ? follow_bad(s, bad.pos, pos, UINT64_MAX) : 0;
         }
         if (!bad.is_set)
@@ -877,7 +904,7 @@ static int verify_index(struct shard_verify *s) {
                 tell(s->v,
                      (struct verify_finding){
                              .path = path,
-                             .what = "it is not there; it is made again when it is needed",
+                             .what = "the index file is missing; it will be rebuilt when needed",
                      });
                 return 0;
         }
@@ -889,19 +916,19 @@ static int verify_index(struct shard_verify *s) {
                 tell(s->v,
                      (struct verify_finding){
                              .path = path,
-                             .what = "it is of what its segment was before it was cut; it is made "
-                                     "again when it is needed",
+                             .what = "the index file predates a truncation of its segment; it will be "
+                                     "rebuilt when needed",
                      });
                 return 0;
         }
         if (r < 0)
-                what = "it is damaged; it is made again when it is needed";
+                what = "the index file is corrupt; it will be rebuilt when needed";
         else if (s->builder) {
                 r = index_builder_encode(s->builder, s->segment, &want, &n_want);
                 if (r < 0)
                         return r;
                 if (n_have != n_want || !index_fits(have, want, n_want))
-                        what = "it is not what its segment says; it is to be removed";
+                        what = "the index file does not match its segment; remove the index file";
         }
 
         if (what)
@@ -926,7 +953,7 @@ static int verify_segment(struct shard_verify *s, uint64_t first_index, bool is_
                              .shard = s->number,
                              .first_index = first_index,
                              .last_index = 0,
-                             .what = "the header of the file is bad: nothing of it can be read",
+                             .what = "the segment header is invalid, so the whole file is unreadable",
                      });
                 s->state = state_free(s->state);
                 return 0;
@@ -935,7 +962,10 @@ static int verify_segment(struct shard_verify *s, uint64_t first_index, bool is_
                 return r;
 
         if (s->segment->header.previous_term < s->last_term)
-                tell_file(s->v, s->segment->path, 0, "it does not follow the file before it");
+                tell_file(s->v,
+                          s->segment->path,
+                          0,
+                          "the segment does not continue the previous segment");
         s->last_term = MAX(s->last_term, s->segment->header.previous_term);
         r = index_builder_new(&s->builder);
         if (r >= 0)
@@ -947,11 +977,14 @@ static int verify_segment(struct shard_verify *s, uint64_t first_index, bool is_
         s->careful_until_pos = 0;
         s->v->sums.n_files++;
         if (s->size < SEGMENT_HEADER_BYTES)
-                tell_file(s->v, s->segment->path, s->size, "it is too short");
+                tell_file(s->v, s->segment->path, s->size, "the file is too short");
         else
                 r = walk(s, is_newest);
         if (r >= 0 && s->size % LOG_SECTOR_BYTES != 0)
-                tell_file(s->v, s->segment->path, s->size, "its size is not whole sectors");
+                tell_file(s->v,
+                          s->segment->path,
+                          s->size,
+                          "the file size is not a multiple of the sector size");
         if (r >= 0 && s->segment->is_closed && !is_newest)
                 r = verify_index(s);
 
@@ -1005,7 +1038,11 @@ static int load_checkpoints(struct shard_verify *s) {
                         }
                 }
                 if (r == -EBADMSG || r == -EIO) {
-                        tell_file(s->v, path, 0, "it is damaged; the one before it is used");
+                        tell_file(
+                                s->v,
+                                path,
+                                0,
+                                "the checkpoint is corrupt; the previous checkpoint is used instead");
                         r = 0;
                 }
         }
@@ -1068,7 +1105,7 @@ static int verify_segments(struct shard_verify *s) {
         if (r < 0)
                 return r;
         if (n == 0) {
-                tell_file(s->v, s->dir, 0, "it has no segment");
+                tell_file(s->v, s->dir, 0, "the shard has no segment files");
                 return 0;
         }
 
@@ -1076,7 +1113,7 @@ static int verify_segments(struct shard_verify *s) {
         if (r < 0)
                 return r;
         if (indices[0] > start_index)
-                tell_entries(s, true, 0, start_index, indices[0] - 1, "a file is missing");
+                tell_entries(s, true, 0, start_index, indices[0] - 1, "a segment file is missing");
         r = begin_state(s, indices[0]);
         if (r < 0)
                 return r;
@@ -1085,7 +1122,12 @@ static int verify_segments(struct shard_verify *s) {
         s->durable_index = MAX(s->checkpoint_index, indices[n - 1] - 1);
         for (size_t i = 0; i < n; i++) {
                 if (indices[i] > s->next_index)
-                        tell_entries(s, true, 0, s->next_index, indices[i] - 1, "no file has them");
+                        tell_entries(s,
+                                     true,
+                                     0,
+                                     s->next_index,
+                                     indices[i] - 1,
+                                     "no segment file contains these entries");
                 s->next_index = MAX(s->next_index, indices[i]);
                 r = verify_segment(s, indices[i], i == n - 1);
                 if (r == -ENOENT)
@@ -1095,12 +1137,13 @@ static int verify_segments(struct shard_verify *s) {
         }
         /* Checkpoints are of what is synced: a start refuses such a log. */
         if (s->next_index <= s->checkpoint_index)
-                tell_entries(s,
-                             true,
-                             0,
-                             s->next_index,
-                             s->checkpoint_index,
-                             "a checkpoint has them, and no file");
+                tell_entries(
+                        s,
+                        true,
+                        0,
+                        s->next_index,
+                        s->checkpoint_index,
+                        "a checkpoint covers these entries, but no segment file contains them");
         return 0;
 }
 
@@ -1114,7 +1157,10 @@ static int verify_shard(struct verify *v, uint64_t number) {
                 return -ENOMEM;
         r = io_stat(v->io, dir, &st);
         if (r == -ENOENT) {
-                tell_file(v, dir, 0, "it is listed, and is not there");
+                tell_file(v,
+                          dir,
+                          0,
+                          "the shard is listed in the node file, but its directory is missing");
                 return 0;
         }
         if (r < 0)
@@ -1171,8 +1217,8 @@ int verify_directory(struct io *io,
                         tell_file(&v,
                                   node,
                                   (uint64_t) i * NODE_COPY_BYTES,
-                                  info->is_guessed ? "both copies are damaged or missing"
-                                                   : "one copy is damaged; the other is good");
+                                  info->is_guessed ? "both copies are corrupt or missing"
+                                                   : "one copy is corrupt; the other is intact");
 
         for (size_t i = 0; i < info->n_shards && r >= 0; i++)
                 r = verify_shard(&v, info->shards[i]);
