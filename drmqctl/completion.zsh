@@ -8,26 +8,26 @@ local -a verbs
 local -A opt_args
 
 _arguments -C -s -S \
-        '--json[answer in JSON, an object a line]' \
-        '--partitions=[topics create, alter\: so many partitions]:n: ' \
-        '--if-not-exists[topics create\: what exists is fine]' \
-        '--with=[topics create\: on the shards of this topic]:topic:_drmq_topics' \
-        '--yes[what destroys\: do not ask]' \
+        '--json[print JSON, one object per line]' \
+        '--partitions=[topics create, alter\: number of partitions]:n: ' \
+        '--if-not-exists[topics create\: succeed if the topic already exists]' \
+        '--with=[topics create\: use the same shards as TOPIC]:topic:_drmq_topics' \
+        '--yes[do not ask for confirmation]' \
         '--at=[offsets\: beginning, end (default), or a time]:when:(beginning end)' \
         '--shard=[log dump, node recover\: only this shard]:n: ' \
-        '--from=[log dump\: from this entry on]:index: ' \
-        '--groups[log dump\: group writes, headers and footers]' \
-        '--to=[log salvage\: the directory to make; transfer-leader\: who shall lead; groups reset\: beginning, end, an offset, -N, a time]:where:->where' \
-        '--partition=[groups\: of this partition]:n: ' \
-        '--delay=[groups nack\: again after TIME]:time: ' \
-        '--rate=[dlq redrive\: so many messages]:rate: ' \
-        '--interval=[top\: look again after TIME (default 1s)]:time: ' \
-        '(-n --count)'{-n+,--count=}'[top\: print N looks (default 1), and exit]:n: ' \
-        '--replicas=[shards add, alter\: on so many nodes]:n: ' \
-        '--data-dir=[node recover\: of a node that is left]:dir:_files -/' \
-        '--accept-loss[node recover\: do it; what the others had is lost]' \
-        '--progress[log verify, salvage\: show how far it is]' \
-        '(-b --brokers)'{-b+,--brokers=}'[where the brokers are\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
+        '--from=[log dump\: start at this entry]:index: ' \
+        '--groups[log dump\: show segment headers, group commits and footers instead of entries]' \
+        '--to=[log salvage\: the directory to create; transfer-leader\: the new leader; groups reset\: beginning, end, an offset, -N or a time]:where:->where' \
+        '--partition=[groups why, commit, reset\: the partition]:n: ' \
+        '--delay=[groups nack\: redeliver after TIME]:time: ' \
+        '--rate=[dlq redrive\: maximum message rate]:rate: ' \
+        '--interval=[top\: refresh every TIME (default 1s)]:time: ' \
+        '(-n --count)'{-n+,--count=}'[top\: print N reports (default 1) and exit]:n: ' \
+        '--replicas=[shards add, alter\: number of replicas]:n: ' \
+        '--data-dir=[node recover\: data directory of a surviving node]:dir:_files -/' \
+        '--accept-loss[node recover\: perform the recovery; data that only other nodes had is lost]' \
+        '--progress[log verify, salvage\: show progress]' \
+        '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \
@@ -41,18 +41,18 @@ where)
         ;;
 first)
         verbs=(
-                'status:how the cluster is; exit status 0 healthy, 1 degraded, 5 no quorum'
-                'leader:who leads each shard, or this one'
-                'nodes:the nodes, and who hears whom'
-                'shards:the shards'\'' replicas, and how far they lag'
-                'transfer-leader:let another node lead a shard'
+                'status:show cluster health; exit status 0 healthy, 1 degraded, 5 no quorum'
+                'leader:show the leader of each shard, or of one shard'
+                'nodes:list the nodes and the links between them'
+                'shards:list the replicas of each shard and their lag'
+                'transfer-leader:move the leadership of a shard to another node'
                 'node:add, remove, drain, undrain, replace, recover'
-                'watch:elections, members, lag, as they happen'
-                'metrics:what the node counts, as Prometheus reads it'
-                'top:rates, leaders, lag, leases\: live, at a glance'
-                'shell:send, receive and acknowledge by hand, or by a script on stdin'
+                'watch:follow elections, membership changes and lag'
+                'metrics:print node metrics in Prometheus format'
+                'top:show rates, leaders, lag and leases live'
+                'shell:send, receive and acknowledge messages interactively or from a script on stdin'
                 'topics:list, create, describe, alter, delete'
-                'offsets:offsets of a topic'\''s partitions'
+                'offsets:show the offset of each partition of a topic'
                 'groups:list, describe, why, reset, ack, nack, commit, pause, resume, delete'
                 'dlq:list, show, redrive, purge'
                 'log:dump, verify, salvage, accept-loss'
@@ -65,10 +65,10 @@ rest)
         topics)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'list:all topics'
-                                'create:create topics; - takes names from stdin'
-                                'describe:a topic and its partitions'
-                                'alter:give a topic more partitions'
+                                'list:list all topics'
+                                'create:create topics; - reads names from stdin'
+                                'describe:show a topic and its partitions'
+                                'alter:add partitions to a topic'
                                 'delete:delete topics and all of their messages'
                         )
                         _describe verb verbs
@@ -79,8 +79,8 @@ rest)
         shards)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'add:one more shard for messages'
-                                'alter:give a shard more replicas, or fewer'
+                                'add:add a data shard'
+                                'alter:change the number of replicas of a shard'
                         )
                         _describe verb verbs
                 elif [[ $words[2] == alter ]]; then
@@ -90,12 +90,12 @@ rest)
         node)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'add:let a new node in'
-                                'remove:move all off a node, and let it go for good'
-                                'drain:let others lead, and hold, what it has'
-                                'undrain:take that back'
-                                'replace:let an empty disk take a node'\''s place'
-                                'recover:a majority is gone for ever\: go on with what is left'
+                                'add:allow a new node to join the cluster'
+                                'remove:move all replicas off a node and remove it permanently'
+                                'drain:move leaderships and replicas to other nodes'
+                                'undrain:cancel a drain or a removal in progress'
+                                'replace:replace a node whose disk is lost with an empty one'
+                                'recover:recover from a permanent loss of quorum'
                         )
                         _describe verb verbs
                 fi
@@ -103,16 +103,16 @@ rest)
         groups)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'list:who reads what, and how far they are'
-                                'describe:a group, its partitions, and who holds what'
-                                'why:where a message is, for a group'
-                                'reset:let a group go on elsewhere'
-                                'ack:messages are done; drmq-recv --no-commit --json prints their leases'
-                                'nack:messages failed, and are to come again'
-                                'commit:where a group in single mode goes on'
-                                'pause:give out nothing more'
-                                'resume:take that back'
-                                'delete:forget a group, and what it has done'
+                                'list:list consumer groups with their topics and lag'
+                                'describe:show a group with its partitions, members and leases'
+                                'why:show the delivery state of a message in a group'
+                                'reset:move a group to another offset'
+                                'ack:acknowledge messages; drmq-recv --no-commit --json prints their leases'
+                                'nack:mark messages as failed so that they are redelivered'
+                                'commit:set the committed offset of a standalone consumer'
+                                'pause:stop delivering messages to a group'
+                                'resume:resume delivery to a paused group'
+                                'delete:delete a group and its progress'
                         )
                         _describe verb verbs
                 elif [[ $words[2] == (describe|why|reset|commit|pause|resume|delete) ]]; then
@@ -126,10 +126,10 @@ rest)
         dlq)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'list:what groups gave up'
-                                'show:the messages, and why'
-                                'redrive:send them to their topic again, each once'
-                                'purge:delete them'
+                                'list:count dead letters by group and topic'
+                                'show:show dead letters and why they failed'
+                                'redrive:resend each dead letter to its topic once; every group that reads the topic receives it again'
+                                'purge:delete dead letters'
                         )
                         _describe verb verbs
                 elif [[ $words[2] == (list|show|redrive|purge) ]]; then
@@ -143,10 +143,10 @@ rest)
         log)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'dump:the entries of a node'\''s directory'
-                                'verify:read and check every byte; exit status 0 good, 1 damage'
-                                'salvage:make a new directory of what is good'
-                                'accept-loss:let a stopped node take messages again behind what is lost'
+                                'dump:print the log entries in a data directory'
+                                'verify:check every byte of a data directory; exit status 0 intact, 1 corrupt'
+                                'salvage:copy all intact data to a new data directory'
+                                'accept-loss:accept data loss on a stopped node so that it can store messages again'
                         )
                         _describe verb verbs
                 elif [[ $words[2] == (dump|verify|salvage|accept-loss) ]]; then
@@ -156,9 +156,9 @@ rest)
         config)
                 if ((CURRENT == 2)); then
                         verbs=(
-                                'show:the node'\''s configuration, and where it is from'
-                                'set:set a key for all nodes that are not told otherwise'
-                                'unset:take that back'
+                                'show:show configuration values and their sources'
+                                'set:set a key on all nodes that do not override it'
+                                'unset:remove a cluster-wide setting'
                         )
                         _describe verb verbs
                 elif [[ $words[2] == show || CURRENT -eq 3 ]]; then

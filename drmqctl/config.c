@@ -18,7 +18,7 @@
 
 static const struct output_column columns[] = {
         { "KEY", "key", OUTPUT_TEXT },         { "VALUE", "value", OUTPUT_TEXT },
-        { "SOURCE", "source", OUTPUT_TEXT },   { "WHERE", "where", OUTPUT_TEXT },
+        { "SOURCE", "source", OUTPUT_TEXT },   { "DEFINED IN", "where", OUTPUT_TEXT },
         { "RELOAD", "reload", OUTPUT_YES_NO }, { "AFTER RESTART", "pending", OUTPUT_TEXT },
         { NULL, "default", OUTPUT_TEXT },
 };
@@ -76,7 +76,7 @@ int config_show(char **args, size_t n_args, void *userdata) {
 
         r = drmq_config_list(v->client, &keys, &n);
         if (r < 0)
-                return connect_error(v->client, r, "Cannot ask for the configuration");
+                return connect_error(v->client, r, "Cannot get the configuration");
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
                 return log_oom();
@@ -104,7 +104,7 @@ static void tell_own(drmq_client *c, uint64_t node_id, const char *name) {
         size_t n;
 
         if (drmq_config_list(c, &keys, &n) < 0) {
-                log_warning("Node %" PRIu64 " does not say whether it follows: %s",
+                log_warning("Cannot check whether node %" PRIu64 " overrides this key: %s",
                             node_id,
                             drmq_client_error(c));
                 return;
@@ -112,7 +112,7 @@ static void tell_own(drmq_client *c, uint64_t node_id, const char *name) {
 
         k = find_key(keys, n, name);
         if (k && !streq(k->source, "default") && !streq(k->source, "cluster"))
-                log_warning("Node %" PRIu64 " does not follow: it has %s by its own %s (%s)",
+                log_warning("Node %" PRIu64 " overrides this key: it uses %s from its own %s (%s)",
                             node_id,
                             k->value,
                             k->source,
@@ -125,7 +125,7 @@ static void tell_who_does_not_follow(drmq_client *c, const char *name) {
         uint64_t node_id;
 
         if (drmq_nodes(c, &info) < 0) {
-                log_warning("It is not known who does not follow: %s", drmq_client_error(c));
+                log_warning("Cannot check which nodes override this key: %s", drmq_client_error(c));
                 return;
         }
 
@@ -138,7 +138,7 @@ static void tell_who_does_not_follow(drmq_client *c, const char *name) {
                         continue;
                 if (!n->is_up)
                         log_warning("Node %" PRIu64
-                                    " is not up: it is not known whether it follows",
+                                    " is down: cannot check whether it overrides this key",
                                     n->node_id);
                 else if (drmq_client_new(n->address, &other) >= 0 &&
                          drmq_client_set_timeout(other, OTHER_USEC) >= 0)
@@ -154,7 +154,8 @@ int config_set(char **args, size_t n_args, void *userdata) {
         (void) n_args;
 
         if (args[1][0] == '\0') {
-                log_error("%s needs a value; drmqctl config unset takes it back", args[0]);
+                log_error("%s needs a value; to remove the setting, use 'drmqctl config unset'",
+                          args[0]);
                 return EXIT_USAGE;
         }
 

@@ -75,7 +75,9 @@ static int dead_topic_of(struct dead_topic *t, const char *group, const char *to
 
         *t = (struct dead_topic){};
         if (!group_name_is_valid(group) || !topic_name_is_valid(topic)) {
-                log_error("'%s' is not a group's name, or '%s' not a topic's", group, topic);
+                log_error("'%s' is not a valid group name, or '%s' is not a valid topic name",
+                          group,
+                          topic);
                 return -EINVAL;
         }
         name = mem_asprintf(DEAD_LETTER_PREFIX "%s.%s", group, topic);
@@ -138,7 +140,7 @@ static int none_there(const struct view *v, const char *group, const char *topic
         for (size_t i = 0; i < n; i++)
                 if (!topic || streq(groups[i].topic, topic))
                         return EXIT_DONE;
-        log_error("Group %s has never had %s", group, topic);
+        log_error("Group %s has never consumed topic %s", group, topic);
         return EXIT_FAILED;
 }
 
@@ -312,7 +314,7 @@ int dead_letters_find(drmq_client *c,
         } else if (r == -ENOENT)
                 r = 0; /* there are none, or no more */
         else
-                (void) connect_error(c, r, "Cannot look for it in %s", t.name);
+                (void) connect_error(c, r, "Cannot search for the message in %s", t.name);
         if (r >= 0)
                 *ret_n = w.n;
         return r;
@@ -323,8 +325,8 @@ int dead_letters_find(drmq_client *c,
 static const struct output_column letter_columns[] = {
         { NULL, "partition", OUTPUT_NUMBER },
         { NULL, "offset", OUTPUT_NUMBER },
-        { "DIED", "dead_time", OUTPUT_TIME },
-        { "WHY", "why", OUTPUT_TEXT },
+        { "DEAD-LETTERED", "dead_time", OUTPUT_TIME },
+        { "REASON", "why", OUTPUT_TEXT },
         { "PARTITION", "source_partition", OUTPUT_NUMBER },
         { "OFFSET", "source_offset", OUTPUT_NUMBER },
         { "DELIVERIES", "deliveries", OUTPUT_NUMBER },
@@ -652,7 +654,9 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
                 return r;
         if (interrupt_count() == 0)
                 return EXIT_DONE;
-        log_error("%" PRIu64 " messages were sent back; the rest is left", d.n_sent);
+        log_error("%" PRIu64 " messages were redriven; the rest remain in the "
+                  "dead-letter topic",
+                  d.n_sent);
         return EXIT_PARTLY;
 }
 
@@ -671,7 +675,7 @@ int dlq_purge(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         r = view_confirm(v,
-                         "Delete %" PRIu64 " messages that group %s gave up of %s?",
+                         "Delete %" PRIu64 " dead letters of group %s for topic %s?",
                          t.n_left,
                          args[0],
                          args[1]);

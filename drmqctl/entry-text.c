@@ -83,7 +83,7 @@ static void describe_cluster(struct byte_reader *b, uint8_t op, char *line, size
                               n_line,
                               "shard %" PRIu64 "%s has %" PRIu64 " replica(s), on nodes",
                               id,
-                              n_founders > 0 ? " is to be made and" : "",
+                              n_founders > 0 ? " is to be created and" : "",
                               n_replicas);
                 for (uint64_t i = 0; i < n && !b->failed; i++) {
                         uint64_t node = byte_reader_uleb(b);
@@ -118,7 +118,7 @@ static void describe_setting(struct byte_reader *b, char *line, size_t n_line) {
 }
 
 static void describe_call(struct byte_reader *b, char *line, size_t n_line) {
-        (void) snprintf(line, n_line, "asked for by call %016" PRIx64, byte_reader_le64(b));
+        (void) snprintf(line, n_line, "idempotency key %016" PRIx64, byte_reader_le64(b));
 }
 
 static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
@@ -198,8 +198,8 @@ static void describe_join(struct entry_text *t, char *line, size_t n_line) {
                 (void) byte_reader_uleb(b);
         (void) snprintf(line,
                         n_line,
-                        "%s (%016" PRIx64 ") joins %s at %s, from %" PRIu64 " on, %" PRIu64
-                        " at a time",
+                        "%s (%016" PRIx64 ") joins %s at %s, from offset %" PRIu64 ", "
+                        "window %" PRIu64,
                         name ?: "?",
                         member,
                         group ?: "?",
@@ -210,9 +210,9 @@ static void describe_join(struct entry_text *t, char *line, size_t n_line) {
 
 static void describe_leave(struct byte_reader *b, char *line, size_t n_line) {
         static const char *const how[] = {
-                [LEAVE_GONE] = "has gone",
+                [LEAVE_GONE] = "is lost",
                 [LEAVE_CLEAN] = "leaves",
-                [LEAVE_DEPARTED] = "leaves, and keeps what it has",
+                [LEAVE_DEPARTED] = "leaves and keeps its leases",
         };
         const uint64_t group_id = byte_reader_uleb(b), member = byte_reader_le64(b);
         const unsigned i = byte_reader_u8(b);
@@ -236,11 +236,11 @@ static const char *range_text(char dest[static 48], uint64_t first, uint64_t las
 
 static void describe_settle(struct byte_reader *b, char *line, size_t n_line) {
         static const char *const outcomes[_OUTCOME_MAX] = {
-                [OUTCOME_ACK] = "acknowledged",   [OUTCOME_RELEASE] = "given back",
+                [OUTCOME_ACK] = "acknowledged",   [OUTCOME_RELEASE] = "released",
                 [OUTCOME_NACK] = "failed",        [OUTCOME_REJECT] = "rejected",
                 [OUTCOME_ABANDON] = "abandoned",  [OUTCOME_RECALL] = "never sent",
                 [OUTCOME_DEFER] = "not due yet",  [OUTCOME_EXPIRE] = "expired",
-                [OUTCOME_BURY] = "a dead letter", [OUTCOME_LOSE] = "cannot be read",
+                [OUTCOME_BURY] = "dead-lettered", [OUTCOME_LOSE] = "cannot be read",
         };
         const unsigned outcome = byte_reader_u8(b);
         const uint64_t group_id = byte_reader_uleb(b);
@@ -294,7 +294,7 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
         (void) n_resets;
         (void) snprintf(line,
                         n_line,
-                        "group %" PRIu64 ": %s passed by: %s",
+                        "group %" PRIu64 ": %s skipped: %s",
                         group_id,
                         range_text(range, first, first + n_more),
                         due_ms > 0 ? "not due yet" : "expired");
@@ -330,7 +330,7 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 describe_settle(b, line, n_line);
                 break;
         case GROUP_OP_TICK:
-                (void) snprintf(line, n_line, "what is due comes again");
+                (void) snprintf(line, n_line, "redeliver due messages");
                 break;
         case GROUP_OP_CHANGE:
                 describe_change(t, line, n_line);

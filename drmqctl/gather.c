@@ -163,14 +163,14 @@ int gathering_new(drmq_client *c, const uint64_t *only_shard, struct gathering *
 
         r = drmq_nodes(c, &info);
         if (r < 0)
-                return connect_error(c, r, "Cannot ask for the nodes");
+                return connect_error(c, r, "Cannot list nodes");
         r = take_nodes(g, info);
         if (r < 0)
                 return r;
 
         r = drmq_shards(c, &views, &n, &g->node_id);
         if (r < 0)
-                return connect_error(c, r, "Cannot ask for the shards");
+                return connect_error(c, r, "Cannot list shards");
         g->shards = new0(struct gathered_shard, n + 1);
         if (!g->shards)
                 return log_oom();

@@ -89,7 +89,7 @@ static int list_single(const struct view *v, struct output *o) {
 
         r = drmq_group_positions(v->client, /* group= */ NULL, &infos, &n);
         if (r < 0)
-                return connect_error(v->client, r, "Cannot list positions");
+                return connect_error(v->client, r, "Cannot list committed offsets");
 
         for (size_t i = 0; i < n; i = next) {
                 uint64_t n_left = 0;
@@ -274,7 +274,7 @@ find_positions(const struct view *v, const char *group, struct output **ret, uin
 
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },      { "PARTITION", "partition", OUTPUT_NUMBER },
-                { "LAG", "lag", OUTPUT_NUMBER },        { "POSITION", "position", OUTPUT_NUMBER },
+                { "LAG", "lag", OUTPUT_NUMBER },        { "COMMITTED", "position", OUTPUT_NUMBER },
                 { "END", "end_offset", OUTPUT_NUMBER },
         };
         const struct drmq_group_position *infos;
@@ -429,18 +429,20 @@ static const char *state_text(const char *state) {
         static const struct {
                 const char *state, *text;
         } texts[] = {
-                { "not-there", "there is no such message yet" },
-                { "new", "nobody has had it yet" },
-                { "leased", "a member has it" },
-                { "waiting", "it was given back, and goes to the next member that has room" },
-                { "backing-off", "it failed, and comes again later" },
-                { "delayed", "it is not due yet" },
-                { "dying", "it is on its way to the dead-letter topic" },
-                { "done", "it was acknowledged, expired, purged or passed over" },
-                { "acknowledged", "it was acknowledged" },
-                { "expired", "its time to live was over" },
-                { "dead", "it is in the dead-letter topic" },
-                { "gone", "retention took it" },
+                { "not-there", "the message does not exist yet" },
+                { "new", "the message has not been delivered yet" },
+                { "leased", "the message is leased to a member" },
+                { "waiting",
+                  "the message was released and will go to the next member that "
+                  "has capacity" },
+                { "backing-off", "the message failed and will be redelivered later" },
+                { "delayed", "the message is not due yet" },
+                { "dying", "the message is being moved to the dead-letter topic" },
+                { "done", "the message was acknowledged, expired, purged or skipped" },
+                { "acknowledged", "the message was acknowledged" },
+                { "expired", "the message's time to live expired" },
+                { "dead", "the message is in the dead-letter topic" },
+                { "gone", "the message was deleted by retention" },
         };
 
         for (size_t i = 0; i < ELEMENTSOF(texts); i++)
@@ -566,11 +568,12 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         if (r == -ENOENT) {
                 r = find_by_position(v, args, partition, offset, &why);
                 if (r == 0)
-                        log_error("Group %s has never had %s", args[0], args[1]);
+                        log_error("Group %s has never consumed topic %s", args[0], args[1]);
                 if (r <= 0)
                         return r < 0 ? r : EXIT_FAILED;
         } else if (r < 0)
-                return connect_error(v->client, r, "Cannot say where it is for group %s", args[0]);
+                return connect_error(
+                        v->client, r, "Cannot get the state of the message in group %s", args[0]);
         else if (streq(why.state, "done")) {
                 r = find_end(v, args, partition, offset, &why);
                 if (r < 0)
@@ -606,7 +609,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
 static int parse_to(const struct view *v, enum drmq_from *ret, int64_t *ret_value) {
         if (where_parse(v->to, ret, ret_value) >= 0)
                 return 0;
-        log_error("Option --to: '%s' is none of " WHERE_FORMS "; see drmqctl --help", v->to);
+        log_error("Option --to: '%s' is not one of: " WHERE_FORMS "; see drmqctl --help", v->to);
         return EXIT_USAGE;
 }
 
@@ -629,16 +632,16 @@ static int warn_of_offset(const struct view *v,
 
         p = &t->partitions[partition];
         if (offset > p->next_offset)
-                log_warning("Offset %" PRIu64 " is behind the end of %s/%" PRIu32
-                            ": group %s goes on at the end, %" PRIu64,
+                log_warning("Offset %" PRIu64 " is past the end of %s/%" PRIu32 ": group %s "
+                            "will resume at the end, offset %" PRIu64,
                             offset,
                             topic,
                             partition,
                             group,
                             p->next_offset);
         else if (offset < p->first_offset)
-                log_warning("Offset %" PRIu64 " of %s/%" PRIu32
-                            " is gone: group %s goes on at the first that there is, %" PRIu64,
+                log_warning("Offset %" PRIu64 " of %s/%" PRIu32 " no longer exists: group %s "
+                            "will resume at the first available offset, %" PRIu64,
                             offset,
                             topic,
                             partition,
@@ -670,11 +673,11 @@ int groups_reset(char **args, size_t n_args, void *userdata) {
                 return r;
         /* No message is lost by it: a script need not say --yes. */
         if (!v->yes && isatty(STDIN_FILENO) &&
-            !view_ask("Let group %s forget what it has done of %s, and go on from %s?",
+            !view_ask("Discard the progress of group %s in %s and resume from %s?",
                       args[0],
                       args[1],
                       v->to)) {
-                log_error("Group %s is left as it is", args[0]);
+                log_error("Group %s was not reset", args[0]);
                 return EXIT_FAILED;
         }
 
@@ -733,10 +736,8 @@ int groups_delete(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
-        r = view_confirm(v,
-                         "Delete group %s, and forget what it has done of %s?",
-                         args[0],
-                         topic ?: "all topics");
+        r = view_confirm(
+                v, "Delete group %s and its progress in %s?", args[0], topic ?: "all topics");
         if (r == 0)
                 r = check_deserted(v, args[0], topic);
         if (r != 0)
@@ -760,7 +761,7 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
                 return log_oom();
         for (size_t i = 0; i < n; i++)
                 if (lease_parse(args[i], &leases[i]) < 0) {
-                        log_error("'%s' is not a lease, as drmq-recv --json prints it", args[i]);
+                        log_error("'%s' is not a lease from drmq-recv --no-commit --json", args[i]);
                         return EXIT_USAGE;
                 }
 
@@ -768,7 +769,7 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
                 results[i] = 1;
         r = drmq_leases_settle(v->client, outcome, leases, n, v->delay_usec, results);
         if (r < 0 && results[0] == 1)
-                return connect_error(v->client, r, "Cannot tell what became of the messages");
+                return connect_error(v->client, r, "Cannot acknowledge or nack the messages");
         for (size_t i = 0; i < n; i++) {
                 if (results[i] >= 0)
                         continue;
@@ -779,7 +780,7 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
                         log_error("Lease %s has ended: another member may have the message",
                                   args[i]);
                 else if (results[i] == -ENOENT || results[i] == -ENXIO)
-                        log_error("Lease %s is of no group that there is", args[i]);
+                        log_error("Lease %s does not belong to an existing group", args[i]);
                 else
                         (void) log_error_errno(results[i], "Lease %s: %m", args[i]);
         }
@@ -787,7 +788,7 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
                 return EXIT_DONE;
         if (n_failed == n)
                 return exit_code_of(first);
-        log_error("%zu of %zu messages were settled", n - n_failed, n);
+        log_error("%zu of %zu messages were acknowledged or nacked", n - n_failed, n);
         return EXIT_PARTLY;
 }
 

@@ -32,10 +32,12 @@ static int fail(int r, const char *what, const char *path, const char *detail) {
         if (detail)
                 (void) log_error_errno(r, "%s", detail);
         else if (r == -ENOTDIR)
-                (void) log_error_errno(r, "%s is not a node's directory", path);
+                (void) log_error_errno(r, "%s is not a node's data directory", path);
         else if (r == -EPROTONOSUPPORT)
-                (void) log_error_errno(
-                        r, "%s was written by a newer version: its format is not known", path);
+                (void) log_error_errno(r,
+                                       "%s was written by a newer version, in a format that this "
+                                       "version cannot read",
+                                       path);
         else
                 (void) log_error_errno(r, "Cannot %s %s: %m", what, path);
         return exit_code_of(r);
@@ -202,8 +204,8 @@ static void dump_damage(struct dump *d, const struct offline_log *l) {
         }
         d->n_damaged++;
         (void) writer_flush(&d->output); /* in its place */
-        log_error("%s, position %" PRIu64 ": entries %" PRIu64 " to %" PRIu64 " of shard %" PRIu64
-                  " are damaged or missing",
+        log_error("%s, position %" PRIu64 ": entries %" PRIu64 " to %" PRIu64 " of "
+                  "shard %" PRIu64 " are corrupt or missing",
                   damage.path ?: "No file",
                   damage.pos,
                   damage.first_index,
@@ -376,7 +378,7 @@ int log_dump(char **args, size_t n_args, void *userdata) {
         else if (k < 0 && k != -EPIPE)
                 r = log_error_errno(k, "Cannot write to stdout: %m");
         else if (r == 0 && d.n_damaged > 0) {
-                log_error("%" PRIu64 " damaged place(s)", d.n_damaged);
+                log_error("Found %" PRIu64 " corrupt region(s)", d.n_damaged);
                 r = EXIT_FAILED;
         }
 
@@ -598,18 +600,18 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                                 .n = v.n_bytes >> 20, .n_bytes = v.n_bytes, .done = v.n_bytes });
 
         if (r == -ECANCELED)
-                r = log_error_errno(r, "Interrupted; nothing was made");
+                r = log_error_errno(r, "Interrupted; no directory was created");
         else if (r == -EEXIST)
                 r = log_error_errno(
                         r,
-                        "%s (or %s.part, an attempt that was cut short) is there already",
+                        "%s already exists (or %s.part, left by an interrupted salvage)",
                         view->to,
                         view->to);
         else if (r < 0)
                 r = fail(r, "salvage", args[0], NULL);
         else {
-                log_info("%" PRIu64 " topics, %" PRIu64 " messages in %" PRIu64
-                         " batches are in %s",
+                log_info("Salvaged %" PRIu64 " topics, %" PRIu64 " messages in "
+                         "%" PRIu64 " batches to %s",
                          sums.n_topics,
                          sums.n_messages,
                          sums.n_batches,
@@ -619,10 +621,10 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                                     "replica on that node",
                                     sums.n_anew);
                 if (sums.n_lost_places + sums.n_nameless > 0) {
-                        log_error("%" PRIu64 " damaged place(s): %" PRIu64 " entries and %" PRIu64
-                                  " batches could not be read, %" PRIu64
-                                  " offsets are lost, %" PRIu64
-                                  " partition(s) without a name are topics lost.ID",
+                        log_error("%" PRIu64 " corrupt region(s): %" PRIu64 " entries and "
+                                  "%" PRIu64 " batches could not be read, %" PRIu64 " offsets are "
+                                  "lost, %" PRIu64 " partition(s) with a lost topic name became "
+                                  "topics named lost.ID",
                                   sums.n_lost_places,
                                   sums.n_lost_entries,
                                   sums.n_lost_batches,
@@ -642,27 +644,26 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
 static void tell_loss(const struct accept_shard *s, const struct offline_node *node) {
         char name[300];
 
-        (void) printf("Shard %" PRIu64 ": entries %" PRIu64 " to %" PRIu64 " at most; %" PRIu64
-                      " bytes that cannot be read\n",
+        (void) printf("Shard %" PRIu64 ": at most entries %" PRIu64 " to %" PRIu64 " "
+                      "are lost; %" PRIu64 " bytes are unreadable\n",
                       s->number,
                       s->first_lost_index,
                       s->last_lost_index,
                       s->n_bad_bytes);
         for (size_t i = 0; i < s->n_partitions; i++)
-                (void) printf("%s: what followed offset %" PRIu64
-                              ", if anything did; the next message gets %" PRIu64 "\n",
+                (void) printf("%s: any messages from offset %" PRIu64 " on are lost; the next "
+                              "message gets offset %" PRIu64 "\n",
                               partition_name(name, sizeof(name), node, s->partitions[i].id),
                               s->partitions[i].first_lost_offset,
                               s->partitions[i].next_offset);
         if (s->n_nameless > 0)
-                (void) printf("Shard %" PRIu64 ": the names of topics; %" PRIu64
-                              " partition(s) without a name become topics lost.ID\n",
+                (void) printf("Shard %" PRIu64 ": topic names are lost; %" PRIu64 " "
+                              "partition(s) become topics named lost.ID\n",
                               s->number,
                               s->n_nameless);
         if (s->forgets_producers)
-                (void) printf("Shard %" PRIu64
-                              ": producers are forgotten; a batch that is sent again now may be"
-                              " there twice\n",
+                (void) printf("Shard %" PRIu64 ": producer state is lost; a batch that is "
+                              "resent now may be stored twice\n",
                               s->number);
 }
 
@@ -670,7 +671,7 @@ static bool is_agreed(const char *path) {
         char answer[16];
 
         (void) fflush(stdout);
-        (void) fprintf(stderr, "Accept that this is lost from %s? [y/N] ", path);
+        (void) fprintf(stderr, "Accept this data loss in %s? [y/N] ", path);
         return fgets(answer, sizeof(answer), stdin) && (answer[0] == 'y' || answer[0] == 'Y');
 }
 
@@ -709,41 +710,42 @@ int log_accept_loss(char **args, size_t n_args, void *userdata) {
                         tell_loss(&shards[i], node);
                 } else if (shards[i].is_at_others) {
                         is_at_others = true;
-                        log_warning("Shard %" PRIu64
-                                    " stays as it is: other nodes have it, too, and send what is "
-                                    "missing when this one is started",
-                                    shards[i].number);
+                        log_warning(
+                                "Shard %" PRIu64 " is left unchanged: it has replicas on other "
+                                "nodes, which will send the missing entries when this node starts",
+                                shards[i].number);
                 }
         if (!is_needed && is_at_others) {
-                log_error("Nothing was changed; if the other nodes are gone for ever, see drmqctl "
-                          "node recover");
+                log_error("Nothing was changed; if the other nodes are permanently lost, "
+                          "see 'drmqctl node recover'");
                 r = EXIT_FAILED;
                 goto finish;
         }
         if (!is_needed) {
-                log_info("Nothing of %s is lost that keeps it from taking messages", args[0]);
+                log_info("%s has no data loss that prevents it from storing messages", args[0]);
                 r = EXIT_DONE;
                 goto finish;
         }
 
         if (!view->yes && !isatty(STDIN_FILENO)) {
-                log_error(
-                        "Accepting a loss needs --yes, where nobody can be asked; nothing was changed");
+                log_error("Accepting a loss needs --yes when stdin is not a terminal; "
+                          "nothing was changed");
                 r = EXIT_USAGE;
                 goto finish;
         }
         /* Who interrupted the reading, which may take long, accepts nothing. */
         if (interrupt_count() > 0 || (!view->yes && !is_agreed(args[0]))) {
-                log_error("%s is left as it is", args[0]);
+                log_error("%s was not changed", args[0]);
                 r = EXIT_FAILED;
                 goto finish;
         }
 
         r = accept_loss_run(a);
         if (r < 0)
-                r = log_error_errno(r, "Cannot write to %s: %m; it may be tried again", args[0]);
+                r = log_error_errno(
+                        r, "Cannot write to %s: %m; it is safe to run the command again", args[0]);
         else {
-                log_notice("The loss is accepted; %s takes messages again", args[0]);
+                log_notice("The loss is accepted; %s can store messages again", args[0]);
                 r = EXIT_DONE;
         }
 

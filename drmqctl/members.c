@@ -136,13 +136,13 @@ static void judge_member(struct finding *f,
         if (!m->is_active)
                 find(f,
                      CLUSTER_DEGRADED,
-                     "node %" PRIu64 " does not follow shard %" PRIu64,
+                     "node %" PRIu64 " is not replicating shard %" PRIu64,
                      m->node_id,
                      view->shard);
         else if (streq(m->state, "snapshot"))
                 find(f,
                      CLUSTER_DEGRADED,
-                     "node %" PRIu64 " catches up with shard %" PRIu64,
+                     "node %" PRIu64 " is catching up on shard %" PRIu64,
                      m->node_id,
                      view->shard);
         else if (m->lag_usec > LAG_USEC_MAX)
@@ -156,7 +156,7 @@ static void judge_member(struct finding *f,
         if (m->is_damaged && m->node_id != f->but)
                 find(f,
                      CLUSTER_DEGRADED,
-                     "node %" PRIu64 " has damaged regions in shard %" PRIu64,
+                     "node %" PRIu64 " has corrupt data in shard %" PRIu64,
                      m->node_id,
                      view->shard);
 }
@@ -201,7 +201,7 @@ judge_shard(struct finding *f, const struct gathering *g, const struct gathered_
                         return; /* it may be well */
                 find(f,
                      CLUSTER_DEGRADED,
-                     "node %" PRIu64 ", which leads shard %" PRIu64 ", cannot be asked",
+                     "node %" PRIu64 ", the leader of shard %" PRIu64 ", is unreachable",
                      s->leader_node_id,
                      s->view->shard);
                 return;
@@ -233,7 +233,10 @@ members_judge(const struct gathering *g, uint64_t but, char *dest, size_t n_dest
                 const struct gathered_node *n = g->nodes + i;
 
                 if (n->is_expected)
-                        find(&f, CLUSTER_DEGRADED, "node %" PRIu64 " has not come yet", n->node_id);
+                        find(&f,
+                             CLUSTER_DEGRADED,
+                             "node %" PRIu64 " has not joined yet",
+                             n->node_id);
                 else if (is_down(n))
                         find(&f, CLUSTER_DEGRADED, "node %" PRIu64 " is down", n->node_id);
                 else if (n->state[0] && !streq(n->state, "active") && !streq(n->state, "removed"))
@@ -241,7 +244,7 @@ members_judge(const struct gathering *g, uint64_t but, char *dest, size_t n_dest
                 if (!is_down(n) && n->node_id != but && is_short_of_space(g, n->node_id))
                         find(&f,
                              CLUSTER_DEGRADED,
-                             "node %" PRIu64 " takes no messages for want of disk space",
+                             "node %" PRIu64 " rejects messages because disk space is low",
                              n->node_id);
         }
         for (size_t i = 0; i < g->n_shards; i++)

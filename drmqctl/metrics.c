@@ -168,7 +168,7 @@ int metrics_show(char **args, size_t n_args, void *userdata) {
 
         r = drmq_metrics(v->client, &text);
         if (r < 0)
-                return connect_error(v->client, r, "Cannot ask for the metrics");
+                return connect_error(v->client, r, "Cannot get the metrics");
         r = writer_init(&w, STDOUT_FILENO, WRITE_BYTES);
         if (r < 0)
                 return log_oom();

@@ -81,16 +81,16 @@ int nodes_show(char **args, size_t n_args, void *userdata) {
                 { "ADDRESS", "address", OUTPUT_TEXT },
                 { "STATE", "state", OUTPUT_TEXT },
                 { "UP", "up", OUTPUT_YES_NO },
-                { "HEARS", "hears", OUTPUT_TEXT },
+                { "REACHABLE", "hears", OUTPUT_TEXT },
                 { "RTT", "rtt_usec", OUTPUT_DURATION },
                 { NULL, "heard_usec", OUTPUT_DURATION },
-                { "LINKED", "link_usec", OUTPUT_DURATION },
+                { "LINK AGE", "link_usec", OUTPUT_DURATION },
                 { "RECEIVED", "received_bytes", OUTPUT_BYTES },
                 { "SENT", "sent_bytes", OUTPUT_BYTES },
                 { "VERSION", "version", OUTPUT_TEXT },
                 { NULL, "feature_level", OUTPUT_NUMBER },
                 { "INCARNATION", "incarnation", OUTPUT_TEXT },
-                { "REFUSED", "refused", OUTPUT_TEXT },
+                { "LINK ERROR", "refused", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -102,7 +102,7 @@ int nodes_show(char **args, size_t n_args, void *userdata) {
 
         r = drmq_nodes(v->client, &info);
         if (r < 0)
-                return connect_error(v->client, r, "Cannot ask for the nodes");
+                return connect_error(v->client, r, "Cannot list nodes");
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
                 return log_oom();
@@ -119,7 +119,7 @@ int nodes_show(char **args, size_t n_args, void *userdata) {
 static int parse_node(const char *s, uint64_t *ret) {
         if (parse_uint64(s, ret) >= 0 && *ret > 0)
                 return 0;
-        log_error("'%s' is not the number of a node; see drmqctl --help", s);
+        log_error("'%s' is not a node number; see drmqctl --help", s);
         return EXIT_USAGE;
 }
 
@@ -160,7 +160,8 @@ int node_add(char **args, size_t n_args, void *userdata) {
                        drmq_node_add(v->client, node, args[1]),
                        "add",
                        node,
-                       "It is expected: start it with --join and the address of any node");
+                       "The node may now join: start it with --join and the address of "
+                       "any existing node");
 }
 
 int node_remove(char **args, size_t n_args, void *userdata) {
@@ -173,14 +174,15 @@ int node_remove(char **args, size_t n_args, void *userdata) {
         r = parse_node(args[0], &node);
         if (r != 0)
                 return r;
-        r = view_confirm(v, "Remove node %s from the cluster, for good?", args[0]);
+        r = view_confirm(v, "Permanently remove node %s from the cluster?", args[0]);
         if (r != 0)
                 return r;
         return changed(v,
                        drmq_node_remove(v->client, node),
                        "remove",
                        node,
-                       "Its replicas go to others; it stops when it has none");
+                       "The node's replicas are moving to other nodes; it will stop "
+                       "when it has none left");
 }
 
 static int node_set_drained(const struct view *v, char **args, bool on) {
@@ -194,8 +196,9 @@ static int node_set_drained(const struct view *v, char **args, bool on) {
                        drmq_node_drain(v->client, node, on),
                        on ? "drain" : "undrain",
                        node,
-                       on ? "What it leads goes to others; 'drmqctl shards' shows how far it is"
-                          : "It may lead again");
+                       on ? "The node's leaderships are moving to other nodes; 'drmqctl "
+                            "shards' shows the progress"
+                          : "The node can become a leader again");
 }
 
 int node_drain(char **args, size_t n_args, void *userdata) {
@@ -221,14 +224,15 @@ int node_replace(char **args, size_t n_args, void *userdata) {
         if (r != 0)
                 return r;
         r = view_confirm(v,
-                         "Replace node %s by an empty one? What only its disk holds is given up.",
+                         "Replace node %s with an empty node? Data that exists only on "
+                         "its disk will be lost.",
                          args[0]);
         if (r != 0)
                 return r;
-        return changed(
-                v,
-                drmq_node_replace(v->client, node, args[1]),
-                "replace",
-                node,
-                "Its place is free: start the new one with --join and the address of any node");
+        return changed(v,
+                       drmq_node_replace(v->client, node, args[1]),
+                       "replace",
+                       node,
+                       "The replacement may now join: start it with --join and the "
+                       "address of any existing node");
 }

@@ -40,14 +40,14 @@ int offsets_show(char **args, size_t n_args, void *userdata) {
 
         r = parse_at(v->at, &from, &value);
         if (r < 0) {
-                log_error("Option --at: '%s' is none of beginning, end, a time; see drmqctl --help",
+                log_error("Option --at: '%s' is not beginning, end or a time; see drmqctl --help",
                           v->at);
                 return EXIT_USAGE;
         }
 
         r = drmq_topic_offsets(v->client, args[0], from, value, &offsets, &n);
         if (r < 0)
-                return connect_error(v->client, r, "Cannot ask for the offsets of %s", args[0]);
+                return connect_error(v->client, r, "Cannot get the offsets of %s", args[0]);
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
                 return log_oom();

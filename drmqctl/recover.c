@@ -28,7 +28,7 @@ static bool is_asked(const struct view *v, const struct recover_shard *s) {
 static int check_interrupt(const struct view *v) {
         return interrupt_count() > 0
                        ? log_error_errno(-ECANCELED,
-                                         "Interrupted: %s is in its cluster as before",
+                                         "Interrupted: %s still belongs to its original cluster",
                                          v->data_dir)
                        : 0;
 }
@@ -41,10 +41,10 @@ static bool accepts_loss(void) {
 static int tell(const struct view *v, const struct recover *rec) {
         static const struct output_column columns[] = {
                 { "SHARD", "shard", OUTPUT_NUMBER },
-                { "HERE", "here", OUTPUT_YES_NO },
+                { "LOCAL", "here", OUTPUT_YES_NO },
                 { "LAST", "last_index", OUTPUT_NUMBER },
                 { "KNOWN COMMITTED", "commit_index", OUTPUT_NUMBER },
-                { "AT", "last_time", OUTPUT_TIME },
+                { "APPENDED", "last_time", OUTPUT_TIME },
                 { "VOTERS", "voters", OUTPUT_NUMBER },
                 { "PARTITIONS", "partitions", OUTPUT_NUMBER },
         };
@@ -84,14 +84,13 @@ static int tell(const struct view *v, const struct recover *rec) {
                         continue;
                 else if (!shards[i].is_here)
                         log_warning("Shard %" PRIu64
-                                    " has no replica here: its messages are lost, and its %" PRIu64
-                                    " partitions begin anew",
+                                    " has no replica on this node: its messages are "
+                                    "lost, and its %" PRIu64 " partitions restart empty",
                                     shards[i].number,
                                     shards[i].n_partitions);
                 else if (shards[i].n_voters > 1)
-                        log_warning("Shard %" PRIu64
-                                    " had %u voters: what they acknowledged behind "
-                                    "entry %" PRIu64 " is missing",
+                        log_warning("Shard %" PRIu64 " had %u voters: anything that they "
+                                    "acknowledged after entry %" PRIu64 " is missing on this node",
                                     shards[i].number,
                                     shards[i].n_voters,
                                     shards[i].last_index);
@@ -131,8 +130,10 @@ static int ask_others(const struct view *v,
         *ret_term = 0;
         r = drmq_nodes(v->client, &info);
         if (r < 0)
-                return connect_error(
-                        v->client, r, "Cannot ask the others for shard %" PRIu64, v->shard);
+                return connect_error(v->client,
+                                     r,
+                                     "Cannot query the other nodes about shard %" PRIu64,
+                                     v->shard);
 
         for (size_t i = 0; i < info->n_nodes; i++) {
                 const struct drmq_cluster_node *n = info->nodes + i;
@@ -149,14 +150,14 @@ static int ask_others(const struct view *v,
                                   n->node_id,
                                   v->shard);
                 else if (its && has_more(its, s))
-                        log_error("Node %" PRIu64 " has more of shard %" PRIu64
-                                  " than is here, up to entry %" PRIu64 ": recover it there",
+                        log_error("Node %" PRIu64 " has a more recent log of shard %" PRIu64 ", up "
+                                  "to entry %" PRIu64 ": recover the shard on that node",
                                   n->node_id,
                                   v->shard,
                                   its->last_index);
                 else if (!its && !streq(n->state, "leaving")) /* given up */
-                        log_error("Node %" PRIu64 " does not say what it has of shard %" PRIu64
-                                  ", which may be more than is here: start it, or remove it",
+                        log_error("Node %" PRIu64 " did not report its state of shard %" PRIu64 " "
+                                  "and may have a more recent log: start that node or remove it",
                                   n->node_id,
                                   v->shard);
                 else {
@@ -180,8 +181,8 @@ static int recover_one(const struct view *v, struct recover *rec) {
                 if (is_asked(v, shards + i))
                         s = shards + i;
         if (!s || !s->is_here) {
-                log_error("%s has no replica of shard %" PRIu64
-                          "; drmqctl shards shows which nodes have",
+                log_error("%s has no replica of shard %" PRIu64 "; 'drmqctl shards' shows "
+                          "which nodes have one",
                           v->data_dir,
                           v->shard);
                 return EXIT_FAILED;
@@ -191,14 +192,16 @@ static int recover_one(const struct view *v, struct recover *rec) {
         if (r < 0)
                 return r;
         if (s->is_own) {
-                log_notice("Shard %" PRIu64 " is on this node alone: there is nothing to recover",
+                log_notice("This node is the only voter of shard %" PRIu64 ": there is "
+                           "nothing to recover",
                            v->shard);
                 return EXIT_DONE;
         }
         if (!s->has_lost && s->last_index > 0) {
-                log_error("Shard %" PRIu64 " can have a majority again: start its other nodes; one "
-                          "whose disk is lost with an empty directory, after drmqctl node replace, "
-                          "and then this one for a moment, which has to hear of it",
+                log_error("Shard %" PRIu64 " can still regain its quorum: start its other "
+                          "nodes. If a node has lost its disk, run 'drmqctl node replace' "
+                          "and start that node with an empty data directory. Then start "
+                          "this node briefly so that it learns of the replacement",
                           v->shard);
                 return EXIT_FAILED;
         }
@@ -206,9 +209,10 @@ static int recover_one(const struct view *v, struct recover *rec) {
         if (r != 0)
                 return r;
         if (!v->accept_loss) {
-                log_error("Nothing was changed: --accept-loss lets shard %" PRIu64 " %s",
+                log_error("Nothing was changed. With --accept-loss, shard %" PRIu64 " %s",
                           v->shard,
-                          s->last_index > 0 ? "go on with what is here" : "begin anew, empty");
+                          s->last_index > 0 ? "continues from the data on this node"
+                                            : "restarts empty");
                 return EXIT_USAGE;
         }
 
@@ -218,9 +222,12 @@ static int recover_one(const struct view *v, struct recover *rec) {
         r = recover_run_shard(rec, v->shard, others_term);
         if (r < 0)
                 return log_error_errno(
-                        r, "Cannot write to %s: %m; it may be tried again", v->data_dir);
-        log_notice("Shard %" PRIu64 " goes on with what is here: start node %" PRIu64
-                   " as before, and others get it from there",
+                        r,
+                        "Cannot write to %s: %m; it is safe to run the command again",
+                        v->data_dir);
+        log_notice("Shard %" PRIu64 " continues from the data on this node. Start "
+                   "node %" PRIu64 " as usual; the other nodes will copy the shard "
+                   "from it",
                    v->shard,
                    recover_identity(rec)->node_id);
         return EXIT_DONE;
@@ -243,7 +250,8 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                 return EXIT_USAGE;
         }
         if (v->has_shard && v->shard == 0) {
-                log_error("Shard 0 is that of the cluster: node recover without --shard");
+                log_error("Shard 0 holds the cluster metadata: to recover it, run node "
+                          "recover without --shard");
                 return EXIT_USAGE;
         }
 
@@ -264,12 +272,11 @@ int node_recover(char **args, size_t n_args, void *userdata) {
         else if (r == -ENOTDIR)
                 log_error("%s is not a node's data directory", v->data_dir);
         else if (r == -EBADMSG && what && !v->accept_loss && !v->has_shard)
-                r = log_error_errno(
-                        r,
-                        "%s: %s; drmqctl log verify lists it, and --accept-loss goes on "
-                        "without it",
-                        v->data_dir,
-                        what);
+                r = log_error_errno(r,
+                                    "%s: %s; 'drmqctl log verify' lists the corruption, and "
+                                    "--accept-loss recovers without the corrupt data",
+                                    v->data_dir,
+                                    what);
         else if (r < 0 && what)
                 r = log_error_errno(r, "%s cannot be recovered: %s", v->data_dir, what);
         else if (r < 0)
@@ -282,15 +289,16 @@ int node_recover(char **args, size_t n_args, void *userdata) {
         }
 
         if (recover_n_accepted(rec) > 0)
-                log_warning("What is damaged in %u shard(s) of %s is lost: they go on behind it",
+                log_warning("The corrupt data in %u shard(s) of %s is lost; their logs "
+                            "continue after it",
                             recover_n_accepted(rec),
                             v->data_dir);
         r = tell(v, rec);
         if (r < 0)
                 goto finish;
         if (recover_is_done(rec)) {
-                log_notice("%s is a cluster of node %" PRIu64
-                           " alone: there is nothing to recover%s",
+                log_notice("%s is already a single-node cluster (node %" PRIu64 "): there "
+                           "is nothing to recover%s",
                            v->data_dir,
                            recover_identity(rec)->node_id,
                            recover_n_accepted(rec) > 0 ? "" : ", and nothing was changed");
@@ -298,9 +306,9 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                 goto finish;
         }
         if (!v->accept_loss) {
-                log_error("Nothing was changed: --accept-loss makes a new cluster of this, without "
-                          "its %zu other nodes; they must never be started again with what they "
-                          "have",
+                log_error("Nothing was changed. With --accept-loss, this node becomes a "
+                          "new cluster without the %zu other nodes; they must never be "
+                          "started again with their old data",
                           recover_n_others(rec));
                 r = EXIT_USAGE;
                 goto finish;
@@ -313,12 +321,13 @@ int node_recover(char **args, size_t n_args, void *userdata) {
         }
         r = recover_run(rec, &id);
         if (r < 0)
-                r = log_error_errno(
-                        r, "Cannot write to %s: %m; it may be tried again", v->data_dir);
+                r = log_error_errno(r,
+                                    "Cannot write to %s: %m; it is safe to run the command again",
+                                    v->data_dir);
         else {
-                log_notice("%s is the cluster %s now, of node %" PRIu64
-                           " alone: start it as before; other nodes come in with drmqctl node "
-                           "add and an empty directory",
+                log_notice("%s is now the single-node cluster %s. Start node %" PRIu64 " as "
+                           "usual; add other nodes with 'drmqctl node add' and empty data "
+                           "directories",
                            v->data_dir,
                            format_id128(text, id.cluster_id),
                            id.node_id);

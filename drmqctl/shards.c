@@ -21,7 +21,7 @@
 static int parse_shard(const char *s, uint64_t *ret) {
         if (parse_uint64(s, ret) >= 0)
                 return 0;
-        log_error("'%s' is not the number of a shard; see drmqctl --help", s);
+        log_error("'%s' is not a shard number; see drmqctl --help", s);
         return EXIT_USAGE;
 }
 
@@ -89,9 +89,8 @@ int shards_add(char **args, size_t n_args, void *userdata) {
                 return connect_error(v->client, r, "Cannot add a shard");
         /* It is decided, whatever comes of it here: who asked again would get another one. */
         if (wait_for_shard(v->client, shard) <= 0)
-                log_warning("Shard %" PRIu64
-                            " is being made, and is not there yet: are all its nodes up? "
-                            "(drmqctl shards)",
+                log_warning("Shard %" PRIu64 " is still being created; check with 'drmqctl "
+                            "shards' that all its nodes are up",
                             shard);
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
@@ -110,7 +109,7 @@ static int list_shards(drmq_client *c, uint64_t **ret, size_t *ret_n) {
 
         r = drmq_shards(c, &views, &n, /* ret_node_id= */ NULL);
         if (r < 0)
-                return connect_error(c, r, "Cannot ask for the shards");
+                return connect_error(c, r, "Cannot list shards");
         numbers = new (uint64_t, n + 1);
         if (!numbers)
                 return log_oom();
@@ -162,15 +161,14 @@ int transfer_leader(char **args, size_t n_args, void *userdata) {
         if (r != 0)
                 return r;
         if (v->to && (parse_uint64(v->to, &to) < 0 || to == 0)) {
-                log_error("Option --to: '%s' is not the number of a node; see drmqctl --help",
-                          v->to);
+                log_error("Option --to: '%s' is not a node number; see drmqctl --help", v->to);
                 return EXIT_USAGE;
         }
 
         r = drmq_leader_transfer(v->client, shard, to, &leader);
         if (r < 0)
                 return connect_error(
-                        v->client, r, "Cannot transfer the lead of shard %" PRIu64, shard);
+                        v->client, r, "Cannot transfer the leadership of shard %" PRIu64, shard);
         log_info("Node %" PRIu64 " leads shard %" PRIu64, leader, shard);
         return EXIT_DONE;
 }

@@ -41,7 +41,7 @@ static int help(struct shell *s, char **words, size_t n);
 /* Taken apart by command_run(): the second is all the rest, and n its length. */
 static int send_message(struct shell *s, char **words, size_t n) {
         if (!topic_name_is_valid(words[0])) {
-                log_error("'%.249s' is not a topic's name", words[0]);
+                log_error("'%.249s' is not a valid topic name", words[0]);
                 return EXIT_USAGE;
         }
         return shell_send(s, words[0], words[1], n);
@@ -64,10 +64,9 @@ static int poll_some(struct shell *s, char **words, size_t n) {
         for (size_t i = 0; i < n; i++)
                 if ((i > 0 || parse_uint64_range(words[i], 1, UINT32_MAX, &n_messages) < 0) &&
                     (i + 1 < n || parse_duration(words[i], &timeout) < 0)) {
-                        log_error(
-                                "'%s' is neither a number of messages nor, behind that, a time such "
-                                "as 5s",
-                                words[i]);
+                        log_error("Unexpected argument '%s': poll takes a message count, then a "
+                                  "time such as 5s",
+                                  words[i]);
                         return EXIT_USAGE;
                 }
         return shell_poll(s, (size_t) n_messages, timeout);
@@ -94,7 +93,7 @@ static int commit(struct shell *s, char **words, size_t n) {
         if (n == 0)
                 return shell_commit(s);
         if (n == 1) {
-                log_error("'commit' needs an offset behind the topic");
+                log_error("'commit' needs an offset after the topic");
                 return EXIT_USAGE;
         }
         r = place_parse(words[0], &p);
@@ -151,7 +150,7 @@ static int seek(struct shell *s, char **words, size_t n) {
         if (r != 0)
                 return r;
         if (where_parse(words[1], &from, &value) < 0) {
-                log_error("'%s' is none of " WHERE_FORMS, words[1]);
+                log_error("'%s' is not one of: " WHERE_FORMS, words[1]);
                 return EXIT_USAGE;
         }
         return shell_seek(s, p, from, value);
@@ -199,65 +198,71 @@ static const struct command commands[] = {
           send_message },
         { "subscribe",
           "TOPIC... [in GROUP]",
-          "read topics, alone or as one of a group",
+          "read topics, standalone or in a group",
           1,
           WORDS_MAX,
           WORD_TOPICS_IN_GROUP,
           subscribe },
-        { "unsubscribe", "[TOPIC...]", "read them no more", 0, WORDS_MAX, WORD_TOPIC, unsubscribe },
+        { "unsubscribe",
+          "[TOPIC...]",
+          "stop reading these topics, or all topics",
+          0,
+          WORDS_MAX,
+          WORD_TOPIC,
+          unsubscribe },
         { "poll",
           "[N] [TIME]",
-          "print the next N messages (1), in TIME (5s)",
+          "print N messages (1); wait up to TIME (5s)",
           0,
           2,
           WORD_NONE,
           poll_some },
-        { "stream", "", "print messages as they come, until Ctrl-C", 0, 0, WORD_NONE, stream },
+        { "stream", "", "print messages as they arrive, until Ctrl-C", 0, 0, WORD_NONE, stream },
         { "commit",
           "[TOPIC[/PARTITION] OFFSET]",
-          "all that was printed is done; go on at OFFSET",
+          "commit all printed messages, or commit OFFSET",
           0,
           2,
           WORD_TOPIC,
           commit },
         { "ack",
           "[TOPIC[/PARTITION]] [OFFSET...]",
-          "messages are done",
+          "acknowledge held messages",
           0,
           OFFSETS_MAX,
           WORD_TOPIC,
           ack },
         { "nack",
           "[TOPIC[/PARTITION]] [OFFSET...] [TIME]",
-          "messages failed, and come again, after TIME",
+          "fail held messages; redeliver after TIME",
           0,
           OFFSETS_MAX,
           WORD_TOPIC,
           nack },
         { "seek",
           "TOPIC[/PARTITION] WHERE",
-          "go on at beginning, end, an offset, -N, a time",
+          "go to beginning, end, an offset, -N or a time",
           2,
           2,
           WORD_TOPIC,
           seek },
         { "mode",
           "group|single",
-          "share a group's messages, or keep its position",
+          "read as a group member or standalone consumer",
           1,
           1,
           WORD_MODE,
           mode },
         { "autocommit",
           "on|off",
-          "whether what was printed is done",
+          "commit messages as soon as they are printed",
           1,
           1,
           WORD_SWITCH,
           autocommit },
-        { "status", "", "what is read here, and how far", 0, 0, WORD_NONE, status },
-        { "help", "[COMMAND]", "show this", 0, 1, WORD_COMMAND, help },
-        { "quit", "", "leave", 0, 0, WORD_NONE, quit },
+        { "status", "", "show subscriptions, offsets and lag", 0, 0, WORD_NONE, status },
+        { "help", "[COMMAND]", "show all commands, or one", 0, 1, WORD_COMMAND, help },
+        { "quit", "", "exit the shell", 0, 0, WORD_NONE, quit },
         { "exit", "", NULL, 0, 0, WORD_NONE, quit },
 };
 
@@ -309,7 +314,7 @@ static int run_words(struct shell *s, const struct command *c, char *rest) {
 
         for (char *word; (word = next_word(&rest));) {
                 if (n == c->n_max) {
-                        log_error("'%s': '%.249s' is too much", c->name, word);
+                        log_error("'%s': unexpected argument '%.249s'", c->name, word);
                         return EXIT_USAGE;
                 }
                 if (!grow(words, n_allocated, n + 1))
@@ -334,7 +339,7 @@ int command_run(struct shell *s, char *line, size_t n) {
                 return 0;
         c = command_find(name);
         if (!c) {
-                log_error("Unknown command '%.249s'; help lists them", name);
+                log_error("Unknown command '%.249s'; 'help' lists the commands", name);
                 return EXIT_USAGE;
         }
         if (c->run != send_message)

@@ -165,7 +165,7 @@ static void keep(struct editor *e, const char *line) {
                 return;
         r = history_append(e->path, line);
         if (r < 0) {
-                (void) log_warning_errno(r, "The history is not kept: %s: %m", e->path);
+                (void) log_warning_errno(r, "Cannot save the history to %s: %m", e->path);
                 e->path = mem_free(e->path);
         }
 }

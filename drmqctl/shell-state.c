@@ -131,7 +131,7 @@ static int begin(struct shell *s) {
                 if (r >= 0 && s->group)
                         r = drmq_consumer_set_group(s->consumer, s->group);
         }
-        return r < 0 ? connect_error(s->client, r, "Cannot begin to read") : 0;
+        return r < 0 ? connect_error(s->client, r, "Cannot start reading") : 0;
 }
 
 static int subscribe(struct shell *s, const char *topic) {
@@ -165,14 +165,14 @@ int shell_subscribe(struct shell *s, char **topics, size_t n, const char *group)
         int r;
 
         if (group && s->n_topics > 0 && (!s->group || !streq(group, s->group))) {
-                log_error("You read %s%s already: unsubscribe first",
-                          s->group ? "in group " : "alone",
+                log_error("Already subscribed %s%s: unsubscribe first",
+                          s->group ? "in group " : "without a group",
                           s->group ?: "");
                 return EXIT_FAILED;
         }
         if (group && !s->group) {
                 if (!group_name_is_valid(group)) {
-                        log_error("'%s' is not a group's name", group);
+                        log_error("'%s' is not a valid group name", group);
                         return EXIT_USAGE;
                 }
                 s->group = mem_strdup(group);
@@ -222,7 +222,7 @@ int shell_unsubscribe(struct shell *s, char **topics, size_t n) {
 
         for (size_t i = 0; i < n; i++)
                 if (find_topic(s, topics[i]) == s->n_topics) {
-                        log_error("Topic %.249s is not subscribed to", topics[i]);
+                        log_error("Not subscribed to topic %.249s", topics[i]);
                         return EXIT_FAILED;
                 }
         for (size_t i = 0; i < n && r >= 0; i++)
@@ -234,7 +234,7 @@ int shell_unsubscribe(struct shell *s, char **topics, size_t n) {
 
 int shell_set_single(struct shell *s, bool is_single) {
         if (is_single != s->is_single && s->n_topics > 0) {
-                log_error("Topics are read as they were subscribed to: unsubscribe first");
+                log_error("Cannot change the mode while subscribed: unsubscribe first");
                 return EXIT_FAILED;
         }
         s->is_single = is_single;
@@ -420,12 +420,12 @@ static int flush(struct shell *s) {
         int r;
 
         r = s->member ? drmq_member_flush(s->member) : 0;
-        return r < 0 ? connect_error(s->client, r, "Not all was acknowledged") : 0;
+        return r < 0 ? connect_error(s->client, r, "Some messages were not acknowledged") : 0;
 }
 
 static bool has_topics(const struct shell *s) {
         if (s->n_topics == 0)
-                log_error("Nothing is subscribed to");
+                log_error("Not subscribed to any topic");
         return s->n_topics > 0;
 }
 
@@ -461,7 +461,8 @@ int shell_poll(struct shell *s, size_t n_max, usec_t timeout_usec) {
                 return r;
 
         if (is_bounded && (size_t) n == n_max) {
-                log_error("%u messages are held, no more may be: acknowledge some", HELD_MAX);
+                log_error("The limit of %u held messages is reached: acknowledge some first",
+                          HELD_MAX);
                 return EXIT_FAILED;
         }
         if (n == 0 && !is_interrupted)
@@ -478,7 +479,7 @@ int place_parse(char *text, struct place *ret) {
 
         if (slash) {
                 if (parse_uint64_range(slash + 1, 0, DRMQ_PARTITION_ANY - 1, &v) < 0) {
-                        log_error("'%s' is not a partition's number", slash + 1);
+                        log_error("'%s' is not a partition number", slash + 1);
                         return EXIT_USAGE;
                 }
                 *slash = '\0';
@@ -510,11 +511,11 @@ offsets_are_held(const struct shell *s, struct place p, const uint64_t *offsets,
                 if (n_found == 1)
                         continue;
                 if (n_found > 1)
-                        log_error("Several messages have offset %" PRIu64 ": say TOPIC/PARTITION "
-                                  "before it",
+                        log_error("Several held messages have offset %" PRIu64 ": put "
+                                  "TOPIC/PARTITION before the offset",
                                   offsets[k]);
                 else
-                        log_error("No message of offset %" PRIu64 " is held", offsets[k]);
+                        log_error("No held message has offset %" PRIu64, offsets[k]);
                 return false;
         }
         return true;
@@ -534,7 +535,8 @@ int shell_settle(struct shell *s,
         if (!has_topics(s))
                 return EXIT_FAILED;
         if (!s->member) {
-                log_error("There is nothing to acknowledge but in a group: commit a position");
+                log_error(
+                        "Only a group member can ack or nack; a standalone consumer uses 'commit'");
                 return EXIT_FAILED;
         }
         if (!offsets_are_held(s, p, offsets, n))
@@ -556,10 +558,10 @@ int shell_settle(struct shell *s,
                    : drmq_member_nack(s->member, chosen, n_chosen, delay_usec);
         mem_free(chosen);
         if (r < 0)
-                return connect_error(s->client, r, "Cannot tell what becomes of messages");
+                return connect_error(s->client, r, "Cannot acknowledge or nack the messages");
         r = flush(s);
         if (r >= 0)
-                shell_say(s, "%zu %s", n_chosen, is_ack ? "acknowledged" : "given back");
+                shell_say(s, "%zu %s", n_chosen, is_ack ? "acknowledged" : "nacked");
         return r;
 }
 
@@ -590,7 +592,7 @@ static int find_partition(struct shell *s, struct place *p) {
         if (r < 0)
                 return connect_error(s->client, r, "Cannot describe %.249s", p->topic);
         if (t->n_partitions != 1) {
-                log_error("Topic %s has %zu partitions: an offset is of one, as %s/0",
+                log_error("Topic %s has %zu partitions: an offset needs a partition, such as %s/0",
                           p->topic,
                           t->n_partitions,
                           p->topic);
@@ -606,7 +608,8 @@ int shell_commit_offset(struct shell *s, struct place p, uint64_t offset) {
         if (!has_topics(s))
                 return EXIT_FAILED;
         if (s->member) {
-                log_error("Only in single mode there are positions: acknowledge messages");
+                log_error(
+                        "Offsets can be committed only in single mode; a group member uses 'ack'");
                 return EXIT_FAILED;
         }
         r = find_partition(s, &p);
@@ -622,8 +625,8 @@ int shell_seek(struct shell *s, struct place p, enum drmq_from from, int64_t val
         if (!has_topics(s))
                 return EXIT_FAILED;
         if (s->member) {
-                log_error("A group is let go on elsewhere for all of its members: drmqctl groups "
-                          "reset");
+                log_error("A group member cannot seek; move the whole group with 'drmqctl "
+                          "groups reset'");
                 return EXIT_FAILED;
         }
         if (from == DRMQ_FROM_OFFSET) {
@@ -741,7 +744,7 @@ int shell_show(struct shell *s) {
                 return r;
         r = drmq_status(s->client, &node);
         if (r < 0)
-                return connect_error(s->client, r, "Cannot ask how the node is");
+                return connect_error(s->client, r, "Cannot get the node's status");
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
                 return log_oom();
 

@@ -51,7 +51,7 @@ static int run_line(struct shell *s, const struct source *from, char *line, size
         r = command_run(s, line + may_fail, n - may_fail);
         if (r == 0 || r == SHELL_QUIT || r == -EPIPE || from->editor || may_fail)
                 return r == SHELL_QUIT || r == -EPIPE ? r : 0;
-        log_error("The script ends with line %" PRIu64, from->number);
+        log_error("The script stopped at line %" PRIu64, from->number);
         return r;
 }
 
@@ -66,7 +66,8 @@ static int run(struct shell *s, struct source *from) {
                 if (r == 0)
                         return SHELL_QUIT;
                 if (r == -EMSGSIZE)
-                        log_error("Line %" PRIu64 " is longer than a message may be", from->number);
+                        log_error("Line %" PRIu64 " exceeds the maximum message size",
+                                  from->number);
                 else if (r < 0 && r != -EINTR)
                         (void) log_error_errno(r, "Cannot read input: %m");
                 if (r < 0 && r != -EINTR)
@@ -87,7 +88,7 @@ static int greet(const struct shell *s) {
 
         r = drmq_status(s->client, &node);
         if (r < 0)
-                return connect_error(s->client, r, "Cannot begin");
+                return connect_error(s->client, r, "Cannot start the shell");
         shell_say(s, "Connected to %s, %s; help lists the commands", node->name, node->address);
         return 0;
 }

@@ -79,24 +79,31 @@ static const struct output_column node_columns[] = {
  * tells. */
 static const char *trouble(const struct drmq_shard_info *s) {
         if (s->n_damaged_regions > 0)
-                return "has damaged regions";
+                return "has corrupt data";
         if (s->differs)
                 return "differs from another replica";
         if (s->is_short_of_space)
-                return "takes no messages for want of disk space";
+                return "rejects messages because disk space is low";
         if (!s->is_writable && streq(s->role, "leader"))
-                return "takes no messages";
+                return "rejects messages";
         return NULL;
 }
 
 /* What a power cut takes of what was acknowledged. */
 static const char *describe_sync(const char *sync, char *dest, size_t n_dest) {
         if (streq(sync, "group"))
-                (void) snprintf(dest, n_dest, "group: synced before it is acknowledged");
+                (void) snprintf(
+                        dest, n_dest, "group: messages are synced before they are acknowledged");
         else if (streq(sync, "never"))
-                (void) snprintf(dest, n_dest, "never: a power cut may take what is not yet synced");
+                (void) snprintf(dest,
+                                n_dest,
+                                "never: a power failure may lose messages that are not yet synced");
         else
-                (void) snprintf(dest, n_dest, "%s: a power cut may take the last %s", sync, sync);
+                (void) snprintf(dest,
+                                n_dest,
+                                "%s: a power failure may lose the last %s of messages",
+                                sync,
+                                sync);
         return dest;
 }
 
@@ -297,7 +304,7 @@ int status_show(char **args, size_t n_args, void *userdata) {
                 return r;
         r = drmq_status(v->client, &n);
         if (r < 0)
-                return connect_error(v->client, r, "Cannot ask for the status");
+                return connect_error(v->client, r, "Cannot get the status");
         r = output_new(node_columns, ELEMENTSOF(node_columns), OUTPUT_RECORD, &o);
         if (r < 0)
                 return log_oom();

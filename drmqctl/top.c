@@ -30,7 +30,7 @@
 #define OUTPUT_BYTES_MAX ((size_t) 64 << 10)
 #define SHORTEST_USEC (200 * USEC_PER_MSEC)
 #define N_RATES 4u /* the first of enum meter_kind */
-#define KEYS "q quits, s sorts by name or by what is going on, any other key looks again"
+#define KEYS "q: quit   s: sort by name or by activity   any other key: refresh"
 
 /* A node that is asked for what it counts. */
 struct source {
@@ -372,7 +372,7 @@ static int sum_shared(const struct top *t, struct group_sums *sums) {
 
         r = drmq_groups(t->view->client, /* group= */ NULL, /* with_members= */ false, &infos, &n);
         if (r < 0)
-                return connect_error(t->view->client, r, "Cannot ask for the groups");
+                return connect_error(t->view->client, r, "Cannot list groups");
         for (size_t i = 0; i < n; i++) {
                 const struct drmq_group_info *g = &infos[i];
                 struct group_sum *s =
@@ -399,7 +399,7 @@ static int sum_single(const struct top *t, struct group_sums *sums) {
 
         r = drmq_group_positions(t->view->client, /* group= */ NULL, &infos, &n);
         if (r < 0)
-                return connect_error(t->view->client, r, "Cannot ask for the positions");
+                return connect_error(t->view->client, r, "Cannot list committed offsets");
         for (size_t i = 0; i < n; i++) {
                 const struct drmq_group_position *p = &infos[i];
                 struct group_sum *s =
@@ -699,7 +699,7 @@ int top_show(char **args, size_t n_args, void *userdata) {
         if (interrupt_count() > 0)
                 r = 0;
         if (r < 0)
-                log_error("%s", t.trouble[0] ? t.trouble : "The terminal has gone");
+                log_error("%s", t.trouble[0] ? t.trouble : "The terminal was closed");
 
         for (size_t i = 0; i < t.n_sources; i++)
                 source_done(&t.sources[i]);

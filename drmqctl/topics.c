@@ -153,20 +153,19 @@ static void cannot_create(const drmq_client *c, const char *name, const char *wi
         if (r == -EEXIST)
                 log_error("Cannot create %s: it exists already", name);
         else if (r == -EINVAL)
-                log_error("Cannot create %s: the node refuses its name or number of partitions",
-                          name);
+                log_error(
+                        "Cannot create %s: the node rejected the name or the number of partitions",
+                        name);
         else if (r == -ENOBUFS)
-                log_error("Cannot create %s: there are as many partitions as the node may have"
-                          " (limits.partitions)",
+                log_error("Cannot create %s: the node's partition limit is reached "
+                          "(limits.partitions)",
                           name);
         else if (r == -EMSGSIZE)
                 log_error("Cannot create %s: too many partitions for one request;"
                           " create fewer topics at a time",
                           name);
         else if (r == -ENOENT && with)
-                log_error("Cannot create %s: there is no topic %s to put it together with",
-                          name,
-                          with);
+                log_error("Cannot create %s: the --with topic %s does not exist", name, with);
         else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT) /* of the whole request */
                 (void) connect_error(c, r, "Cannot create %s", name);
         else
@@ -247,7 +246,7 @@ static ssize_t read_names(char **names, uint64_t *line_number) {
                         continue;
                 if (strlen(line) != (size_t) k || !topic_name_is_valid(line)) {
                         r = log_error_errno(-EINVAL,
-                                            "Line %" PRIu64 ": '%s' is not a topic's name",
+                                            "Line %" PRIu64 ": '%s' is not a valid topic name",
                                             *line_number,
                                             line);
                         break;
@@ -303,7 +302,7 @@ int topics_create(char **args, size_t n_args, void *userdata) {
         else {
                 for (size_t i = 0; i < n_args; i++)
                         if (!topic_name_is_valid(args[i])) {
-                                log_error("'%s' is not a topic's name; see drmqctl --help",
+                                log_error("'%s' is not a valid topic name; see drmqctl --help",
                                           args[i]);
                                 return EXIT_USAGE;
                         }
@@ -337,13 +336,13 @@ int topics_delete(char **args, size_t n_args, void *userdata) {
         int r;
 
         if (!v->yes && !isatty(STDIN_FILENO)) {
-                log_error("Deleting needs --yes, where nobody can be asked");
+                log_error("Deleting a topic needs --yes when stdin is not a terminal");
                 return EXIT_USAGE;
         }
 
         for (size_t i = 0; i < n_args && interrupt_count() == 0; i++) {
                 if (!v->yes && !view_ask("Delete topic %s and all of its messages?", args[i])) {
-                        log_error("Topic %s is left as it is", args[i]);
+                        log_error("Topic %s was not deleted", args[i]);
                         tally_add(&t, -ECANCELED);
                         continue;
                 }

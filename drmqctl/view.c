@@ -56,7 +56,7 @@ int view_confirm(const struct view *v, const char *format, ...) {
         if (v->yes)
                 return 0;
         if (!isatty(STDIN_FILENO)) {
-                log_error("That needs --yes, where nobody can be asked");
+                log_error("This command needs --yes when stdin is not a terminal");
                 return EXIT_USAGE;
         }
 

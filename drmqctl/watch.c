@@ -79,7 +79,7 @@ int watch_show(char **args, size_t n_args, void *userdata) {
                 if (interrupt_count() > 0)
                         return EXIT_DONE;
                 if (r < 0)
-                        return connect_error(v->client, r, "Cannot watch");
+                        return connect_error(v->client, r, "Cannot watch cluster events");
 
                 r = v->form == OUTPUT_JSON ? show_json(v, events, n) : show_lines(events, n);
                 if (r < 0)
