@@ -85,7 +85,7 @@ static int source_compare(const void *key, const struct map_node *n) {
 static void source_note_bad(struct source *s, const char *path, uint64_t pos) {
         if (s->bad_path)
                 return;
-        s->bad_path = mem_strdup(path ?: "a file that is missing");
+        s->bad_path = mem_strdup(path ?: "a missing file");
         s->bad_pos = pos;
 }
 
@@ -95,7 +95,7 @@ static void source_tell_lost(struct directory *d, struct source *s, uint64_t nex
         d->n_damaged++;
         if (next == UNKNOWN)
                 log_error("%s/%" PRIu32 ": offset %" PRIu64
-                          " is damaged, and what may follow it: %s, position %" PRIu64,
+                          " and possibly later offsets are corrupt: %s, position %" PRIu64,
                           s->topic,
                           s->number,
                           s->next_offset,
@@ -103,7 +103,7 @@ static void source_tell_lost(struct directory *d, struct source *s, uint64_t nex
                           s->bad_pos);
         else
                 log_error("%s/%" PRIu32 ": offsets %" PRIu64 " to %" PRIu64
-                          " are damaged or missing: %s, position %" PRIu64,
+                          " are corrupt or missing: %s, position %" PRIu64,
                           s->topic,
                           s->number,
                           s->next_offset,
@@ -119,7 +119,7 @@ static void on_damage(struct directory *d, const struct log *l) {
         progress_clear(&d->progress);
         if (damage.is_dropped) {
                 log_warning("Entries %" PRIu64 " to %" PRIu64 " of shard %" PRIu64
-                            " were dropped before they were read",
+                            " were removed by retention before they were read",
                             damage.first_index,
                             damage.last_index,
                             l->number);
@@ -135,7 +135,7 @@ static void on_damage(struct directory *d, const struct log *l) {
         d->n_damaged++;
         if (damage.path)
                 log_error("%s, position %" PRIu64 ": entries %" PRIu64 " to %" PRIu64
-                          " of shard %" PRIu64 " are damaged",
+                          " of shard %" PRIu64 " are corrupt",
                           damage.path,
                           damage.pos,
                           damage.first_index,
@@ -435,12 +435,13 @@ static int look_at_topics(struct directory *d) {
                 const struct topic *t = state ? state_topic(state, c->topics[i]) : NULL;
 
                 if (!t && !c->waits_for_topics) {
-                        log_error("Topic %s does not exist in %s%s",
-                                  c->topics[i],
-                                  c->dir,
-                                  offline_node_n_lost(d->node) > 0
-                                          ? ", as far as its damaged shard 0 tells"
-                                          : "");
+                        log_error(
+                                "Topic %s does not exist in %s%s",
+                                c->topics[i],
+                                c->dir,
+                                offline_node_n_lost(d->node) > 0
+                                        ? ", but its metadata (shard 0) is corrupt and may be incomplete"
+                                        : "");
                         return EXIT_FAILED;
                 }
                 if (!t) {
@@ -538,8 +539,8 @@ static int begin_at_offset(struct directory *d, struct log *l, uint64_t *index) 
                         continue;
                 if (d->config->from == DRMQ_FROM_OFFSET &&
                     (value > next || (p && value < p->first_offset))) {
-                        log_error("%s/%" PRIu32 " has no offset %" PRIu64 ": it has %" PRIu64
-                                  " to %" PRIu64,
+                        log_error("%s/%" PRIu32 " has no offset %" PRIu64
+                                  ": valid start offsets are %" PRIu64 " to %" PRIu64,
                                   s->topic,
                                   s->number,
                                   value,
@@ -650,15 +651,15 @@ static int wait_for_more(struct directory *d) {
         wait = MIN(wait, progress_wait_usec(&d->progress));
         r = interrupt_wait(-EBADF, d->inotify_fd, wait);
         if (r < 0)
-                return log_error_errno(r, "Cannot wait: %m");
+                return log_error_errno(r, "Cannot wait for events: %m");
         drain_inotify(d);
 
         for (size_t i = 0; i < d->n_logs; i++) {
                 r = offline_log_refresh(d->logs[i].log);
                 if (r == -ENOENT)
                         return log_error_errno(r,
-                                               "Shard %" PRIu64 " has gone from %s: the node has "
-                                               "no replica of it any more (drmqctl shards)",
+                                               "Shard %" PRIu64 " was removed from %s: the node no "
+                                               "longer has a replica of it (see drmqctl shards)",
                                                d->logs[i].number,
                                                d->config->dir);
                 if (r < 0)
@@ -726,7 +727,7 @@ static int run(struct directory *d) {
                 return log_error_errno(r, "Cannot read %s: %m", d->config->dir);
         if (offline_node_n_lost(d->node) > 0) {
                 d->n_damaged++;
-                log_error("Shard 0 of %s is damaged: topics may be missing", d->config->dir);
+                log_error("Shard 0 of %s is corrupt: topics may be missing", d->config->dir);
         }
 
         r = open_logs(d);
@@ -806,7 +807,7 @@ int directory_run(const struct directory_config *config) {
         else if (r < 0)
                 r = exit_code_of(r);
         else if (r == 0 && d.n_damaged > 0) {
-                log_error("%" PRIu64 " messages were read, %" PRIu64 " damaged places passed over",
+                log_error("%" PRIu64 " messages were read, %" PRIu64 " corrupt ranges were skipped",
                           d.n,
                           d.n_damaged);
                 r = EXIT_FAILED;

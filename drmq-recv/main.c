@@ -48,88 +48,120 @@ enum {
 #define BACKOFF_MAX_USEC (5 * USEC_PER_MINUTE)
 
 static const struct option_spec options[] = {
-        { 'g', "group", "GROUP", "share the messages with all other members of GROUP", false },
+        { 'g',
+          "group",
+          "GROUP",
+          "join consumer group GROUP and share the messages with its other members",
+          false },
         { ARG_EXEC,
           "exec",
           "COMMAND",
-          "with -g: run COMMAND by /bin/sh for each message, the value on its stdin",
+          "with -g: run COMMAND with /bin/sh for each message, passing the value on stdin",
           false },
         { 'P', "parallel", "N", "with --exec: run up to N commands at once (default 1)", false },
-        { ARG_TO, "to", "TOPIC", "with --exec: what it prints is a message to TOPIC", false },
+        { ARG_TO,
+          "to",
+          "TOPIC",
+          "with --exec: send each command's output to TOPIC as one message",
+          false },
         { ARG_NO_COMMIT,
           "no-commit",
           NULL,
-          "with -g: leave it to others to acknowledge, by the lease in --json",
+          "with -g: do not acknowledge; another program does that with the lease that --json prints",
           false },
         { ARG_PEEK,
           "peek",
           NULL,
-          "with -g: show what GROUP has not done yet, and leave it as it is",
+          "with -g: show GROUP's unacknowledged messages without consuming them",
           false },
-        { ARG_TAKE, "take", "N", "with -g: take up to N messages at a time", false },
+        { ARG_TAKE, "take", "N", "with -g: prefetch up to N messages per partition", false },
         { ARG_LEASE,
           "lease",
           "TIME",
-          "with -g: another member gets what one that hangs has after TIME (30s)",
+          "with -g: redeliver an unresponsive member's messages after TIME (default 30s)",
           false },
         { ARG_TRIES,
           "tries",
           "N",
-          "with -g: after N failures a message is a dead letter (default 5)",
+          "with -g: dead-letter a message after N failed attempts (default 5)",
           false },
         { ARG_BACKOFF,
           "backoff",
           "MIN[:MAX]",
-          "with -g: wait so long after a failure, doubling (default 1s:5min)",
+          "with -g: retry delay, which doubles from MIN up to MAX (default 1s:5min)",
           false },
         { ARG_SINGLE,
           "single",
           NULL,
-          "read alone; with -g: go on at GROUP's position, and commit it",
+          "read as a standalone consumer; with -g: resume at GROUP's committed offset and commit progress",
           false },
         { ARG_FROM,
           "from",
           "WHERE",
-          "beginning (default), end, an offset, -N for the last N, or a time",
+          "where to start: beginning (default), end, an offset, -N for the last N messages, or a time",
           false },
-        { ARG_PARTITION, "partition", "N[,M...]", "only these partitions", false },
-        { ARG_READ_FROM, "read-from", "NODE", "any (default), leader, or the id of a node", false },
-        { 'e', "exit-at-end", NULL, "exit at the end as it was when asked", false },
+        { ARG_PARTITION, "partition", "N[,M...]", "read only these partitions", false },
+        { ARG_READ_FROM,
+          "read-from",
+          "NODE",
+          "replica to read from: any (default), leader, or a node id",
+          false },
+        { 'e',
+          "exit-at-end",
+          NULL,
+          "exit at the current end of the topics instead of waiting for new messages",
+          false },
         { 'n', "count", "N", "exit after N messages", false },
-        { ARG_IDLE, "idle", "TIME", "exit when nothing came for TIME", false },
-        { ARG_FAIL_IF_EMPTY, "fail-if-empty", NULL, "exit with 3 when nothing came", false },
-        { '0', "null", NULL, "end messages in NUL, not in a newline", false },
+        { ARG_IDLE, "idle", "TIME", "exit when no message has arrived for TIME", false },
+        { ARG_FAIL_IF_EMPTY,
+          "fail-if-empty",
+          NULL,
+          "exit with status 3 if no message was received",
+          false },
+        { '0', "null", NULL, "end each message with NUL instead of newline", false },
         { 'f',
           "format",
           "FORMAT",
           "print FORMAT: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h "
           "headers, %d delivery, %l lease, %s state, %u uncommitted, %% percent, and C escapes",
           false },
-        { ARG_JSON, "json", NULL, "print a JSON object a line", false },
-        { ARG_FRAMED, "framed", NULL, "print each value's length before it, 4 bytes", false },
+        { ARG_JSON, "json", NULL, "print one JSON object per line", false },
+        { ARG_FRAMED,
+          "framed",
+          NULL,
+          "prefix each value with its 4-byte big-endian length",
+          false },
         { ARG_COMMIT_INTERVAL,
           "commit-interval",
           "TIME",
-          "commit the position this often (default 1s), and at the end",
+          "with --single -g: commit offsets every TIME (default 1s) and on exit",
           false },
         { ARG_DIR,
           "dir",
           "DIR",
-          "read a node's data directory itself, without its daemon, live or not",
+          "read a node's data directory directly, whether or not drmqd is running",
           false },
-        { ARG_UNCOMMITTED, "uncommitted", NULL, "with --dir: what is not committed too", false },
-        { ARG_PROGRESS, "progress", NULL, "show rates and sums on stderr", false },
-        { 'b', "brokers", "LIST", "where the brokers are: host:port,unix:/path,...", false },
-        { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
+        { ARG_UNCOMMITTED,
+          "uncommitted",
+          NULL,
+          "with --dir: also print uncommitted messages",
+          false },
+        { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", false },
+        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        { ARG_TIMEOUT,
+          "timeout",
+          "TIME",
+          "fail if a request gets no response within TIME (default 30s)",
+          false },
         OPTIONS_COMMON,
 };
 
 static const struct program program = {
         .name = "drmq-recv",
         .usage = "[OPTION]... TOPIC...",
-        .summary = "Print the messages of topics, from the beginning, and wait for more. With -g\n"
-                   "they are shared among all who ask for them, each is acknowledged when it is\n"
-                   "done, and TOPIC may be a pattern.",
+        .summary = "Print the messages of each TOPIC from the beginning, then wait for more. With\n"
+                   "-g, the members of a consumer group share the messages, each message is\n"
+                   "acknowledged once it has been processed, and TOPIC may be a pattern.",
         .options = options,
         .n_options = ELEMENTSOF(options),
 };
@@ -173,7 +205,7 @@ static int parse_from(const struct options *o, const char *value) {
         arg_has_from = true;
         if (where_parse(value, &arg_from, &arg_from_value) >= 0)
                 return 0;
-        return options_error(o, "Option --from: '%s' is none of " WHERE_FORMS, value);
+        return options_error(o, "Option --from: '%s' is not one of: " WHERE_FORMS, value);
 }
 
 static int parse_partitions(const struct options *o, const char *value) {
@@ -191,7 +223,8 @@ static int parse_partitions(const struct options *o, const char *value) {
                         return options_error(
                                 o, "Option --partition: '%s' is not a list of numbers", value);
                 if (arg_n_partitions == PARTITIONS_MAX)
-                        return options_error(o, "Option --partition: more than %u", PARTITIONS_MAX);
+                        return options_error(
+                                o, "Option --partition: more than %u partitions", PARTITIONS_MAX);
                 arg_partitions[arg_n_partitions++] = (uint32_t) v;
                 if (!p[n])
                         return 0;
@@ -209,7 +242,7 @@ static int parse_read_from(const struct options *o, const char *value) {
                 arg_read_from = DRMQ_READ_NODE;
         else
                 return options_error(
-                        o, "Option --read-from: '%s' is none of any, leader, a node's id", value);
+                        o, "Option --read-from: '%s' is not one of: any, leader, a node id", value);
         return 0;
 }
 
@@ -221,7 +254,7 @@ static int parse_format(const struct options *o, const char *value) {
                 return log_oom();
         if (r < 0)
                 return options_error(
-                        o, "Option -f/--format: '%s' has an unknown %% or escape", value);
+                        o, "Option -f/--format: '%s' has an unknown %% specifier or escape", value);
         return 0;
 }
 
@@ -255,20 +288,22 @@ static int parse_backoff(const struct options *o, const char *value) {
                 return log_oom();
         if (parse_duration(first, min) < 0 || (colon && parse_duration(colon + 1, max) < 0) ||
             *min == 0)
-                return options_error(o, "Option --backoff: '%s' is not like 1s or 1s:5min", value);
+                return options_error(
+                        o, "Option --backoff: '%s' is not MIN[:MAX], such as 1s or 1s:5min", value);
         if (*min < USEC_PER_MSEC || MAX(*min, *max) > USEC_PER_DAY)
                 return options_error(
                         o, "Option --backoff: '%s' is not between 1ms and a day", value);
         if (!colon)
                 *max = MAX(*min, BACKOFF_MAX_USEC);
         if (*max < *min)
-                return options_error(o, "Option --backoff: '%s' falls", value);
+                return options_error(
+                        o, "Option --backoff: '%s' has a MAX that is less than MIN", value);
         return 0;
 }
 
 static int parse_topic(const struct options *o, const char *value, const char **ret) {
         if (!topic_name_is_valid(value))
-                return options_error(o, "Option --to: '%s' is not a topic's name", value);
+                return options_error(o, "Option --to: '%s' is not a valid topic name", value);
         *ret = value;
         return 0;
 }
@@ -278,7 +313,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case 'g':
                 if (!group_name_is_valid(value))
                         return options_error(
-                                o, "Option -g/--group: '%s' is not a group's name", value);
+                                o, "Option -g/--group: '%s' is not a valid group name", value);
                 arg_group = value;
                 return 0;
         case ARG_SINGLE:
@@ -374,7 +409,7 @@ static int check_peek_options(const struct options *o) {
         };
 
         if (!arg_group)
-                return options_error(o, "--peek needs -g, whose messages it shows");
+                return options_error(o, "--peek needs -g to name the group");
         return exclude_all(o, ARG_PEEK, others, ELEMENTSOF(others));
 }
 
@@ -411,11 +446,13 @@ static int check_group_options(const struct options *o) {
 
         if (arg_exit_at_end)
                 return options_error(o,
-                                     "-e has no meaning for one of many members: use --idle or -n, "
-                                     "or read alone (--single)");
+                                     "-e cannot be used by a group member: use --idle or -n, "
+                                     "or --single for a standalone consumer");
         for (size_t i = 0; i < ELEMENTSOF(of_alone); i++)
                 if (options_has(o, of_alone[i].id))
-                        return options_error(o, "--%s needs --single with -g", of_alone[i].name);
+                        return options_error(o,
+                                             "--%s cannot be used with -g unless --single is given",
+                                             of_alone[i].name);
         return exclude_all(o, ARG_EXEC, of_printing, ELEMENTSOF(of_printing));
 }
 
@@ -437,7 +474,7 @@ static int check_options(const struct options *o) {
         } else if (arg_uncommitted)
                 return options_error(o, "--uncommitted needs --dir");
         if (!arg_group && options_has(o, ARG_COMMIT_INTERVAL))
-                return options_error(o, "--commit-interval needs -g, whose position it commits");
+                return options_error(o, "--commit-interval needs --single and -g");
         return check_group_options(o);
 }
 
@@ -445,15 +482,18 @@ static int check_options(const struct options *o) {
 static int check_topic(const struct options *o, const char *topic) {
         if (arg_group && !arg_single && topic_is_pattern(topic)) {
                 if (!topic_pattern_is_valid(topic))
-                        return options_error(o, "'%s' is not a pattern of topics' names", topic);
+                        return options_error(o, "'%s' is not a valid topic pattern", topic);
                 return 0;
         }
         if (topic_is_pattern(topic) && topic_pattern_is_valid(topic))
-                return options_error(o, "'%s': patterns are for groups (-g)", topic);
+                return options_error(o, "Topic pattern '%s' needs -g, without --single", topic);
         if (!topic_name_is_valid(topic))
-                return options_error(o, "'%s' is not a topic's name", topic);
+                return options_error(o, "'%s' is not a valid topic name", topic);
         if (arg_share.worker.to && streq(topic, arg_share.worker.to))
-                return options_error(o, "Topic %s would get what comes out of it", topic);
+                return options_error(
+                        o,
+                        "Topic %s is both an input and the --to topic, which would create a loop",
+                        topic);
         return 0;
 }
 
@@ -472,7 +512,7 @@ static int parse_argv(int argc, char **argv) {
                 return id;
 
         if (o.n_args == 0)
-                return options_error(&o, "Name a topic");
+                return options_error(&o, "No topic given");
         for (size_t i = 0; i < o.n_args; i++) {
                 r = check_topic(&o, o.args[i]);
                 if (r < 0)
@@ -627,7 +667,7 @@ static int run(void) {
                 return run_shared();
         r = drmq_consumer_new(client, &k);
         if (r < 0)
-                return connect_error(client, r, "Cannot make a consumer");
+                return connect_error(client, r, "Cannot create a consumer");
 
         r = configure(k);
         if (r < 0)
@@ -654,7 +694,7 @@ int main(int argc, char **argv) {
         log_setup("drmq-recv", LOG_INFO);
         r = interrupt_setup(on_signal);
         if (r < 0)
-                return exit_code_of(log_error_errno(r, "Cannot watch for signals: %m"));
+                return exit_code_of(log_error_errno(r, "Cannot set up signal handling: %m"));
 
         r = parse_argv(argc, argv);
         if (r >= 0)

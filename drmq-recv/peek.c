@@ -106,7 +106,7 @@ static int find_places(struct peek *p) {
 
         r = drmq_group_positions(p->client, group, &positions, &n_positions);
         if (r < 0)
-                return connect_error(p->client, r, "Cannot look at group %s", group);
+                return connect_error(p->client, r, "Cannot inspect group %s", group);
         for (size_t i = 0; i < n_positions; i++) {
                 const struct drmq_group_position *k = &positions[i];
 
@@ -119,7 +119,7 @@ static int find_places(struct peek *p) {
         if (r == -ENOENT && n_positions > 0)
                 n = 0;
         else if (r < 0)
-                return connect_error(p->client, r, "Cannot look at group %s", group);
+                return connect_error(p->client, r, "Cannot inspect group %s", group);
         for (size_t i = 0; i < n; i++) {
                 const struct drmq_group_info *g = &infos[i];
 
@@ -145,8 +145,10 @@ static int check_topics(const struct peek *p) {
                                  : streq(c->topics[i], p->places[k].topic)))
                         k++;
                 if (k == p->n_places)
-                        return log_error_errno(
-                                -ENOENT, "Group %s has never had %s", c->group, c->topics[i]);
+                        return log_error_errno(-ENOENT,
+                                               "Group %s has never consumed from %s",
+                                               c->group,
+                                               c->topics[i]);
         }
         return 0;
 }
@@ -224,7 +226,7 @@ static int ask(struct peek *p, struct place *place, uint64_t offset) {
         if (r == -ECANCELED && interrupt_count() > 0)
                 return r;
         if (r < 0)
-                return connect_error(p->client, r, "Cannot look at group %s", p->config.group);
+                return connect_error(p->client, r, "Cannot inspect group %s", p->config.group);
 
         place->first = offset;
         place->end = MAX(why.last_offset, offset) + 1;

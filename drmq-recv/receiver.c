@@ -82,7 +82,7 @@ static int commit(struct receiver *rc) {
         interrupt_hold(false);
         if (r < 0)
                 return connect_error(
-                        rc->client, r, "Cannot commit the position of %s", rc->config->group);
+                        rc->client, r, "Cannot commit the offsets of group %s", rc->config->group);
         rc->n_committed = rc->n;
         rc->committed_usec = now_monotonic_usec();
         return 0;
@@ -155,14 +155,15 @@ static int step(struct receiver *rc) {
         if (r == -EIO) { /* the next poll goes on behind it, where it is known what that is */
                 rc->n_damaged++;
                 progress_clear(&rc->progress);
-                (void) connect_error(rc->client, r, "Damaged");
+                (void) connect_error(rc->client, r, "Corrupt data");
                 return !drmq_consumer_is_at_end(rc->consumer);
         }
         if (r < 0) {
                 progress_clear(&rc->progress);
                 (void) connect_error(rc->client, r, "Cannot receive");
                 if (r == -ERANGE && rc->config->group)
-                        log_error("To go on with what there is, name a place: --from beginning");
+                        log_error(
+                                "To continue with the messages that are still available, use --from beginning");
                 return r;
         }
 
@@ -210,7 +211,7 @@ static int status(const struct receiver *rc, int r) {
         }
         if (rc->n_damaged > 0) {
                 log_error("%" PRIu64 " messages were received, %" PRIu64
-                          " damaged places were passed over",
+                          " corrupt ranges were skipped",
                           rc->n,
                           rc->n_damaged);
                 return EXIT_PARTLY;

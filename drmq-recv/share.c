@@ -138,7 +138,8 @@ static int take(struct share *s) {
         if (n < 0) {
                 progress_clear(&s->progress);
                 if (n == -ENOENT && subscription_goes_on(&s->subscription)) {
-                        log_warning("The others go on: %s", drmq_client_error(s->client));
+                        log_warning("Continuing with the other topics: %s",
+                                    drmq_client_error(s->client));
                         return 0;
                 }
                 return connect_error(s->client, n, "Cannot receive");
@@ -225,7 +226,7 @@ static int wait_for_more(struct share *s) {
         if (r < 0 && errno == EINTR)
                 return 0;
         if (r < 0)
-                return log_error_errno(-errno, "Cannot wait: %m");
+                return log_error_errno(-errno, "Cannot wait for events: %m");
 
         if (s->polls[POLL_OUTPUT].revents & (POLLERR | POLLHUP | POLLNVAL))
                 s->output.error = s->polls[POLL_OUTPUT].revents & POLLNVAL ? -EBADF : -EPIPE;
@@ -339,7 +340,7 @@ static int configure(struct share *s) {
                 r = drmq_member_set_tries(m, c->n_tries);
         if (r >= 0 && c->backoff_min_usec > 0)
                 r = drmq_member_set_backoff(m, c->backoff_min_usec, c->backoff_max_usec);
-        return r < 0 ? connect_error(s->client, r, "Cannot set up the member") : 0;
+        return r < 0 ? connect_error(s->client, r, "Cannot set up the group member") : 0;
 }
 
 static int begin(struct share *s) {
@@ -348,7 +349,7 @@ static int begin(struct share *s) {
 
         r = drmq_member_new(s->client, c->group, &s->member);
         if (r < 0)
-                return connect_error(s->client, r, "Cannot become a member of %s", c->group);
+                return connect_error(s->client, r, "Cannot join group %s", c->group);
         r = configure(s);
         if (r < 0)
                 return r;
@@ -378,8 +379,8 @@ static int say_goodbye(struct share *s) {
         drmq_member_sums(s->member, &sums);
         if (r == -ESTALE) {
                 log_warning("%" PRIu64
-                            " messages took longer than their leases: others may have had "
-                            "them as well",
+                            " messages were finished after their leases expired; other members "
+                            "may also have received them",
                             sums.n_stale);
                 r = 0;
         } else if (r < 0)

@@ -112,7 +112,7 @@ static int make_target(struct subscription *s, const char *source, uint32_t n_pa
         if (r >= 0 && !node->auto_create)
                 return log_error_errno(
                         -ENOENT,
-                        "Topic %s does not exist (drmqctl topics create %s --with %s)",
+                        "Topic %s does not exist and topics.auto_create is off. Create it with: drmqctl topics create %s --with %s",
                         to,
                         to,
                         source);
@@ -141,7 +141,7 @@ static int compare_places(const struct subscription *s,
         if (target->n_partitions < n_shards)
                 (void) snprintf(why,
                                 sizeof(why),
-                                "topic %s has %zu partitions, and %s only %zu",
+                                "topic %s has %zu partitions, but %s has only %zu",
                                 source,
                                 n_shards,
                                 to,
@@ -151,7 +151,7 @@ static int compare_places(const struct subscription *s,
                         (void) snprintf(why,
                                         sizeof(why),
                                         "partition %zu of topic %s is on shard %" PRIu64
-                                        ", and that of %s on shard %" PRIu64,
+                                        ", but the same partition of %s is on shard %" PRIu64,
                                         i,
                                         to,
                                         target->partitions[i].shard,
@@ -161,8 +161,8 @@ static int compare_places(const struct subscription *s,
                 return 0;
         return log_error_errno(
                 -EXDEV,
-                "Messages of %s cannot be acknowledged together with what is sent to "
-                "%s: %s. Name a topic that is not there yet, or was made by: drmqctl "
+                "Cannot acknowledge messages of %s atomically with the output sent to "
+                "%s: %s. Give --to a topic that does not exist yet, or create one with: drmqctl "
                 "topics create TOPIC --partitions %zu --with %s",
                 source,
                 to,
@@ -220,10 +220,11 @@ static int subscribe(struct subscription *s, const char *name) {
 
                 r = drmq_topic_describe(s->client, name, &info);
                 if (r >= 0 && info->n_partitions > 1)
-                        return log_error_errno(-EINVAL,
-                                               "Topic %s has %zu partitions: an offset is of one",
-                                               name,
-                                               info->n_partitions);
+                        return log_error_errno(
+                                -EINVAL,
+                                "Topic %s has %zu partitions: a group can start at an offset only in a topic with one partition",
+                                name,
+                                info->n_partitions);
         }
         r = drmq_member_subscribe(s->member,
                                   name,
@@ -266,7 +267,7 @@ static int subscribe_late(struct subscription *s, const char *name) {
         if (r == -ENOENT || put_off(s, r))
                 return 0;
         if (r < 0)
-                return failed(s, r, "look for", name);
+                return failed(s, r, "look up topic", name);
         r = subscribe(s, name);
         return put_off(s, r) ? 0 : r;
 }
@@ -389,8 +390,8 @@ int subscription_look(struct subscription *s) {
 
         if (!s->has_looked && has_patterns(s) && s->by_name.n_nodes == 0) {
                 if (!s->config->waits)
-                        return log_error_errno(-ENOENT, "There is no such topic");
-                log_info("There is no such topic; waiting for one");
+                        return log_error_errno(-ENOENT, "No topic matches");
+                log_info("No topic matches; waiting for one");
         }
 
         s->has_looked = true;

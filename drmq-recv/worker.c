@@ -186,7 +186,7 @@ static int settled(struct worker *w, const struct job *j, int r) {
                 return 0;
         return connect_error(w->client,
                              r,
-                             "Cannot settle message %" PRIu64 " of %s/%" PRIu32,
+                             "Cannot report the result of message %" PRIu64 " of %s/%" PRIu32,
                              j->lease.offset,
                              j->topic,
                              j->partition);
@@ -212,7 +212,7 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
         if (w->n_silent > 0)
                 (void) snprintf(others,
                                 sizeof(others),
-                                " (%" PRIu64 " more since the last one)",
+                                " (%" PRIu64 " more failures not shown)",
                                 w->n_silent);
         log_warning("Message %" PRIu64 " of %s/%" PRIu32 ", delivery %" PRIu32 ": the command %s%s",
                     j->lease.offset,
@@ -239,11 +239,11 @@ static int ack_with_output(struct worker *w, struct job *j) {
 
         r = drmq_member_ack_with(w->member, &j->lease, &m, 1);
         if (r == -ESTALE) {
-                tell_failure(w, j, "was too late: the lease had ended, nothing was sent");
+                tell_failure(w, j, "finished after the lease expired, so its output was not sent");
                 return 0;
         }
         if (r == -EMSGSIZE) {
-                tell_failure(w, j, "printed more than a message holds, 8M");
+                tell_failure(w, j, "printed more than the 8M limit for a message");
                 return settled(w, j, drmq_member_nack(w->member, &j->lease, 1, /* delay= */ 0));
         }
         return settled(w, j, r);
@@ -271,11 +271,11 @@ static int cannot_run(struct worker *w, struct job *j, int status) {
 
 static int fail(struct worker *w, struct job *j) {
         if (j->is_too_large)
-                tell_failure(w, j, "printed more than a message holds, 8M");
+                tell_failure(w, j, "printed more than the 8M limit for a message");
         else if (WIFSIGNALED(j->status))
                 tell_failure(w,
                              j,
-                             "was ended by signal %d (%s)",
+                             "was killed by signal %d (%s)",
                              WTERMSIG(j->status),
                              strsignal(WTERMSIG(j->status)));
         else
@@ -473,7 +473,7 @@ static int cannot_start(struct worker *w, const struct drmq_lease *lease, int er
                 w->is_broken = true;
         }
         r = drmq_member_release(w->member, lease, 1);
-        return r < 0 ? connect_error(w->client, r, "Cannot give a message back") : 0;
+        return r < 0 ? connect_error(w->client, r, "Cannot release a message") : 0;
 }
 
 int worker_start(struct worker *w, const struct shown *m, const struct drmq_lease *lease) {

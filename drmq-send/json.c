@@ -106,7 +106,7 @@ static int read_member(struct json_message *m,
         int r;
 
         if (plain && encoded)
-                return refuse(m, "\"%s\" and \"%s\" exclude each other", name, name_base64);
+                return refuse(m, "\"%s\" and \"%s\" cannot be used together", name, name_base64);
         if (!plain && !encoded)
                 return 0;
         if (json_is_null(plain ?: encoded)) {
@@ -174,7 +174,7 @@ static int read_timestamp(struct json_message *m, const json_t *v, int64_t *ret_
                 *ret_ms = json_integer_value(v);
         else if (!json_is_string(v) ||
                  parse_time_ms(json_string_value(v), now_wall_ms(), ret_ms) < 0)
-                return refuse(m, "\"timestamp\" is neither milliseconds nor a time");
+                return refuse(m, "\"timestamp\" must be milliseconds since 1970 or a time string");
         return 0;
 }
 
@@ -186,7 +186,7 @@ static int read_object(struct json_message *m, struct drmq_outgoing *ret) {
         if (r < 0)
                 return r;
         if (r == 0)
-                return refuse(m, "there is no \"value\"");
+                return refuse(m, "the \"value\" field is missing");
 
         r = read_member(m, "key", "key_base64", &ret->key, &ret->key_size);
         if (r < 0)
@@ -197,7 +197,7 @@ static int read_object(struct json_message *m, struct drmq_outgoing *ret) {
                 ret->topic = json_string_value(v);
                 if (!ret->topic || strlen(ret->topic) != json_string_length(v) ||
                     !topic_name_is_valid(ret->topic))
-                        return refuse(m, "\"topic\" is not a topic's name");
+                        return refuse(m, "\"topic\" is not a valid topic name");
         }
 
         v = json_object_get(m->root, "partition");
@@ -205,7 +205,7 @@ static int read_object(struct json_message *m, struct drmq_outgoing *ret) {
                 json_int_t partition = json_is_integer(v) ? json_integer_value(v) : -1;
 
                 if (partition < 0 || partition >= (json_int_t) DRMQ_PARTITION_ANY)
-                        return refuse(m, "\"partition\" is not a number of a partition");
+                        return refuse(m, "\"partition\" is not a valid partition number");
                 ret->partition = (uint32_t) partition;
         }
 
@@ -262,7 +262,7 @@ int json_message_parse(struct json_message *m,
                 return refuse(m, "invalid JSON at byte %d: %s", e.position, e.text);
         }
         if (!json_is_object(m->root))
-                return refuse(m, "it is not a JSON object");
+                return refuse(m, "not a JSON object");
 
         message = *template;
         r = read_object(m, &message);

@@ -41,37 +41,57 @@ enum {
 #define DELAY_MAX_USEC (36500 * USEC_PER_DAY)
 
 static const struct option_spec options[] = {
-        { '0', "null", NULL, "messages end in NUL, not in a newline", false },
-        { 'D', "delimiter", "STR", "messages end in STR; C escapes are understood", false },
-        { ARG_FILE, "file", NULL, "the arguments are files, each a message", false },
-        { ARG_JSON, "json", NULL, "each line is a JSON object", false },
-        { ARG_FRAMED, "framed", NULL, "each message has its length before it, 4 bytes", false },
-        { 'k', "key", "KEY", "key of all messages", false },
-        { 'K', "key-separator", "SEP", "the key stands before SEP in each message", false },
+        { '0', "null", NULL, "split the input at NUL instead of newline", false },
+        { 'D', "delimiter", "STR", "split the input at STR, which may contain C escapes", false },
+        { ARG_FILE, "file", NULL, "send each FILE argument as one message", false },
+        { ARG_JSON, "json", NULL, "read each line as a JSON object", false },
+        { ARG_FRAMED,
+          "framed",
+          NULL,
+          "read messages with a 4-byte big-endian length prefix",
+          false },
+        { 'k', "key", "KEY", "set the key of every message", false },
+        { 'K',
+          "key-separator",
+          "SEP",
+          "split each message into key and value at the first SEP",
+          false },
         { 'H', "header", "NAME=VALUE", "add a header; may be repeated", false },
         { ARG_PARTITION, "partition", "N", "send to this partition", false },
         { ARG_PARTITIONER,
           "partitioner",
           "RULE",
-          "how keys choose partitions: murmur2 (default), crc32 or round-robin",
+          "how keys map to partitions: murmur2 (default), crc32 or round-robin",
           false },
-        { 'z', "compress", "CODEC", "none (default), gzip, snappy, lz4 or zstd", false },
-        { ARG_ACKS, "acks", "WHOSE", "wait for all (default), leader or none", false },
-        { ARG_LINGER, "linger", "TIME", "wait so long to fill a batch (default 5ms)", false },
-        { ARG_BATCH, "batch", "SIZE", "a batch is full at SIZE (default 256K)", false },
-        { ARG_RATE, "rate", "N", "send at most N messages a second", false },
-        { ARG_DELAY, "delay", "TIME", "groups get the messages after TIME, not before", false },
-        { ARG_AT, "at", "WHEN", "groups get the messages at that time, not before", false },
-        { ARG_TTL, "ttl", "TIME", "nobody gets a message that is older than TIME", false },
-        { ARG_ATOMIC, "atomic", NULL, "all of the input or nothing, up to 16M", false },
+        { 'z',
+          "compress",
+          "CODEC",
+          "compress batches: none (default), gzip, snappy, lz4 or zstd",
+          false },
+        { ARG_ACKS,
+          "acks",
+          "WHOSE",
+          "acknowledgement to wait for: all (a quorum; default), leader or none",
+          false },
+        { ARG_LINGER, "linger", "TIME", "wait up to TIME to fill a batch (default 5ms)", false },
+        { ARG_BATCH, "batch", "SIZE", "send a batch when it reaches SIZE (default 256K)", false },
+        { ARG_RATE, "rate", "N", "send at most N messages per second", false },
+        { ARG_DELAY, "delay", "TIME", "delay delivery to consumer groups by TIME", false },
+        { ARG_AT, "at", "WHEN", "delay delivery to consumer groups until WHEN", false },
+        { ARG_TTL, "ttl", "TIME", "do not deliver messages that are older than TIME", false },
+        { ARG_ATOMIC, "atomic", NULL, "store all of the input or none of it (up to 16M)", false },
         { ARG_OFFSETS,
           "offsets",
           NULL,
-          "print topic, partition and offset of each message once it is in the log",
+          "print the topic, partition and offset of each message once it is stored",
           false },
-        { ARG_PROGRESS, "progress", NULL, "show rates and sums on stderr", false },
-        { 'b', "brokers", "LIST", "where the brokers are: host:port,unix:/path,...", false },
-        { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
+        { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", false },
+        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        { ARG_TIMEOUT,
+          "timeout",
+          "TIME",
+          "fail if a message is not acknowledged within TIME (default 30s)",
+          false },
         OPTIONS_COMMON,
 };
 
@@ -80,8 +100,9 @@ static const struct program program = {
         .usage = "[OPTION]... TOPIC [MESSAGE...]\n"
                  "--file [OPTION]... TOPIC FILE...",
         .summary =
-                "Send messages to a topic: each MESSAGE, each FILE, or each line of stdin. Exit\n"
-                "status 0 says that every one is in the log, once, synced.",
+                "Send each MESSAGE, each FILE, or each line of stdin to TOPIC. With the default\n"
+                "settings, exit status 0 means that every message is stored exactly once and\n"
+                "synced to disk.",
         .options = options,
         .n_options = ELEMENTSOF(options),
 };
@@ -173,7 +194,7 @@ static int parse_at(const struct options *o, const char *value) {
         r = parse_time_ms(value, now_wall_ms(), &arg_config.at_ms);
         if (r < 0 || arg_config.at_ms <= 0)
                 return options_error(
-                        o, "Option --at: '%s' is no time such as 2026-12-24T08:00:00Z", value);
+                        o, "Option --at: '%s' is not a time such as 2026-12-24T08:00:00Z", value);
         return 0;
 }
 
@@ -232,7 +253,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_LINGER:
                 r = options_duration(o, value, &arg_config.linger_usec);
                 if (r >= 0 && arg_config.linger_usec >= USEC_PER_DAY)
-                        return options_error(o, "Option --linger: '%s' is not below a day", value);
+                        return options_error(
+                                o, "Option --linger: '%s' must be less than one day", value);
                 return r;
         case ARG_BATCH:
                 return options_size(o, value, 1 << 10, 8 << 20, &arg_config.batch_bytes);
@@ -282,14 +304,16 @@ static int check_options(const struct options *o) {
         }
 
         if (arg_config.acks == DRMQ_ACKS_NONE && arg_config.has_offsets)
-                return options_error(o, "--offsets needs acks: offsets come with them");
+                return options_error(o, "--offsets cannot be used with --acks=none");
         if (arg_config.acks == DRMQ_ACKS_NONE && arg_config.is_atomic)
-                return options_error(o, "--atomic needs acks");
+                return options_error(o, "--atomic cannot be used with --acks=none");
         if (arg_n_messages > 0 && (arg_null || arg_has_delimiter || arg_json || arg_framed))
                 return options_error(
-                        o, "'%s': with this form messages come from stdin", arg_messages[0]);
+                        o,
+                        "Unexpected argument '%s': -0, -D, --json and --framed read messages from stdin",
+                        arg_messages[0]);
         if (arg_file && arg_n_messages == 0)
-                return options_error(o, "--file needs the names of files");
+                return options_error(o, "--file needs at least one file name");
         return 0;
 }
 
@@ -308,10 +332,10 @@ static int parse_argv(int argc, char **argv) {
                 return id;
 
         if (o.n_args == 0)
-                return options_error(&o, "Name the topic");
+                return options_error(&o, "No topic given");
         arg_topic = o.args[0];
         if (!topic_name_is_valid(arg_topic))
-                return options_error(&o, "'%s' is not a topic's name", arg_topic);
+                return options_error(&o, "'%s' is not a valid topic name", arg_topic);
         arg_messages = o.args + 1;
         arg_n_messages = o.n_args - 1;
         return check_options(&o);
@@ -397,7 +421,7 @@ int main(int argc, char **argv) {
         log_setup("drmq-send", LOG_INFO);
         r = interrupt_setup(on_signal);
         if (r < 0)
-                return exit_code_of(log_error_errno(r, "Cannot watch for signals: %m"));
+                return exit_code_of(log_error_errno(r, "Cannot set up signal handling: %m"));
 
         r = parse_argv(argc, argv);
         if (r >= 0)

@@ -114,7 +114,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 return log_oom();
         r = drmq_producer_new(c, &s->producer);
         if (r < 0)
-                return connect_error(c, r, "Cannot make a producer");
+                return connect_error(c, r, "Cannot create a producer");
         r = configure(s, config);
         if (r < 0)
                 return connect_error(c, r, "Cannot set up the producer");
@@ -240,11 +240,10 @@ static int say_how_many(const struct drmq_producer_sums *sums, int r) {
         }
 
         if (n_unknown == 0)
-                log_error("%" PRIu64 " messages that came before are in the log",
-                          sums->n_acknowledged);
+                log_error("%" PRIu64 " earlier messages are in the log", sums->n_acknowledged);
         else
-                log_error("%" PRIu64 " of %" PRIu64 " messages are in the log, %" PRIu64
-                          " are not known to be",
+                log_error("%" PRIu64 " of %" PRIu64 " messages are in the log; the other %" PRIu64
+                          " were not acknowledged",
                           sums->n_acknowledged,
                           sums->n_sent,
                           n_unknown);

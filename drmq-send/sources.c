@@ -56,10 +56,10 @@ static int refused(struct sender *s, int r, const char *name) {
         if (r == -EMSGSIZE && s->is_atomic)
                 return log_error_errno(
                         r,
-                        "%s: larger than a message, or all of them than a request, may be",
+                        "%s: exceeds the 8M limit for a message or the 16M limit for all --atomic input",
                         name);
         if (r == -EMSGSIZE)
-                return log_error_errno(r, "%s: larger than a message may be, 8M", name);
+                return log_error_errno(r, "%s: exceeds the 8M limit for a message", name);
         if (r == -ENOMEM)
                 return log_oom();
         /* No fault of this message. */
@@ -163,7 +163,8 @@ bad_record(const struct source *src, struct sender *s, uint64_t number, int r, c
                 return refused(s, r, name);
 
         progress_clear(&s->progress);
-        return log_error_errno(r, "%s: %s", name, *why ? why : "the input ends within it");
+        return log_error_errno(
+                r, "%s: %s", name, *why ? why : "the input ends in the middle of the message");
 }
 
 /* Sends all that is in the buffer. Return: 0; negative errno, logged. */

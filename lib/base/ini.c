@@ -102,7 +102,7 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
         char *equals;
 
         if (memchr(s, 0, n)) {
-                line.why = "a NUL byte";
+                line.why = "the line contains a NUL byte";
                 return line;
         }
 
@@ -112,7 +112,7 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
                 char *end = strchr(s, ']');
 
                 if (!end || end[1] != 0 || end == s + 1) {
-                        line.why = "not a section: [name]";
+                        line.why = "invalid section header, expected [name]";
                         return line;
                 }
                 *end = 0;
@@ -122,7 +122,7 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
 
         equals = strchr(s, '=');
         if (!equals || equals == s) {
-                line.why = equals ? "no key before the \"=\"" : "neither [section] nor key=value";
+                line.why = equals ? "no key before the \"=\"" : "expected [section] or key=value";
                 return line;
         }
 

@@ -14,7 +14,7 @@ static int several_sockets(void) {
         char *list = NULL;
 
         (void) drmq_default_brokers(&list); /* -ENOTUNIQ, which is why we are here */
-        log_error("There are several nodes, name one with -b: %s", list ?: "(unknown)");
+        log_error("Found several local nodes; choose one with -b: %s", list ?: "(unknown)");
         free(list);
         return -EINVAL;
 }
@@ -33,11 +33,11 @@ int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret) {
                 return log_error_errno(
                         r, "'%s' is not a list of addresses (host:port,unix:/path)", given ?: "");
         if (r < 0)
-                return log_error_errno(r, "Cannot make a client: %m");
+                return log_error_errno(r, "Cannot create a client: %m");
 
         r = drmq_client_set_timeout(c, timeout_usec);
         if (r < 0)
-                return log_error_errno(r, "Cannot set the time limit: %m");
+                return log_error_errno(r, "Cannot set the timeout: %m");
 
         *ret = TAKE_PTR(c);
         return 0;
@@ -73,7 +73,7 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
                 (void) snprintf(others, sizeof(others), " and %zu more topics", n_others);
         (void) snprintf(ret,
                         PAUSE_TEXT_MAX,
-                        "Group %s is paused on %s%s (%s); it goes on after: drmqctl groups resume "
+                        "Group %s is paused on %s%s (%s); resume it with: drmqctl groups resume "
                         "%s%s%s",
                         group,
                         topic,

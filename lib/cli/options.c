@@ -180,7 +180,7 @@ int options_exclude(const struct options *o, int a, int b) {
 
         spec_name(spec_by_id(o, a), name_a);
         spec_name(spec_by_id(o, b), name_b);
-        return options_error(o, "%s and %s exclude each other", name_a, name_b);
+        return options_error(o, "%s and %s cannot be used together", name_a, name_b);
 }
 
 static int bad_value(const struct options *o, const char *value, const char *what) {
@@ -202,7 +202,7 @@ int options_uint(
 
         if (max == UINT64_MAX)
                 (void) snprintf(
-                        what, sizeof(what), "a number from %llu on", (unsigned long long) min);
+                        what, sizeof(what), "a number of at least %llu", (unsigned long long) min);
         else
                 (void) snprintf(what,
                                 sizeof(what),
@@ -240,7 +240,7 @@ int options_duration(const struct options *o, const char *value, usec_t *ret_use
         int r;
 
         r = parse_duration(value, ret_usec);
-        return r < 0 ? bad_value(o, value, "a time such as 30s, 5min or 100ms") : 0;
+        return r < 0 ? bad_value(o, value, "a duration such as 30s, 5min or 100ms") : 0;
 }
 
 int options_choice(const struct options *o,

@@ -48,7 +48,8 @@ static int not_found(const struct options *o) {
                 return options_error(o, "Unknown verb '%s'", o->args[0]);
         if (o->n_args == 1)
                 return options_error(o, "'%s' needs one of %s", o->args[0], list);
-        return options_error(o, "'%s' knows no '%s', only %s", o->args[0], o->args[1], list);
+        return options_error(
+                o, "'%s' has no verb '%s'; use one of %s", o->args[0], o->args[1], list);
 }
 
 static bool takes_option(const struct verb *v, int id) {
@@ -73,7 +74,7 @@ int verbs_find(const struct options *o,
         assert(ret_n_args);
 
         if (o->n_args == 0)
-                return options_error(o, "Say what to do");
+                return options_error(o, "No verb given");
 
         /* The longest name: there are "shards" and "shards add". */
         for (size_t i = 0; i < o->program->n_verbs; i++) {
@@ -91,7 +92,7 @@ int verbs_find(const struct options *o,
                 const struct option_spec *s = &o->program->options[i];
 
                 if (o->is_seen[i] && s->is_of_verbs && !takes_option(found, s->id))
-                        return options_error(o, "'%s' takes no --%s", found->name, s->name);
+                        return options_error(o, "'%s' does not accept --%s", found->name, s->name);
         }
 
         n_args = o->n_args - n_words;
@@ -99,7 +100,7 @@ int verbs_find(const struct options *o,
                 return options_error(o, "'%s' needs %s", found->name, found->arguments);
         if (n_args > found->n_args_max)
                 return options_error(o,
-                                     "'%s': '%s' is too much",
+                                     "'%s': unexpected argument '%s'",
                                      found->name,
                                      o->args[n_words + found->n_args_max]);
 
