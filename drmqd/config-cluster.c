@@ -21,11 +21,11 @@ static char *why_not(const char *key, const struct config_key *k) {
         _cleanup_(mem_freep) char *suggestion = NULL;
 
         if (k)
-                return mem_asprintf(
-                        "%s is not set for the whole cluster: set it in the configuration "
-                        "of each node (drmq.conf(5)), and %s",
-                        key,
-                        k->can_reload ? "reload it" : "start the nodes again, one by one");
+                return mem_asprintf("%s cannot be set cluster-wide: set it in the configuration of "
+                                    "each node (drmq.conf(5)), then %s",
+                                    key,
+                                    k->can_reload ? "reload the node"
+                                                  : "restart the nodes one at a time");
 
         suggestion = config_suggest(/* section= */ NULL, key);
         return suggestion ? mem_asprintf("There is no key \"%s\"%s", key, suggestion) : NULL;
@@ -81,8 +81,8 @@ int config_add_cluster(struct config *c,
                                 notes,
                                 LOG_WARNING,
                                 /* file= */ NULL,
-                                "The cluster sets %s to \"%s\", which this version cannot "
-                                "follow: it is ignored",
+                                "Ignoring the cluster-wide setting %s=\"%s\": this version "
+                                "does not support it",
                                 s->key,
                                 s->value);
                 else if (c->origins[k - config_keys].source > CONFIG_CLUSTER)
@@ -93,7 +93,7 @@ int config_add_cluster(struct config *c,
                                 r = config_notes_add(notes,
                                                      LOG_WARNING,
                                                      /* file= */ NULL,
-                                                     "The cluster sets %s, which is ignored: %s",
+                                                     "Ignoring the cluster-wide setting %s: %s",
                                                      s->key,
                                                      why);
                 }

@@ -57,7 +57,7 @@ int config_notes_add(struct config_notes *n, int level, const char *file, const 
         (void) vsnprintf(line, sizeof(line), format, ap);
         va_end(ap);
         if (*count > CONFIG_NOTES_MAX)
-                (void) snprintf(line, sizeof(line), "There is more to say of the configuration");
+                (void) snprintf(line, sizeof(line), "Further configuration messages are not shown");
 
         text = mem_strdup(line);
         name = file ? mem_strdup(file) : NULL;
@@ -555,7 +555,7 @@ static int check_addresses(const struct config *c, struct config_notes *notes) {
                                 r = config_notes_add(notes,
                                                      LOG_ERR,
                                                      NULL,
-                                                     "node.listen has %s twice",
+                                                     "node.listen lists %s twice",
                                                      c->listen[i].path ? c->listen[i].path
                                                                        : c->listen[i].host);
                                 if (r < 0)
@@ -572,9 +572,9 @@ static int check_addresses(const struct config *c, struct config_notes *notes) {
                     : config_notes_add(notes,
                                        LOG_ERR,
                                        NULL,
-                                       "node.advertise is %s: nobody can connect to %s",
+                                       "node.advertise is %s: clients cannot connect to %s",
                                        c->advertise,
-                                       advertise.port == 0 ? "port 0" : "that");
+                                       advertise.port == 0 ? "port 0" : "a wildcard address");
         address_done(&advertise);
         return r;
 }
@@ -588,8 +588,9 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
                 r = config_notes_add(notes,
                                      LOG_ERR,
                                      NULL,
-                                     "cluster.peers and cluster.join are both given: peers form a "
-                                     "cluster, and who joins asks to be let into one");
+                                     "cluster.peers and cluster.join cannot be combined: use "
+                                     "cluster.peers to bootstrap a new cluster, or cluster.join to "
+                                     "join an existing one");
                 if (r < 0)
                         return r;
         }
@@ -598,7 +599,8 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
                                      LOG_ERR,
                                      NULL,
                                      "cluster.election_timeout is less than two times "
-                                     "cluster.heartbeat: one that is late would end a leader");
+                                     "cluster.heartbeat: a single late heartbeat would trigger an "
+                                     "election");
                 if (r < 0)
                         return r;
         }
@@ -606,8 +608,8 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
                 r = config_notes_add(notes,
                                      LOG_ERR,
                                      NULL,
-                                     "cluster.feature_level is %" PRIu64 ", and this version has "
-                                     "%u to %u",
+                                     "cluster.feature_level is %" PRIu64
+                                     ", but this version supports only %u to %u",
                                      c->broker.feature_level,
                                      FEATURE_LEVEL_MIN,
                                      FEATURE_LEVEL_MAX);
@@ -623,25 +625,26 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
                         r = config_notes_add(notes,
                                              LOG_ERR,
                                              NULL,
-                                             "cluster.peers has node %" PRIu64
-                                             ", which is this node: it names the others",
+                                             "cluster.peers lists node %" PRIu64
+                                             ", which is this node: list only the other nodes",
                                              nodes[i].node_id);
                 for (size_t j = 0; j < i && r >= 0; j++)
                         if (nodes[i].node_id == nodes[j].node_id)
                                 r = config_notes_add(notes,
                                                      LOG_ERR,
                                                      NULL,
-                                                     "cluster.peers has node %" PRIu64 " twice",
+                                                     "cluster.peers lists node %" PRIu64 " twice",
                                                      nodes[i].node_id);
                         else if (streq(nodes[i].address, nodes[j].address))
-                                r = config_notes_add(notes,
-                                                     LOG_ERR,
-                                                     NULL,
-                                                     "cluster.peers has %s twice, for node %" PRIu64
-                                                     " and node %" PRIu64,
-                                                     nodes[i].address,
-                                                     nodes[j].node_id,
-                                                     nodes[i].node_id);
+                                r = config_notes_add(
+                                        notes,
+                                        LOG_ERR,
+                                        NULL,
+                                        "cluster.peers lists %s twice, for node %" PRIu64
+                                        " and node %" PRIu64,
+                                        nodes[i].address,
+                                        nodes[j].node_id,
+                                        nodes[i].node_id);
         }
         config_nodes_free(nodes, n);
         return r;
@@ -665,35 +668,37 @@ int config_check(const struct config *c, struct config_notes *notes) {
                         LOG_WARNING,
                         NULL,
                         "limits.request_bytes is less than two requests of the largest "
-                        "size (16M each): while one comes in, nothing else does");
+                        "size (16M each): receiving one such request blocks other "
+                        "large requests");
         if (r >= 0 && c->broker.fetch_budget_bytes < FRAME_BYTES_MAX)
                 r = config_notes_add(notes,
                                      LOG_WARNING,
                                      NULL,
-                                     "limits.fetch_bytes is less than one answer of the largest "
-                                     "size (24M): readers of large messages wait for each other");
+                                     "limits.fetch_bytes is less than one response of the largest "
+                                     "size (24M): consumers of large messages will wait for each "
+                                     "other");
         if (r >= 0 && c->broker.checkpoint_bytes < c->broker.segment_bytes)
-                r = config_notes_add(
-                        notes,
-                        LOG_WARNING,
-                        NULL,
-                        "log.checkpoint_size is less than log.segment_size: it writes "
-                        "checkpoints more often than anything can be dropped for them");
+                r = config_notes_add(notes,
+                                     LOG_WARNING,
+                                     NULL,
+                                     "log.checkpoint_size is less than log.segment_size: "
+                                     "checkpoints will be written more often than segments can be "
+                                     "deleted");
         if (r >= 0 && c->broker.log_max_bytes > 0 &&
             c->broker.log_max_bytes < 4 * c->broker.segment_bytes)
-                r = config_notes_add(
-                        notes,
-                        LOG_WARNING,
-                        NULL,
-                        "log.max_bytes is less than four times log.segment_size: whole "
-                        "files go, and the one that is being written stays");
+                r = config_notes_add(notes,
+                                     LOG_WARNING,
+                                     NULL,
+                                     "log.max_bytes is less than four times log.segment_size: "
+                                     "retention deletes only whole segments, and never the active "
+                                     "one");
         if (r >= 0 && c->broker.log_max_bytes > 0 &&
             c->broker.log_max_bytes < c->broker.checkpoint_bytes)
                 r = config_notes_add(notes,
                                      LOG_WARNING,
                                      NULL,
-                                     "log.max_bytes is less than log.checkpoint_size: nothing goes "
-                                     "that no checkpoint has");
+                                     "log.max_bytes is less than log.checkpoint_size: retention "
+                                     "deletes only segments that a checkpoint covers");
         return r;
 }
 
@@ -764,23 +769,23 @@ static int changes_find(struct changes *changes,
                     !is_concerned(c, i, concern))
                         continue;
 
-                r = k->can_reload
-                            ? config_notes_add(notes,
-                                               LOG_INFO,
-                                               NULL,
-                                               "%s is %s now, not %s",
-                                               k->name,
-                                               after,
-                                               before)
-                            : config_notes_add(notes,
-                                               LOG_WARNING,
-                                               NULL,
-                                               "%s stays %s until a restart: it is %s now (%s)",
-                                               k->name,
-                                               before,
-                                               after,
-                                               fresh->origins[i].where ? fresh->origins[i].where
-                                                                       : "default");
+                r = k->can_reload ? config_notes_add(notes,
+                                                     LOG_INFO,
+                                                     NULL,
+                                                     "%s is now %s (was %s)",
+                                                     k->name,
+                                                     after,
+                                                     before)
+                                  : config_notes_add(
+                                            notes,
+                                            LOG_WARNING,
+                                            NULL,
+                                            "%s stays %s until a restart: the new value is %s (%s)",
+                                            k->name,
+                                            before,
+                                            after,
+                                            fresh->origins[i].where ? fresh->origins[i].where
+                                                                    : "default");
                 if (r < 0)
                         return r;
                 changes->texts[i] = TAKE_PTR(after);

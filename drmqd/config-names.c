@@ -173,12 +173,13 @@ char *config_suggest(const char *section, const char *key) {
         if (!ours)
                 ours = foreign_find(key);
         if (ours)
-                return say_key(ours, "here it is", "");
+                return say_key(ours, "the DRMQ equivalent is", "");
 
         for (size_t i = 0; i < ELEMENTSOF(preset_names); i++)
                 if (nearest_is_same(key, preset_names[i]))
                         return mem_strdup(
-                                "; there are no presets, but samples: throughput.conf and latency.conf");
+                                "; there are no presets, but see the samples: throughput.conf "
+                                "and latency.conf");
 
         k = nearest_key(name, key);
         ours = k ? k->name : part_find(key);

@@ -41,17 +41,17 @@ static const struct option_spec option_specs[] = {
         { OPTION_NODE_ID,
           "node-id",
           "N",
-          "number of the node (default: what the directory says, or 1)",
+          "node ID (default: the ID stored in the data directory, or 1)",
           false },
         { OPTION_DATA_DIR,
           "data-dir",
           "DIR",
-          "where the log is (default: /var/lib/drmq/NAME)",
+          "data directory (default: /var/lib/drmq/NAME)",
           false },
         { OPTION_PORT,
           "port",
           "N",
-          "listen on 127.0.0.1:N (default: 9092; 0 takes a free one)",
+          "listen on 127.0.0.1:N (default: 9092; 0 picks a free port)",
           false },
         { OPTION_LISTEN,
           "listen",
@@ -61,27 +61,27 @@ static const struct option_spec option_specs[] = {
         { OPTION_ADVERTISE,
           "advertise",
           "ADDRESS",
-          "where clients and other nodes find it",
+          "address that clients and other nodes connect to",
           false },
         { OPTION_PEERS,
           "peers",
           "N:ADDRESS,...",
-          "form a cluster with these other nodes, each with its number",
+          "bootstrap a cluster with these other nodes; N is the node ID",
           false },
         { OPTION_JOIN,
           "join",
           "ADDRESS,...",
-          "ask one of these to be let into its cluster",
+          "join an existing cluster through one of these nodes",
           false },
         { OPTION_SET, "set", "KEY=VALUE", "set a configuration key; may be repeated", false },
         { OPTION_CHECK_CONFIG,
           "check-config",
           NULL,
-          "say what is wrong with the configuration, and exit",
+          "check the configuration, report problems and exit",
           false },
         { OPTION_DEBUG, "debug", NULL, "log debug messages too", false },
 #ifdef DRMQ_PLANTED_BUGS
-        { OPTION_PLANT, "plant", "BUG", "switch a planted bug on: this build is for tests", false },
+        { OPTION_PLANT, "plant", "BUG", "enable a planted bug (test builds only)", false },
 #endif
         OPTIONS_COMMON,
 };
@@ -89,10 +89,11 @@ static const struct option_spec option_specs[] = {
 static const struct program program = {
         .name = "drmqd",
         .usage = "[OPTION]...",
-        .summary = "The daemon of DRMQ, a reliable message queue: one node.",
+        .summary = "Run one node of DRMQ, a reliable message queue.",
         .options = option_specs,
         .n_options = ELEMENTSOF(option_specs),
-        .footer = "drmq.conf(5) lists the keys that --set and files take.",
+        .footer = "See drmq.conf(5) for the keys that --set and configuration "
+                  "files accept.",
 };
 
 static struct config_argument *arg_arguments;
@@ -237,8 +238,8 @@ static int parse_argv(int argc, char **argv) {
                 return id;
         if (has_argument("--peers") && has_argument("--join"))
                 return options_error(&o,
-                                     "--peers and --join are both given: peers form a cluster, "
-                                     "and who joins asks to be let into one");
+                                     "--peers and --join cannot be combined: use --peers to "
+                                     "bootstrap a new cluster, or --join to join an existing one");
         if (o.n_args > 0)
                 return options_error(&o, "No arguments are expected: \"%s\"", o.args[0]);
 

@@ -19,7 +19,7 @@ static int refuse(const char *path, const char *what) {
         log_event(LOG_ERR,
                   DRMQ_MESSAGE_START_FAILED,
                   FIELDS(FIELD_FILE(path)),
-                  "Cannot take the cluster secret from %s: %s",
+                  "Cannot load the cluster secret from %s: %s",
                   path,
                   what);
         return EX_CONFIG;
@@ -40,9 +40,9 @@ static const char *check_file(int fd) {
         if (!S_ISREG(st.st_mode))
                 return "it is not a file";
         if (st.st_uid != 0 && st.st_uid != geteuid())
-                return "it belongs to somebody else than root and the user that the node runs as";
+                return "it must be owned by root or by the user that the node runs as";
         if ((st.st_mode & 077) != 0)
-                return "others than its owner may use it (chmod 600)";
+                return "it is accessible to users other than its owner (run chmod 600)";
         return NULL;
 }
 
@@ -137,9 +137,9 @@ int secret_check(const struct secret *s,
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_START_FAILED,
                           FIELDS(FIELD_PEER(names[i])),
-                          "Listening on %s, where other machines can reach it, a node of a cluster "
-                          "needs a secret: write one into a file of mode 0600, the same on all "
-                          "nodes, and name it by cluster.secret_file",
+                          "Address %s is reachable from other machines, so this cluster "
+                          "node needs a secret: put the same secret in a file with mode "
+                          "0600 on every node, and set cluster.secret_file to its path",
                           names[i]);
                 return EX_CONFIG;
         }

@@ -126,12 +126,12 @@ static void tell_status(struct shell *s) {
 
         broker_summary(s->broker, &summary);
         if (summary.is_unborn) {
-                notify_status("Waits for other nodes: it belongs to no cluster yet");
+                notify_status("Waiting for other nodes: not part of a cluster yet");
                 return;
         }
         notify_status("%sRole: %s, term: %" PRIu64 ", topics: %" PRIu64
                       ", log: %s, connections: %" PRIu64,
-                      summary.is_writable ? "" : "Damaged, takes nothing new. ",
+                      summary.is_writable ? "" : "Log corrupt, rejecting writes. ",
                       summary.role,
                       summary.term,
                       summary.n_topics,
@@ -179,8 +179,8 @@ static void tell_refused(struct shell *s) {
         log_event(LOG_WARNING,
                   DRMQ_MESSAGE_CONNECTION_REFUSED,
                   /* fields= */ NULL,
-                  "%" PRIu64 " connections were refused: there are %" PRIu64
-                  " already (limits.connections)",
+                  "%" PRIu64 " connections were rejected: the limit of %" PRIu64
+                  " is reached (limits.connections)",
                   s->n_refused,
                   s->config->broker.connections_max);
         s->n_refused = 0;
@@ -224,17 +224,18 @@ static void on_broker_ready(void *userdata) {
         log_event(LOG_INFO,
                   DRMQ_MESSAGE_STARTED,
                   NULL,
-                  "Node %s serves %" PRIu64 " topics from %s; the start read %" PRIu64 " entries",
+                  "Node %s is serving %" PRIu64 " topics from %s; startup replayed %" PRIu64
+                  " entries",
                   s->config->node_name,
                   summary.n_topics,
                   s->config->data_dir,
                   summary.n_replayed);
         if (!summary.is_writable)
-                log_event(
-                        LOG_WARNING,
-                        DRMQ_MESSAGE_CORRUPTION_FOUND,
-                        FIELDS(FIELD_FILE(s->config->data_dir)),
-                        "The end of the log is damaged: what is good is served, nothing new is taken");
+                log_event(LOG_WARNING,
+                          DRMQ_MESSAGE_CORRUPTION_FOUND,
+                          FIELDS(FIELD_FILE(s->config->data_dir)),
+                          "The end of the log is corrupt: intact data stays readable, "
+                          "but writes are rejected");
         notify_ready();
         tell_status(s);
         shell_let_early_in(s);
@@ -313,7 +314,8 @@ static void shell_reconfigure(struct shell *s) {
                 log_event(LOG_WARNING,
                           DRMQ_MESSAGE_CONFIG_PROBLEM,
                           FIELDS(FIELD_ERROR(r)),
-                          "Out of memory: what is told of the configuration is the old one");
+                          "Out of memory: the new configuration is in effect, but "
+                          "drmqctl config show still reports the old one");
                 return;
         }
         broker_set_settings(s->broker, settings, config_n_keys);
@@ -353,7 +355,7 @@ static void on_broker_settings(void *userdata) {
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_RELOAD_FAILED,
                           FIELDS(FIELD_ERROR(r)),
-                          "What the cluster sets is not followed: %s",
+                          "Cannot apply the cluster-wide settings: %s",
                           strerrordesc_np(-r));
 }
 
@@ -390,15 +392,15 @@ static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si,
                 log_event(LOG_NOTICE,
                           DRMQ_MESSAGE_RELOADED,
                           /* fields= */ NULL,
-                          "The configuration was read anew: %d %s another value now",
+                          "Configuration reloaded: %d %s changed",
                           r,
                           r == 1 ? "key has" : "keys have");
         else
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_RELOAD_FAILED,
                           FIELDS(FIELD_ERROR(r)),
-                          "The configuration was not read anew, the old one stays: %s",
-                          r == -EINVAL ? "the new one is wrong" : strerrordesc_np(-r));
+                          "Reload failed, keeping the old configuration: %s",
+                          r == -EINVAL ? "the new configuration is invalid" : strerrordesc_np(-r));
         if (s->is_ready)
                 notify_ready();
         return 0;
@@ -440,10 +442,11 @@ static const char *open_error_hint(int r, bool is_explained, bool has_peers) {
                 return is_explained ? NULL : strerrordesc_np(-r);
         case -EBADMSG:
                 if (has_peers)
-                        return "nothing was changed; started with an empty directory instead, it is "
-                               "sent all by the others";
-                return is_explained ? "nothing was changed"
-                                    : "its own records are damaged or missing; nothing was changed";
+                        return "nothing was changed; to restore the node from the other "
+                               "nodes, start it with an empty data directory";
+                return is_explained
+                               ? "nothing was changed"
+                               : "the node's metadata files are corrupt or missing; nothing was changed";
         case -EPROTONOSUPPORT:
                 return "it was written by a newer version of drmqd";
         default:
@@ -549,7 +552,7 @@ static int shell_start(struct shell *s) {
         /* First of all: what is said to have been passed, and was not, might be ours later. */
         r = passed_fds_take(&s->passed, &s->n_passed);
         if (r < 0)
-                return start_failed(r, "Cannot take the sockets that were passed");
+                return start_failed(r, "Cannot use the sockets passed by the service manager");
 
         r = secret_read(s->config, getenv("CREDENTIALS_DIRECTORY"), &s->secret);
         if (r != EX_OK)
@@ -573,7 +576,7 @@ static int shell_start(struct shell *s) {
         if (r >= 0)
                 r = io_loop_new(s->event, NULL, &s->loop);
         if (r < 0)
-                return start_failed(r, "Cannot make an event loop");
+                return start_failed(r, "Cannot create the event loop");
 
         s->status_timer = (struct io_timer){ .on_timer = on_status_timer, .userdata = s };
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };

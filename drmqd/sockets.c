@@ -72,13 +72,13 @@ static void refuse_passed(const struct passed_fd *fd, int error) {
         log_event(LOG_WARNING,
                   DRMQ_MESSAGE_SOCKET_REFUSED,
                   FIELDS(FIELD_ERROR(error)),
-                  "Descriptor %d (%s) was passed and is closed: %s",
+                  "Closing passed file descriptor %d (%s): %s",
                   fd->fd,
                   fd->name,
-                  error == -ENOTSOCK       ? "it is no socket"
-                  : error == -EPROTOTYPE   ? "it is not a stream socket that listens"
+                  error == -ENOTSOCK       ? "it is not a socket"
+                  : error == -EPROTOTYPE   ? "it is not a listening stream socket"
                   : error == -EAFNOSUPPORT ? "it is neither TCP nor a Unix socket"
-                  : error == -E2BIG        ? "there are too many"
+                  : error == -E2BIG        ? "too many descriptors were passed"
                                            : strerrordesc_np(-error));
         if (name_is_stored(fd->name))
                 notify_unstore(fd->name);
@@ -175,7 +175,10 @@ static int listen_failed(const struct address *a, int error) {
                   "Cannot listen on %s: %s%s",
                   name ? name : "an address",
                   error == -ENXIO ? "unknown host name" : strerrordesc_np(-error),
-                  error == -EADDRINUSE ? "; another process does (--port takes another one)" : "");
+                  error == -EADDRINUSE
+                          ? "; another process is listening there (use --port to choose "
+                            "another port)"
+                          : "");
         return error == -EACCES || error == -EPERM ? EX_NOPERM
                : error == -ENOMEM                  ? EX_OSERR
                                                    : EX_UNAVAILABLE;
@@ -195,7 +198,8 @@ static int open_configured(struct opening *o) {
 
         for (size_t k = 0; k < c->n_listen; k++) {
                 const struct address *a = c->listen + k;
-                const char *how = o->is_ours[k] ? " as before" : ", as it was passed";
+                const char *how = o->is_ours[k] ? " (kept from the previous run)"
+                                                : " (passed by the service manager)";
 
                 if (!o->configured[k]) {
                         r = listener_new(o->loop, a, o->on_accept, o->userdata, &o->configured[k]);
@@ -251,17 +255,17 @@ static void open_by_name(struct opening *o) {
         if (r >= 0)
                 add(o->out, l, "");
         else if (r == -EADDRINUSE)
-                log_event(
-                        LOG_WARNING,
-                        DRMQ_MESSAGE_LISTEN_SKIPPED,
-                        FIELDS(FIELD_PEER(a.path), FIELD_ERROR(r)),
-                        "Another daemon listens on %s: this one has no socket (--node gives it a name of its own)",
-                        a.path);
+                log_event(LOG_WARNING,
+                          DRMQ_MESSAGE_LISTEN_SKIPPED,
+                          FIELDS(FIELD_PEER(a.path), FIELD_ERROR(r)),
+                          "Another daemon is listening on %s, so this node has no Unix "
+                          "socket (use --node to give it a different name)",
+                          a.path);
         else
                 log_event(LOG_WARNING,
                           DRMQ_MESSAGE_LISTEN_SKIPPED,
                           FIELDS(FIELD_PEER(a.path), FIELD_ERROR(r)),
-                          "Cannot listen on %s, going on without: %s",
+                          "Cannot listen on %s, continuing without this socket: %s",
                           a.path,
                           strerrordesc_np(-r));
         address_done(&a);
@@ -273,7 +277,7 @@ static int out_of_memory(void) {
         log_event(LOG_ERR,
                   DRMQ_MESSAGE_START_FAILED,
                   FIELDS(FIELD_ERROR(ENOMEM)),
-                  "Out of memory for the sockets");
+                  "Out of memory while opening sockets");
         return EX_OSERR;
 }
 
@@ -321,7 +325,7 @@ static int open_all(struct opening *o) {
         if (r != EX_OK)
                 return r;
         while (o->passed.n > 0)
-                add(o->out, passed_remove(&o->passed, 0), ", as it was passed");
+                add(o->out, passed_remove(&o->passed, 0), " (passed by the service manager)");
         open_by_name(o);
 
         if (set_advertise(o->config, o->out) < 0)
@@ -384,8 +388,8 @@ int sockets_check_advertised(const struct config *c) {
         log_event(LOG_ERR,
                   DRMQ_MESSAGE_START_FAILED,
                   FIELDS(FIELD_PEER(name)),
-                  "Nobody can connect to %s: a node of a cluster that listens there gives its own "
-                  "address by node.advertise",
+                  "Cannot advertise the wildcard address %s to the cluster: set "
+                  "node.advertise to an address that other nodes can connect to",
                   name);
         return EX_CONFIG;
 }
