@@ -161,24 +161,24 @@ static void report_traffic(struct report *r) {
         report_family(
                 r,
                 "drmq_messages_produced_total",
-                "Messages that were committed, each once. Without labels: of partitions past metrics.partitions.",
+                "Messages committed, not counting duplicates. The series without labels sums the partitions beyond metrics.partitions.",
                 offsetof(struct traffic, n_produced));
         report_family(r,
                       "drmq_bytes_produced_total",
-                      "Bytes of the batches that were committed.",
+                      "Bytes in committed batches.",
                       offsetof(struct traffic, produced_bytes));
         report_family(r,
                       "drmq_messages_consumed_total",
-                      "Messages that were sent to readers, in whole batches.",
+                      "Messages sent to consumers, counted in whole batches.",
                       offsetof(struct traffic, n_consumed));
         report_family(r,
                       "drmq_bytes_consumed_total",
-                      "Bytes of the batches that were sent to readers.",
+                      "Bytes in batches sent to consumers.",
                       offsetof(struct traffic, consumed_bytes));
         single(r,
                "drmq_duplicate_batches_total",
                COUNTER,
-               "Batches that were sent again and were there already.",
+               "Resent batches that were already in the log.",
                m->n_duplicates);
 }
 
@@ -187,7 +187,7 @@ static void report_traffic(struct report *r) {
 static void report_requests(struct report *r) {
         const struct metrics *m = &r->broker->metrics;
 
-        exposition_family(&r->e, "drmq_requests_total", COUNTER, "Requests, by type.");
+        exposition_family(&r->e, "drmq_requests_total", COUNTER, "Requests received, by type.");
         for (size_t i = 0; i < _FRAME_TYPE_MAX; i++)
                 if (request_names[i])
                         exposition_number(&r->e,
@@ -196,7 +196,7 @@ static void report_requests(struct report *r) {
                                           m->n_requests[i]);
 
         exposition_family(
-                &r->e, "drmq_errors_total", COUNTER, "Errors that clients were told, by code.");
+                &r->e, "drmq_errors_total", COUNTER, "Errors returned to clients, by code.");
         for (uint32_t i = DRMQ_ERROR_NONE + 1; i < _DRMQ_ERROR_MAX; i++)
                 if (i != DRMQ_ERROR_DUPLICATE)
                         exposition_number(&r->e,
@@ -207,18 +207,19 @@ static void report_requests(struct report *r) {
         single(r,
                "drmq_http_requests_total",
                COUNTER,
-               "HTTP requests that were answered, this one included.",
+               "HTTP requests served, including this one.",
                m->n_http_requests);
-        exposition_family(&r->e,
-                          "drmq_produce_seconds",
-                          HISTOGRAM,
-                          "From a whole produce request to its answer, the sync included.");
+        exposition_family(
+                &r->e,
+                "drmq_produce_seconds",
+                HISTOGRAM,
+                "Time from receiving a complete produce request to its response, including the sync.");
         exposition_histogram(&r->e, NULL, 0, &m->produce_usec);
         exposition_family(
                 &r->e,
                 "drmq_fetch_seconds",
                 HISTOGRAM,
-                "From a whole fetch request to its answer, without its wait for messages.");
+                "Time from receiving a complete fetch request to its response, excluding the wait for messages.");
         exposition_histogram(&r->e, NULL, 0, &m->fetch_usec);
 }
 
@@ -227,26 +228,24 @@ static void report_requests(struct report *r) {
 static void report_connections(struct report *r) {
         const struct metrics *m = &r->broker->metrics;
 
-        single(r, "drmq_connections", GAUGE, "Connections that are open.", r->broker->n_conns);
+        single(r, "drmq_connections", GAUGE, "Open connections.", r->broker->n_conns);
         single(r,
                "drmq_connections_limit",
                GAUGE,
-               "Connections that there may be (limits.connections).",
+               "Maximum number of connections (limits.connections).",
                r->broker->connections_max);
         single(r,
                "drmq_connections_accepted_total",
                COUNTER,
-               "Connections that were let in.",
+               "Connections accepted.",
                m->n_accepted);
         single(r,
                "drmq_connections_refused_total",
                COUNTER,
-               "Connections that were refused: too many, or the node did not serve.",
+               "Connections rejected because the limit was reached or the node was not serving.",
                m->n_refused);
-        exposition_family(&r->e,
-                          "drmq_connections_ended_total",
-                          COUNTER,
-                          "Connections that ended, by cause.");
+        exposition_family(
+                &r->e, "drmq_connections_ended_total", COUNTER, "Connections closed, by cause.");
         for (unsigned i = 0; i < _CONN_END_MAX; i++)
                 exposition_number(
                         &r->e, &(struct label){ "cause", conn_end_name(i) }, 1, m->n_ended[i]);
@@ -265,42 +264,44 @@ static void report_budget(struct report *r,
 static void report_budgets(struct report *r) {
         const struct broker *b = r->broker;
 
-        report_budget(r,
-                      "drmq_requests_used_bytes",
-                      "drmq_requests_limit_bytes",
-                      "Requests that are being received or not yet answered, but small ones.",
-                      "What they may take (limits.request_bytes).",
-                      &b->requests);
-        report_budget(r,
-                      "drmq_small_requests_used_bytes",
-                      "drmq_small_requests_limit_bytes",
-                      "Small requests that are not yet answered.",
-                      "What they may take: an eighth of limits.request_bytes, beside it.",
-                      &b->small_requests);
+        report_budget(
+                r,
+                "drmq_requests_used_bytes",
+                "drmq_requests_limit_bytes",
+                "Memory used by requests being received or processed, excluding small requests.",
+                "Memory limit for requests being received or processed (limits.request_bytes).",
+                &b->requests);
+        report_budget(
+                r,
+                "drmq_small_requests_used_bytes",
+                "drmq_small_requests_limit_bytes",
+                "Memory used by small requests being processed.",
+                "Additional memory limit for small requests (one eighth of limits.request_bytes).",
+                &b->small_requests);
         report_budget(
                 r,
                 "drmq_partial_requests_used_bytes",
                 "drmq_partial_requests_limit_bytes",
-                "Buffers that hold a part of a small request.",
-                "Past this they shrink to what they hold.",
+                "Memory used by buffers that hold partly received small requests.",
+                "Total size above which buffers of partly received requests shrink to fit their contents.",
                 &(struct budget){ .used_bytes = b->held_bytes, .limit_bytes = HELD_BYTES_MAX });
         report_budget(r,
                       "drmq_answers_used_bytes",
                       "drmq_answers_limit_bytes",
-                      "Answers that wait to be sent, without what fetches brought.",
-                      "What they may take (limits.answer_bytes).",
+                      "Memory used by unsent responses, excluding fetched messages.",
+                      "Memory limit for unsent responses (limits.answer_bytes).",
                       &b->answers);
         report_budget(r,
                       "drmq_polls_used_bytes",
                       "drmq_polls_limit_bytes",
-                      "Fetches that wait for messages.",
-                      "What they may take (limits.poll_bytes).",
+                      "Memory used by fetches that are waiting for messages.",
+                      "Memory limit for fetches that are waiting for messages (limits.poll_bytes).",
                       &b->polls);
         report_budget(r,
                       "drmq_fetches_used_bytes",
                       "drmq_fetches_limit_bytes",
-                      "What fetches brought and is being read or sent.",
-                      "What it may take (limits.fetch_bytes).",
+                      "Memory used by fetched messages that are being read or sent.",
+                      "Memory limit for fetched messages (limits.fetch_bytes).",
                       &b->fetches);
 }
 
@@ -317,37 +318,37 @@ static void report_per_connection(struct report *r) {
         single(r,
                "drmq_connection_requests",
                GAUGE,
-               "Requests under way of the connection that has the most.",
+               "Highest number of in-flight requests on any one connection.",
                n_requests);
         single(r,
                "drmq_connection_requests_limit",
                GAUGE,
-               "How many there may be, before it is not read (limits.requests).",
+               "Number of in-flight requests at which the node stops reading from a connection (limits.requests).",
                b->requests_per_connection);
         single(r,
                "drmq_connection_output_used_bytes",
                GAUGE,
-               "Answers that wait to be sent, of the connection that has the most.",
+               "Largest amount of unsent response data on any one connection.",
                n_bytes);
         single(r,
                "drmq_connection_output_limit_bytes",
                GAUGE,
-               "What they may be, before it is not read (limits.output_bytes).",
+               "Amount of unsent response data at which the node stops reading from a connection (limits.output_bytes).",
                b->connection_out_bytes);
         single(r,
                "drmq_batch_limit_bytes",
                GAUGE,
-               "The largest batch that is taken (limits.batch_size).",
+               "Maximum batch size (limits.batch_size).",
                b->batch_bytes_max);
         exposition_family(&r->e,
                           "drmq_poll_limit_seconds",
                           GAUGE,
-                          "How long a fetch may wait for messages (limits.poll_time).");
+                          "Maximum time that a fetch waits for messages (limits.poll_time).");
         exposition_seconds(&r->e, NULL, 0, b->poll_usec_max);
         exposition_family(&r->e,
                           "drmq_idle_limit_seconds",
                           GAUGE,
-                          "How long a connection may make no progress (limits.idle).");
+                          "Timeout for a connection that makes no progress (limits.idle).");
         exposition_seconds(&r->e, NULL, 0, b->idle_usec);
 }
 
@@ -372,7 +373,7 @@ static void report_raft(struct report *r) {
                 &r->e,
                 "drmq_raft_state",
                 GAUGE,
-                "1 for the role that the node has in the shard's Raft group, 0 for the others.");
+                "1 for this node's current role in the shard's Raft group, 0 for the other roles.");
         for (size_t i = 0; i < r->n_shards; i++) {
                 const struct raft *raft = r->broker->shards[i]->raft;
 
@@ -389,37 +390,37 @@ static void report_raft(struct report *r) {
         PER_SHARD(r,
                   "drmq_raft_term",
                   GAUGE,
-                  "Term of the shard's Raft group.",
+                  "Current term of the shard's Raft group.",
                   s->raft ? raft_term(s->raft) : shard_log_term(s->log));
         PER_SHARD(r,
                   "drmq_raft_leader",
                   GAUGE,
-                  "Id of the node that leads the shard, 0: none.",
+                  "Node ID of the shard's leader, or 0 if there is none.",
                   s->raft ? raft_leader(s->raft) : 0);
         PER_SHARD(r,
                   "drmq_raft_first_index",
                   GAUGE,
-                  "First entry of the log.",
+                  "Index of the first log entry.",
                   shard_log_first_index(s->log));
         PER_SHARD(r,
                   "drmq_raft_last_index",
                   GAUGE,
-                  "Last entry of the log, perhaps not yet on disk.",
+                  "Index of the last log entry, which may not be on disk yet.",
                   shard_log_last_index(s->log));
         PER_SHARD(r,
                   "drmq_raft_durable_index",
                   GAUGE,
-                  "Last entry that is synced.",
+                  "Index of the last entry synced to disk.",
                   shard_log_durable_index(s->log));
         PER_SHARD(r,
                   "drmq_raft_commit_index",
                   GAUGE,
-                  "Last entry that is committed.",
+                  "Index of the last committed entry.",
                   shard_log_commit_index(s->log));
         PER_SHARD(r,
                   "drmq_raft_applied_index",
                   GAUGE,
-                  "Last entry that is applied.",
+                  "Index of the last applied entry.",
                   s->state->index);
 }
 
@@ -427,62 +428,72 @@ static void report_logs(struct report *r) {
         PER_SHARD(r,
                   "drmq_shard_writable",
                   GAUGE,
-                  "Whether the shard takes entries.",
+                  "1 if the shard accepts writes on this node, otherwise 0.",
                   shard_is_writable(s) && !log->is_below_reserve && !shard_lacks_room(s));
-        PER_SHARD(r, "drmq_log_size_bytes", GAUGE, "Size of the log's files.", log->n_bytes);
-        PER_SHARD(r, "drmq_log_segments", GAUGE, "Files of the log.", log->n_segments);
+        PER_SHARD(r,
+                  "drmq_log_size_bytes",
+                  GAUGE,
+                  "Total size of the log's segment files.",
+                  log->n_bytes);
+        PER_SHARD(r,
+                  "drmq_log_segments",
+                  GAUGE,
+                  "Number of segment files in the log.",
+                  log->n_segments);
         PER_SHARD(r,
                   "drmq_log_written_bytes_total",
                   COUNTER,
-                  "Bytes of group writes.",
+                  "Bytes written in group commits.",
                   log->bytes_since_open);
         PER_SHARD(r,
                   "drmq_log_written_entries_total",
                   COUNTER,
-                  "Entries in group writes.",
+                  "Entries written in group commits.",
                   log->n_group_entries);
-        PER_SHARD(r, "drmq_log_group_writes_total", COUNTER, "Group writes.", log->n_groups);
-        PER_SHARD(r, "drmq_log_syncs_total", COUNTER, "Syncs of group writes.", log->n_syncs);
+        PER_SHARD(
+                r, "drmq_log_group_writes_total", COUNTER, "Group commits written.", log->n_groups);
+        PER_SHARD(r, "drmq_log_syncs_total", COUNTER, "Disk syncs of group commits.", log->n_syncs);
         PER_SHARD(r,
                   "drmq_log_append_used_bytes",
                   GAUGE,
-                  "Entries that wait for the log writer.",
+                  "Memory used by entries waiting to be written to the log.",
                   log->pending_bytes);
-        PER_SHARD(r,
-                  "drmq_log_append_limit_bytes",
-                  GAUGE,
-                  "What they may take (limits.append_bytes).",
-                  log->append_budget_bytes);
+        PER_SHARD(
+                r,
+                "drmq_log_append_limit_bytes",
+                GAUGE,
+                "Memory limit for entries waiting to be written to the log (limits.append_bytes).",
+                log->append_budget_bytes);
         PER_SHARD(r,
                   "drmq_log_unsynced_bytes",
                   GAUGE,
-                  "Group writes that are written and not yet synced.",
+                  "Bytes written to the log but not yet synced (see log.sync).",
                   log->unsynced_bytes);
         PER_SHARD(r,
                   "drmq_log_reserve_bytes",
                   GAUGE,
-                  "Free space of the file system that messages do not take.",
+                  "Free disk space that messages may not use (log.reserve).",
                   log->reserve_bytes);
         PER_SHARD(r,
                   "drmq_log_disk_full",
                   GAUGE,
-                  "Whether new messages are refused for want of space.",
+                  "1 if new messages are rejected for lack of disk space, otherwise 0.",
                   log->is_below_reserve);
         PER_SHARD(r,
                   "drmq_log_damaged_regions",
                   GAUGE,
-                  "Damage that the start found, kept and never served.",
+                  "Corrupt log regions found at startup, which are kept but never served.",
                   s->report.n_damaged_regions);
         PER_SHARD(r,
                   "drmq_log_replayed_entries",
                   GAUGE,
-                  "Entries that the start read.",
+                  "Log entries replayed at startup.",
                   s->n_replayed);
 
         exposition_family(&r->e,
                           "drmq_fsync_seconds",
                           HISTOGRAM,
-                          "A group write, from its start until it is synced.");
+                          "Time from the start of a group commit until it is synced.");
         for (size_t i = 0; i < r->n_shards; i++)
                 exposition_histogram(&r->e, r->shard + i, 1, &r->logs[i].sync_usec);
 }
@@ -491,27 +502,28 @@ static void report_states(struct report *r) {
         PER_SHARD(r,
                   "drmq_producers",
                   GAUGE,
-                  "Producers whose sequences are known.",
+                  "Producers whose sequence numbers are tracked.",
                   s->state->producers.n_nodes);
-        PER_SHARD(r,
-                  "drmq_producers_limit",
-                  GAUGE,
-                  "How many may be, before the longest silent are forgotten.",
-                  s->state->n_producers_max);
+        PER_SHARD(
+                r,
+                "drmq_producers_limit",
+                GAUGE,
+                "Maximum number of tracked producers. Above it, those idle for the longest time are forgotten.",
+                s->state->n_producers_max);
         PER_SHARD(r,
                   "drmq_positions",
                   GAUGE,
-                  "Positions that groups committed.",
+                  "Number of committed offsets stored for consumer groups.",
                   s->state->positions.n_nodes);
         single(r,
                "drmq_positions_limit",
                GAUGE,
-               "How many may be, of one shard (limits.positions).",
+               "Maximum number of committed offsets per shard (limits.positions).",
                r->broker->positions_max);
         PER_SHARD(r,
                   "drmq_checkpoint_index",
                   GAUGE,
-                  "Entry of the newest checkpoint, 0: there is none.",
+                  "Log index of the latest checkpoint, or 0 if there is none.",
                   s->checkpoint_index);
         PER_SHARD(r,
                   "drmq_checkpoint_failures_total",
@@ -521,18 +533,19 @@ static void report_states(struct report *r) {
         PER_SHARD(r,
                   "drmq_checkpoint_mismatches_total",
                   COUNTER,
-                  "Checkpoints that differed from another replica's of the same index.",
+                  "Checkpoints that differed from another replica's checkpoint at the same index.",
                   s->n_checkpoint_mismatches);
         PER_SHARD(r,
                   "drmq_checkpoint_running",
                   GAUGE,
-                  "Whether a checkpoint is being written.",
+                  "1 if a checkpoint is being written, otherwise 0.",
                   s->checkpoint_job != NULL);
 
-        exposition_family(&r->e,
-                          "drmq_checkpoint_seconds",
-                          HISTOGRAM,
-                          "Checkpoints that were written, from the mark's commit on.");
+        exposition_family(
+                &r->e,
+                "drmq_checkpoint_seconds",
+                HISTOGRAM,
+                "Time to write a checkpoint, measured from the commit of its marker entry.");
         for (size_t i = 0; i < r->n_shards; i++)
                 exposition_histogram(
                         &r->e, r->shard + i, 1, &r->broker->shards[i]->checkpoint_usec);
@@ -560,59 +573,62 @@ static void report_node(struct report *r) {
         (void) io_space(
                 b->io, datadir_path(b->datadir), &free_bytes, &total_bytes); /* 0: unknown */
 
-        exposition_family(&r->e, "drmq_build_info", GAUGE, "1, with the version.");
+        exposition_family(
+                &r->e, "drmq_build_info", GAUGE, "Always 1. The label holds the version.");
         exposition_number(&r->e, &build, 1, 1);
-        exposition_family(&r->e, "drmq_node_info", GAUGE, "1, with who the node is.");
+        exposition_family(
+                &r->e, "drmq_node_info", GAUGE, "Always 1. The labels identify the node.");
         exposition_number(&r->e, node, ELEMENTSOF(node), 1);
         exposition_family(&r->e,
                           "drmq_sync_info",
                           GAUGE,
-                          "1, with how what is acknowledged was synced (log.sync).");
+                          "Always 1. The label holds the sync mode (log.sync).");
         exposition_number(&r->e, &sync, 1, 1);
         single(r,
                "drmq_healthy",
                GAUGE,
-               "Whether /health answers 200.",
+               "1 if /health returns 200, otherwise 0.",
                broker_health(b, why, sizeof(why)));
-        exposition_family(&r->e, "drmq_uptime_seconds", GAUGE, "Since the process began.");
+        exposition_family(&r->e, "drmq_uptime_seconds", GAUGE, "Time since the process started.");
         exposition_seconds(&r->e, NULL, 0, usec_sub(io_now(b->io), b->started_usec));
-        exposition_family(&r->e,
-                          "drmq_ready_seconds",
-                          GAUGE,
-                          "From the beginning of the process until it served, 0: it has not yet.");
+        exposition_family(
+                &r->e,
+                "drmq_ready_seconds",
+                GAUGE,
+                "Time from process start until the node began serving, or 0 if it is not serving yet.");
         exposition_seconds(&r->e, NULL, 0, usec_sub(b->ready_usec, b->started_usec));
-        single(r, "drmq_topics", GAUGE, "Topics.", metadata->topics.n_nodes);
+        single(r, "drmq_topics", GAUGE, "Number of topics.", metadata->topics.n_nodes);
         single(r,
                "drmq_partitions",
                GAUGE,
-               "Partitions of all topics.",
+               "Number of partitions across all topics.",
                metadata->topic_partitions.n_nodes);
         single(r,
                "drmq_partitions_limit",
                GAUGE,
-               "How many there may be (limits.partitions).",
+               "Maximum number of partitions (limits.partitions).",
                b->partitions_max);
         single(r,
                "drmq_disk_free_bytes",
                GAUGE,
-               "Free on the file system of the data, 0: unknown.",
+               "Free space on the data directory's file system, or 0 if unknown.",
                free_bytes);
         single(r,
                "drmq_disk_total_bytes",
                GAUGE,
-               "Size of the file system of the data, 0: unknown.",
+               "Size of the data directory's file system, or 0 if unknown.",
                total_bytes);
         n_snapshots = snapshots_held(b, &snapshot_bytes);
-        single(r, "drmq_snapshots", GAUGE, "Snapshots that are held.", n_snapshots);
+        single(r, "drmq_snapshots", GAUGE, "Snapshots held by the node.", n_snapshots);
         single(r,
                "drmq_snapshots_limit",
                GAUGE,
-               "How many may be (limits.snapshots).",
+               "Maximum number of snapshots (limits.snapshots).",
                b->snapshots_max);
         single(r,
                "drmq_snapshot_bytes",
                GAUGE,
-               "Held for snapshots alone: the log has dropped it.",
+               "Disk space used by files that the log has deleted but snapshots still hold.",
                snapshot_bytes);
 }
 
@@ -625,23 +641,23 @@ static void report_process(struct report *r) {
         single(r,
                "drmq_memory_allocated_bytes",
                GAUGE,
-               "What the node has allocated itself.",
+               "Memory allocated by the node's own code.",
                mem_bytes());
         single(r,
                "drmq_process_resident_memory_bytes",
                GAUGE,
-               "Memory of the process.",
+               "Resident memory of the process.",
                u.resident_bytes);
         exposition_family(&r->e,
                           "drmq_process_cpu_seconds_total",
                           COUNTER,
-                          "Processor time of the process, user and system.");
+                          "User and system CPU time used by the process.");
         exposition_seconds(&r->e, NULL, 0, u.cpu_usec);
-        single(r, "drmq_process_open_files", GAUGE, "Descriptors in use.", u.n_files);
+        single(r, "drmq_process_open_files", GAUGE, "Open file descriptors.", u.n_files);
         single(r,
                "drmq_process_files_limit",
                GAUGE,
-               "Descriptors that there may be.",
+               "Maximum number of open file descriptors.",
                u.n_files_max);
 }
 
@@ -719,7 +735,7 @@ void handle_metrics(struct request *r) {
         if (k < 0)
                 request_fail(r,
                              drmq_error_from_errno(k),
-                             "There is no report: %s",
+                             "Cannot generate the metrics: %s",
                              drmq_error_text(drmq_error_from_errno(k)));
         else {
                 answer.text = (char *) w.data;
@@ -737,18 +753,17 @@ static const char *shard_trouble(const struct shard *s) {
         if (s->has_failed)
                 return "has failed";
         if (!s->raft)
-                return "takes no messages: its end is damaged";
+                return "rejects writes: the end of its log is corrupt";
         if (raft_leader(s->raft) == 0 ||
             (raft_role(s->raft) == RAFT_LEADER && !shard_is_writable(s)))
                 return "has no leader";
         shard_log_stats(s->log, &stats);
         if (shard_lacks_room(s))
-                return "takes no messages: the disks of too many other nodes are nearly full";
+                return "rejects writes: the disks of too many other nodes are nearly full";
         if (stats.is_short_of_space)
-                return "takes no messages: the disk is full";
-        return stats.is_below_reserve
-                       ? "takes no messages: no more than the reserve of disk space is free"
-                       : NULL;
+                return "rejects writes: the disk is full";
+        return stats.is_below_reserve ? "rejects writes: free disk space is down to the reserve"
+                                      : NULL;
 }
 
 bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
@@ -780,7 +795,7 @@ bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
                 if (b->shards[i]->report.n_damaged_regions > 0) {
                         (void) snprintf(dest,
                                         n_dest,
-                                        "ok, but shard %" PRIu64 " has damaged regions",
+                                        "ok, but shard %" PRIu64 " has corrupt regions",
                                         b->shards[i]->number);
                         return true;
                 }
