@@ -6,7 +6,7 @@
 set -eu
 
 if [ "$(id -u)" -ne 0 ]; then
-        echo "Not root: as root, ldconfig makes libdrmq known; the units need systemd-sysusers and systemd-tmpfiles." >&2
+        echo "Not root, skipping system setup. As root, run ldconfig for libdrmq, and systemd-sysusers and systemd-tmpfiles for the units." >&2
         exit 0
 fi
 
