@@ -239,7 +239,7 @@ static struct output *group_member_rows(const struct drmq_group_info *infos, siz
                 { "WINDOW", "window", OUTPUT_NUMBER },
                 { "LEASED", "leased", OUTPUT_NUMBER },
                 { "OLDEST", "oldest_offset", OUTPUT_NUMBER },
-                { "SINCE", "oldest_usec", OUTPUT_DURATION },
+                { "HELD FOR", "oldest_usec", OUTPUT_DURATION },
         };
         struct output *o;
 
@@ -326,21 +326,21 @@ int groups_describe(char **args, size_t n_args, void *userdata) {
                 { "Kind", "kind", OUTPUT_TEXT },
                 { "Members", "members", OUTPUT_NUMBER },
                 { "Lag", "lag", OUTPUT_NUMBER },
-                { "In flight", "leased", OUTPUT_NUMBER },
-                { "Given back", "waiting", OUTPUT_NUMBER },
+                { "In flight", "leased", OUTPUT_NUMBER, "Leased" },
+                { "Given back", "waiting", OUTPUT_NUMBER, "Awaiting redelivery" },
                 { "Delayed", "delayed", OUTPUT_NUMBER },
                 { "Acknowledged", "acknowledged", OUTPUT_NUMBER },
                 { "Redelivered", "redelivered", OUTPUT_NUMBER },
                 { "Dead letters", "dead", OUTPUT_NUMBER },
                 { "Expired", "expired", OUTPUT_NUMBER },
-                { "Lost", "lost", OUTPUT_NUMBER },
-                { "Dying", "dying", OUTPUT_NUMBER },
-                { "Held up by", "why_dying", OUTPUT_TEXT },
+                { "Lost", "lost", OUTPUT_NUMBER, "Lost to retention" },
+                { "Dying", "dying", OUTPUT_NUMBER, "Pending dead letters" },
+                { "Held up by", "why_dying", OUTPUT_TEXT, "Dead-letter error" },
                 { "Paused", "paused", OUTPUT_TEXT },
-                { "Lease", "lease_usec", OUTPUT_DURATION },
-                { "Tries", "tries", OUTPUT_NUMBER },
-                { "Back-off", "backoff_min_usec", OUTPUT_DURATION },
-                { "Up to", "backoff_max_usec", OUTPUT_DURATION },
+                { "Lease", "lease_usec", OUTPUT_DURATION, "Lease timeout" },
+                { "Tries", "tries", OUTPUT_NUMBER, "Max attempts" },
+                { "Back-off", "backoff_min_usec", OUTPUT_DURATION, "Min back-off" },
+                { "Up to", "backoff_max_usec", OUTPUT_DURATION, "Max back-off" },
                 { "Partitions", "partitions", OUTPUT_LIST },
                 { "Members", "member_list", OUTPUT_LIST },
                 { "Positions", "positions", OUTPUT_LIST }, /* of topics that it reads alone */
@@ -544,11 +544,11 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 { "Partition", "partition", OUTPUT_NUMBER },
                 { "Offset", "offset", OUTPUT_NUMBER },
                 { "State", "state", OUTPUT_TEXT },
-                { "Meaning", "text", OUTPUT_TEXT },
+                { "Meaning", "text", OUTPUT_TEXT, "Description" },
                 { "Deliveries", "deliveries", OUTPUT_NUMBER },
                 { "Failures", "failures", OUTPUT_NUMBER },
                 { "Member", "member_name", OUTPUT_TEXT },
-                { "For", "left_usec", OUTPUT_DURATION },
+                { "For", "left_usec", OUTPUT_DURATION, "Time left" },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;

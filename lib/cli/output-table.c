@@ -84,9 +84,13 @@ put_padded(struct writer *w, const char *s, size_t width, enum output_kind kind,
                 put_blanks(w, n_blanks);
 }
 
+static const char *column_label(const struct output_column *k) {
+        return k->label ?: k->title;
+}
+
 static size_t column_width(const struct output *o, size_t column) {
         const struct output_column *k = &o->columns[column];
-        size_t width = strlen(k->title);
+        size_t width = strlen(column_label(k));
         char text[FORMAT_MAX];
 
         for (size_t i = 0; i < output_n_rows(o); i++)
@@ -116,7 +120,8 @@ static void write_rows(const struct output *o, struct writer *w) {
                 if (!o->columns[j].title)
                         continue;
                 widths[j] = column_width(o, j);
-                put_padded(w, o->columns[j].title, widths[j], o->columns[j].kind, j == last);
+                put_padded(
+                        w, column_label(&o->columns[j]), widths[j], o->columns[j].kind, j == last);
                 writer_put_string(w, j == last ? "\n" : GAP);
         }
 
@@ -142,7 +147,7 @@ static void write_record(const struct output *o, struct writer *w, bool is_for_p
 
         for (size_t j = 0; j < o->n_columns; j++)
                 if (o->columns[j].title && o->columns[j].kind != OUTPUT_LIST)
-                        width = MAX(width, strlen(o->columns[j].title));
+                        width = MAX(width, strlen(column_label(&o->columns[j])));
 
         for (size_t j = 0; j < o->n_columns; j++) {
                 const struct output_column *k = &o->columns[j];
@@ -159,8 +164,8 @@ static void write_record(const struct output *o, struct writer *w, bool is_for_p
                         continue;
                 }
                 if (is_for_people)
-                        put_blanks(w, width - strlen(k->title));
-                writer_put_string(w, k->title);
+                        put_blanks(w, width - strlen(column_label(k)));
+                writer_put_string(w, is_for_people ? column_label(k) : k->title);
                 writer_put_string(w, is_for_people ? ": " : "\t");
                 put_text(w, cell_text(c, k->kind, is_for_people, text));
                 writer_put_byte(w, '\n');

@@ -37,11 +37,17 @@ enum output_kind {
         OUTPUT_LIST,     /* in a record only, after all else */
 };
 
+/* In a pipe, the title of a record's column is printed as the key of its line. Scripts match that key, so
+ * it must never change. To reword what people read, set the label. */
 struct output_column {
         const char *title; /* NULL: only in JSON */
         const char *name;  /* of the JSON member; never changes */
         enum output_kind kind;
+        const char *label; /* replaces the title on a terminal and with --table; optional */
 };
+
+/* Column tables are initialized by position, and most of them omit the label. */
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers"
 
 enum output_shape {
         OUTPUT_ROWS,
