@@ -303,7 +303,10 @@ static int parse_backoff(const struct options *o, const char *value) {
 
 static int parse_topic(const struct options *o, const char *value, const char **ret) {
         if (!topic_name_is_valid(value))
-                return options_error(o, "Option --to: '%s' is not a valid topic name", value);
+                return options_error(
+                        o,
+                        "Option --to: '%.249s' is not a valid topic name: " TOPIC_NAME_RULE,
+                        value);
         *ret = value;
         return 0;
 }
@@ -313,7 +316,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         case 'g':
                 if (!group_name_is_valid(value))
                         return options_error(
-                                o, "Option -g/--group: '%s' is not a valid group name", value);
+                                o,
+                                "Option -g/--group: '%.249s' is not a valid group name: " GROUP_NAME_RULE,
+                                value);
                 arg_group = value;
                 return 0;
         case ARG_SINGLE:
@@ -488,7 +493,8 @@ static int check_topic(const struct options *o, const char *topic) {
         if (topic_is_pattern(topic) && topic_pattern_is_valid(topic))
                 return options_error(o, "Topic pattern '%s' needs -g, without --single", topic);
         if (!topic_name_is_valid(topic))
-                return options_error(o, "'%s' is not a valid topic name", topic);
+                return options_error(
+                        o, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, topic);
         if (arg_share.worker.to && streq(topic, arg_share.worker.to))
                 return options_error(
                         o,

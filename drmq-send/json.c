@@ -197,7 +197,7 @@ static int read_object(struct json_message *m, struct drmq_outgoing *ret) {
                 ret->topic = json_string_value(v);
                 if (!ret->topic || strlen(ret->topic) != json_string_length(v) ||
                     !topic_name_is_valid(ret->topic))
-                        return refuse(m, "\"topic\" is not a valid topic name");
+                        return refuse(m, "\"topic\" is not a valid topic name: " TOPIC_NAME_RULE);
         }
 
         v = json_object_get(m->root, "partition");

@@ -335,7 +335,8 @@ static int parse_argv(int argc, char **argv) {
                 return options_error(&o, "No topic given");
         arg_topic = o.args[0];
         if (!topic_name_is_valid(arg_topic))
-                return options_error(&o, "'%s' is not a valid topic name", arg_topic);
+                return options_error(
+                        &o, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, arg_topic);
         arg_messages = o.args + 1;
         arg_n_messages = o.n_args - 1;
         return check_options(&o);

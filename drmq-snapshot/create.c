@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/logging.h"
+#include "base/parse.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
@@ -180,10 +181,7 @@ int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         const struct tool *t = userdata;
 
         if (t->name && !snapshot_name_is_valid(t->name)) {
-                log_error(
-                        "Invalid snapshot name \"%s\": use 1 to %u characters from [a-zA-Z0-9._-], not starting with a dot",
-                        t->name,
-                        SNAPSHOT_NAME_MAX);
+                log_error("'%.100s' is not a valid snapshot name: " SNAPSHOT_NAME_RULE, t->name);
                 return EXIT_USAGE;
         }
         return t->to ? create_archive(t) : held_create(t);

@@ -41,7 +41,7 @@ static int help(struct shell *s, char **words, size_t n);
 /* Taken apart by command_run(): the second is all the rest, and n its length. */
 static int send_message(struct shell *s, char **words, size_t n) {
         if (!topic_name_is_valid(words[0])) {
-                log_error("'%.249s' is not a valid topic name", words[0]);
+                log_error("'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, words[0]);
                 return EXIT_USAGE;
         }
         return shell_send(s, words[0], words[1], n);

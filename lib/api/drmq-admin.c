@@ -26,7 +26,7 @@ static int check_name(drmq_client *c, const char *name) {
         if (name && topic_name_is_valid(name))
                 return 0;
 
-        client_say(c, "\"%.249s\" is not a valid topic name", name ?: "");
+        client_say(c, "\"%.249s\" is not a valid topic name: " TOPIC_NAME_RULE, name ?: "");
         return -EINVAL;
 }
 

@@ -244,7 +244,7 @@ static int groups_gather(drmq_client *c,
         int r;
 
         if (group && !group_name_is_valid(group)) {
-                client_say(c, "\"%.249s\" is not a valid group name", group);
+                client_say(c, "\"%.249s\" is not a valid group name: " GROUP_NAME_RULE, group);
                 return -EINVAL;
         }
         r = places_gather(c, &places);
@@ -607,9 +607,10 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
         k = single_gather(c, group, topic, &alone);
         if (k > 0) {
                 client_say(c,
-                           "the group reads topic %s as a standalone consumer, which cannot be "
-                           "paused; stop the consumer instead",
-                           alone[0].topic);
+                           "the group reads topic %s as a standalone consumer, which %s",
+                           alone[0].topic,
+                           on ? "cannot be paused; stop the consumer instead"
+                              : "has no pause to end; start the consumer to continue reading");
                 return -EBUSY;
         }
         return k < 0 ? k : groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);

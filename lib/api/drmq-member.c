@@ -49,7 +49,7 @@ _public_ int drmq_member_new(drmq_client *c, const char *group, drmq_member **re
         assert_return(ret, -EINVAL);
 
         if (!group_name_is_valid(group)) {
-                client_say(c, "\"%.249s\" is not a valid group name", group);
+                client_say(c, "\"%.249s\" is not a valid group name: " GROUP_NAME_RULE, group);
                 return -EINVAL;
         }
 

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/format.h"
+#include "base/parse.h"
 
 #define CHUNK_BYTES (UINT32_C(2) << 20)
 #define NAME_MAX_BYTES 64u
@@ -17,7 +18,7 @@ static int check_name(drmq_client *c, const char *name) {
         if (name && name[0] && strlen(name) <= NAME_MAX_BYTES)
                 return 0; /* the node knows the rest */
 
-        client_say(c, "\"%.100s\" is not a valid snapshot name", name ?: "");
+        client_say(c, "\"%.100s\" is not a valid snapshot name: " SNAPSHOT_NAME_RULE, name ?: "");
         return -EINVAL;
 }
 

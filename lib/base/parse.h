@@ -69,3 +69,11 @@ bool topic_name_is_valid(const char *s);
 /* As a topic's, but without dots (so that dlq.<group>.<topic> is plain). */
 bool group_name_is_valid(const char *s);
 #define TOPIC_NAME_MAX 249u
+
+/* The naming rules, for error messages: "'a b' is not a valid topic name: " TOPIC_NAME_RULE. Node names follow
+ * the rule for topics. Snapshot names are checked by snapshot_name_is_valid(). */
+#define TOPIC_NAME_RULE                                                                            \
+        "use 1 to 249 ASCII letters, digits, '.', '_' or '-' (but not just '.' or '..')"
+#define GROUP_NAME_RULE "use 1 to 249 ASCII letters, digits, '_' or '-'"
+#define SNAPSHOT_NAME_RULE                                                                         \
+        "use 1 to 64 ASCII letters, digits, '.', '_' or '-' (but no '.' at the start)"

@@ -157,7 +157,7 @@ int consumer_subscribe(struct consumer *k,
         assert(partitions || n == 0);
 
         if (!topic_name_is_valid(topic)) {
-                consumer_say(k, "\"%.249s\" is not a valid topic name", topic);
+                consumer_say(k, "\"%.249s\" is not a valid topic name: " TOPIC_NAME_RULE, topic);
                 return -EINVAL;
         }
         if ((from == CONSUMER_FROM_OFFSET || from == CONSUMER_FROM_LAST) && value < 0) {

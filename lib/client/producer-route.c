@@ -241,7 +241,7 @@ int route_get(struct producer *p, const char *name, struct route **ret) {
         }
 
         if (!topic_name_is_valid(name)) {
-                producer_say(p, "\"%.249s\" is not a valid topic name", name);
+                producer_say(p, "\"%.249s\" is not a valid topic name: " TOPIC_NAME_RULE, name);
                 return -EINVAL;
         }
 

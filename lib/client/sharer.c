@@ -181,7 +181,7 @@ int sharer_subscribe(struct sharer *s, const char *topic, enum consumer_from fro
         assert(topic);
 
         if (!topic_name_is_valid(topic)) {
-                sharer_say(s, "\"%.249s\" is not a valid topic name", topic);
+                sharer_say(s, "\"%.249s\" is not a valid topic name: " TOPIC_NAME_RULE, topic);
                 return -EINVAL;
         }
         if ((from == CONSUMER_FROM_OFFSET || from == CONSUMER_FROM_LAST) && value < 0) {

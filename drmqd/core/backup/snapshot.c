@@ -22,6 +22,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "base/parse.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "log/checkpoint.h"
@@ -769,7 +770,7 @@ void handle_snapshot_create(struct request *r) {
         if (!snapshot_name_is_valid(q->name)) {
                 request_fail(r,
                              DRMQ_ERROR_INVALID_NAME,
-                             "Not a valid snapshot name: \"%.100s\"",
+                             "\"%.100s\" is not a valid snapshot name: " SNAPSHOT_NAME_RULE,
                              q->name);
                 return;
         }

@@ -272,8 +272,10 @@ static bool join_has_names(struct request *r, const Drmq__Proto__GroupJoinReques
 
 static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest *q) {
         if (!group_name_is_valid(q->group)) {
-                request_fail(
-                        r, DRMQ_ERROR_INVALID_NAME, "Not a valid group name: \"%.64s\"", q->group);
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_NAME,
+                             "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
+                             q->group);
                 return false;
         }
         if (q->n_partition == 0 || q->n_partition > JOIN_PARTITIONS_MAX || q->member == 0 ||

@@ -171,8 +171,10 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
         bool is_known = false;
 
         if (!group_name_is_valid(q->group)) {
-                request_fail(
-                        r, DRMQ_ERROR_INVALID_NAME, "Not a valid group name: \"%.64s\"", q->group);
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_NAME,
+                             "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
+                             q->group);
                 return false;
         }
 
@@ -335,8 +337,10 @@ void handle_position_fetch(struct request *r) {
                 return;
         }
         if (!group_name_is_valid(q->group)) {
-                request_fail(
-                        r, DRMQ_ERROR_INVALID_NAME, "Not a valid group name: \"%.64s\"", q->group);
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_NAME,
+                             "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
+                             q->group);
                 return;
         }
 
