@@ -26,14 +26,14 @@ _drmq_snapshot() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer --to= --dir= --name= --level= --data-dir= --progress --json -b --brokers= \
+                _drmq_offer --to= --dir= --name= --level= --data-dir= --progress --json --table -b --brokers= \
                         --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
-        '')
-                _drmq_offer create list delete inspect verify restore
+        '' | help)
+                _drmq_offer create list delete inspect verify restore help
                 ;;
         delete*)
                 _drmq_offer "$(_drmq_ask drmq-snapshot list)"

@@ -3,6 +3,7 @@
 # fish completion of drmq-snapshot; lib/cli/completion/common.fish comes before it.
 
 complete -c drmq-snapshot -f
+complete -c drmq-snapshot -n __fish_use_subcommand -a help -d 'show the options of a verb, with an example'
 complete -c drmq-snapshot -n __fish_use_subcommand -a create -d 'create a snapshot on the node, or an archive (--to)'
 complete -c drmq-snapshot -n __fish_use_subcommand -a list -d 'list the snapshots stored on the node'
 complete -c drmq-snapshot -n __fish_use_subcommand -a delete -d 'delete snapshots from the node'
@@ -21,6 +22,7 @@ complete -c drmq-snapshot -l level -x -d 'create: zstd compression level, 1 (def
 complete -c drmq-snapshot -l data-dir -x -a '(__fish_complete_directories)' -d 'restore: the data directory to create'
 complete -c drmq-snapshot -l progress -d 'create, restore, verify: show progress'
 complete -c drmq-snapshot -l json -d 'print JSON, one object per line'
+complete -c drmq-snapshot -l table -d 'print headers and units, even in a pipe'
 complete -c drmq-snapshot -s b -l brokers -x -a '(__drmq_brokers)' -d 'broker addresses: host:port,unix:/path,...'
 complete -c drmq-snapshot -l timeout -x -d 'give up after TIME (default 30s)'
 complete -c drmq-snapshot -s h -l help -d 'show this help'

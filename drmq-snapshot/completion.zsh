@@ -15,6 +15,7 @@ _arguments -C -s -S \
         '--data-dir=[restore\: the data directory to create]:dir:_files -/' \
         '--progress[create, restore, verify\: show progress]' \
         '--json[print JSON, one object per line]' \
+        '--table[print headers and units, even in a pipe]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
@@ -31,6 +32,7 @@ first)
                 'inspect:show the contents of an archive'
                 'verify:check an archive and the log inside it'
                 'restore:create a data directory from an archive'
+                'help:show the options of a verb, with an example'
         )
         _describe verb verbs
         ;;

@@ -12,6 +12,7 @@
 
 enum {
         ARG_JSON = OPTION_LONG(0),
+        ARG_TABLE,
         ARG_TO,
         ARG_DIR,
         ARG_NAME,
@@ -31,6 +32,7 @@ static const struct option_spec options[] = {
         { ARG_DATA_DIR, "data-dir", "DIR", "restore: the data directory to create", true },
         { ARG_PROGRESS, "progress", NULL, "create, restore, verify: show progress", true },
         { ARG_JSON, "json", NULL, "print JSON, one object per line", false },
+        { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", false },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
@@ -47,24 +49,50 @@ static const struct verb verbs[] = {
           0,
           create_options,
           "create a snapshot on the node, or an archive (--to)",
-          create_run },
-        { "list", "", 0, 0, NULL, "list the snapshots stored on the node", list_run },
-        { "delete", "NAME...", 1, VERB_ANY, NULL, "delete snapshots from the node", delete_run },
-        { "inspect", "FILE", 1, 1, NULL, "show the contents of an archive", inspect_run },
+          create_run,
+          .example = "create --to backup.tar.zst",
+          .details = "Without --to, the node keeps the snapshot until you delete it." },
+        { "list",
+          "",
+          0,
+          0,
+          NULL,
+          "list the snapshots stored on the node",
+          list_run,
+          .example = "list" },
+        { "delete",
+          "NAME...",
+          1,
+          VERB_ANY,
+          NULL,
+          "delete snapshots from the node",
+          delete_run,
+          .example = "delete before-upgrade" },
+        { "inspect",
+          "FILE",
+          1,
+          1,
+          NULL,
+          "show the contents of an archive",
+          inspect_run,
+          .example = "inspect backup.tar.zst" },
         { "verify",
           "FILE",
           1,
           1,
           verify_options,
           "check an archive and the log inside it",
-          verify_run },
+          verify_run,
+          .example = "verify backup.tar.zst --progress" },
         { "restore",
           "FILE",
           1,
           1,
           restore_options,
           "create a data directory from an archive",
-          restore_run },
+          restore_run,
+          .example = "restore backup.tar.zst --data-dir ./restored",
+          .details = "--data-dir is required. The restored node forms a new single-node cluster." },
 };
 
 static const struct program program = {
@@ -112,6 +140,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_PROGRESS:
                 arg_tool.progress = true;
                 return 0;
+        case ARG_TABLE:
+                arg_tool.form = OUTPUT_TABLE;
+                return 0;
         case ARG_JSON:
                 arg_tool.form = OUTPUT_JSON;
                 return 0;
@@ -139,6 +170,9 @@ static int parse_argv(int argc, char **argv) {
         }
         if (id < 0)
                 return id;
+        r = options_exclude(&o, ARG_JSON, ARG_TABLE);
+        if (r < 0)
+                return r;
         r = verbs_find(&o, &arg_verb, &arg_args, &arg_n_args);
         if (r < 0)
                 return r;

@@ -35,14 +35,14 @@ _drmqctl() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer --json --partitions= --if-not-exists --with= --yes --at= --shard= --from= --groups --to= \
+                _drmq_offer --json --table --partitions= --if-not-exists --with= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --data-dir= --accept-loss --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
-        '')
-                _drmq_offer status leader nodes shards transfer-leader node watch metrics top shell topics offsets groups dlq log config
+        '' | help)
+                _drmq_offer status leader nodes shards transfer-leader node watch metrics top shell topics offsets groups dlq log config help
                 ;;
         shards)
                 _drmq_offer add alter

@@ -3,6 +3,7 @@
 # fish completion of drmqctl; lib/cli/completion/common.fish comes before it.
 
 complete -c drmqctl -f
+complete -c drmqctl -n __fish_use_subcommand -a help -d 'show the options of a verb, with an example'
 complete -c drmqctl -n __fish_use_subcommand -a status -d 'show cluster health; exit status 0 healthy, 1 degraded, 5 no quorum'
 complete -c drmqctl -n __fish_use_subcommand -a leader -d 'show the leader of each shard, or of one shard'
 complete -c drmqctl -n __fish_use_subcommand -a nodes -d 'list the nodes and the links between them'
@@ -78,6 +79,7 @@ complete -c drmqctl -n '__fish_seen_subcommand_from config; and __fish_seen_subc
 complete -c drmqctl -n '__fish_seen_subcommand_from config; and __fish_seen_subcommand_from unset' -a '(__drmq_ask drmqctl config show)'
 
 complete -c drmqctl -l json -d 'print JSON, one object per line'
+complete -c drmqctl -l table -d 'print headers and units, even in a pipe'
 complete -c drmqctl -l partitions -x -d 'topics create, alter: number of partitions'
 complete -c drmqctl -l if-not-exists -d 'topics create: succeed if the topic already exists'
 complete -c drmqctl -l with -x -a '(__drmq_ask drmqctl topics list)' -d 'topics create: use the same shards as TOPIC'

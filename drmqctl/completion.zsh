@@ -9,6 +9,7 @@ local -A opt_args
 
 _arguments -C -s -S \
         '--json[print JSON, one object per line]' \
+        '--table[print headers and units, even in a pipe]' \
         '--partitions=[topics create, alter\: number of partitions]:n: ' \
         '--if-not-exists[topics create\: succeed if the topic already exists]' \
         '--with=[topics create\: use the same shards as TOPIC]:topic:_drmq_topics' \
@@ -57,6 +58,7 @@ first)
                 'dlq:list, show, redrive, purge'
                 'log:dump, verify, salvage, accept-loss'
                 'config:show, set, unset'
+                'help:show the options of a verb, with an example'
         )
         _describe verb verbs
         ;;

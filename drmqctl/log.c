@@ -270,8 +270,12 @@ static int dump_file(struct dump *d, const char *dir, uint64_t first_index) {
                 uint8_t p[LOG_SECTOR_BYTES];
                 struct segment_footer f;
                 struct group_header g;
+                ssize_t n;
 
-                if (io_pread(s->file, p, sizeof(p), pos, /* flags= */ 0) != (ssize_t) sizeof(p))
+                n = io_pread(s->file, p, sizeof(p), pos, /* flags= */ 0);
+                if (n < 0)
+                        return (int) n;
+                if (n != (ssize_t) sizeof(p))
                         break;
                 if (group_header_decode(p, s->header.salt, &g) >= 0) {
                         (void) snprintf(line,
@@ -361,8 +365,9 @@ int log_dump(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        if (d.view->groups && d.view->form == OUTPUT_JSON) {
-                log_error("--groups has no JSON form; see drmqctl --help");
+        if (d.view->groups && d.view->form != OUTPUT_AUTO) {
+                log_error("--groups has no %s form; see drmqctl --help",
+                          d.view->form == OUTPUT_JSON ? "JSON" : "table");
                 return EXIT_USAGE;
         }
         if (writer_init(&d.output, STDOUT_FILENO, OUTPUT_BYTES) < 0)
@@ -370,6 +375,8 @@ int log_dump(char **args, size_t n_args, void *userdata) {
         r = io_posix_new(NULL, &d.io);
         if (r >= 0)
                 r = offline_node_open(d.io, d.path, &d.node, &what);
+        if (r >= 0 && d.view->form == OUTPUT_TABLE)
+                writer_put_string(&d.output, "SHARD\tINDEX\tTERM\tTIME\tKIND\tCONTENTS\n");
         if (r >= 0)
                 r = dump_shards(&d);
         k = writer_flush(&d.output);
@@ -506,6 +513,8 @@ int log_verify(char **args, size_t n_args, void *userdata) {
                 r = verify_measure(io, args[0], &n_bytes);
         if (r >= 0 && offline_node_open(io, args[0], &v.node, NULL) < 0)
                 v.node = NULL; /* then partitions have numbers */
+        if (r >= 0 && v.view->form == OUTPUT_TABLE)
+                writer_put_string(&v.output, "KIND\tFILE\tPOSITION\tFINDING\n");
         progress_init(&v.progress, when(v.view), "MiB", n_bytes);
         if (r >= 0)
                 r = verify_directory(io, args[0], &events, &v, &sums);
@@ -670,7 +679,6 @@ static void tell_loss(const struct accept_shard *s, const struct offline_node *n
 static bool is_agreed(const char *path) {
         char answer[16];
 
-        (void) fflush(stdout);
         (void) fprintf(stderr, "Accept this data loss in %s? [y/N] ", path);
         return fgets(answer, sizeof(answer), stdin) && (answer[0] == 'y' || answer[0] == 'Y');
 }
@@ -727,6 +735,11 @@ int log_accept_loss(char **args, size_t n_args, void *userdata) {
                 goto finish;
         }
 
+        /* The report is the only record of what is lost, so accept nothing if it cannot be written. */
+        if ((fflush(stdout) != 0 || ferror(stdout)) && errno != EPIPE) {
+                r = log_error_errno(-errno, "Cannot write to stdout: %m; nothing was changed");
+                goto finish;
+        }
         if (!view->yes && !isatty(STDIN_FILENO)) {
                 log_error("Accepting a loss needs --yes when stdin is not a terminal; "
                           "nothing was changed");

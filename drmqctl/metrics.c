@@ -166,6 +166,11 @@ int metrics_show(char **args, size_t n_args, void *userdata) {
         (void) args;
         (void) n_args;
 
+        if (v->form == OUTPUT_TABLE) {
+                log_error(
+                        "'metrics' prints the Prometheus format, or JSON with --json; it has no --table form");
+                return EXIT_USAGE;
+        }
         r = drmq_metrics(v->client, &text);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the metrics");

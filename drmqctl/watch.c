@@ -59,7 +59,7 @@ static int show_lines(const struct drmq_event *events, size_t n) {
 
         for (size_t i = 0; i < n; i++)
                 (void) printf("%s\t%s\n", format_time_ms(time, events[i].time_ms), events[i].text);
-        if (fflush(stdout) == 0 || errno == EPIPE)
+        if ((fflush(stdout) == 0 && !ferror(stdout)) || errno == EPIPE)
                 return 0;
         return log_error_errno(-errno, "Cannot write to stdout: %m");
 }
@@ -74,6 +74,8 @@ int watch_show(char **args, size_t n_args, void *userdata) {
         (void) args;
         (void) n_args;
 
+        if (v->form == OUTPUT_TABLE)
+                (void) printf("%-24s\tEVENT\n", "TIME"); /* show_lines() flushes it */
         for (;;) {
                 r = drmq_cluster_watch(v->client, &at, LOOK_USEC, &events, &n);
                 if (interrupt_count() > 0)

@@ -1,27 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/*
- * Command lines and help from a table; getopt_long(3) does the splitting.
- *
- * I1: no line of help is wider than OPTION_WIDTH, as long as no single word is.
- */
+/* Command lines from a table; getopt_long(3) does the splitting. */
 
 #include "cli/options.h"
 
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
-#include "base/alloc.h"
 #include "base/format.h"
-#include "base/fs.h"
 #include "base/logging.h"
 #include "base/parse.h"
 #include "cli/exit-code.h"
-#include "cli/verbs.h"
-
-#define HELP_INDENT 27u
+#include "cli/help.h"
 
 static const struct option_spec *spec_by_id(const struct options *o, int id) {
         for (size_t i = 0; i < o->program->n_options; i++)
@@ -103,30 +94,23 @@ static int bad_option(const struct options *o, bool is_argument_missing) {
         return options_error(o, "Unknown option %s", o->argv[optind - 1]);
 }
 
-static int print(const char *s) {
-        int r;
+/* Prints the help that --help asks for. The verb may come after the option, so this skips the remaining options
+ * without validating them. */
+static int print_help(struct options *o) {
+        char **words;
+        size_t n_words;
 
-        r = fd_write_full(STDOUT_FILENO, s, strlen(s));
-        return r == -EPIPE ? 0 : r;
-}
-
-static int print_help(const struct program *p) {
-        _cleanup_(mem_freep) char *help = options_help(p);
-
-        if (!help)
-                return log_oom();
-        return print(help);
-}
-
-static int print_version(const struct program *p) {
-        char line[128];
-
-        (void) snprintf(line, sizeof(line), "%s %s\n", p->name, DRMQ_VERSION);
-        return print(line);
+        while (getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL) >= 0)
+                ;
+        words = o->argv + optind;
+        n_words = (size_t) (o->argc - optind);
+        if (n_words > 0 && streq(words[0], "help"))
+                return help_print(o->program, words + 1, n_words - 1);
+        return help_print(o->program, words, n_words);
 }
 
 int options_next(struct options *o, const char **ret_value) {
-        int id, r;
+        int id;
 
         assert(o);
         assert(ret_value);
@@ -146,10 +130,10 @@ int options_next(struct options *o, const char **ret_value) {
         assert(o->current);
         o->is_seen[o->current - o->program->options] = true;
 
-        if (id == 'h' || id == OPTION_VERSION) {
-                r = id == 'h' ? print_help(o->program) : print_version(o->program);
-                return r < 0 ? -EIO : -ECANCELED;
-        }
+        if (id == 'h')
+                return print_help(o);
+        if (id == OPTION_VERSION)
+                return help_print_version(o->program);
 
         *ret_value = optarg;
         return id;
@@ -261,107 +245,4 @@ int options_choice(const struct options *o,
                 assert(n < sizeof(what));
         }
         return bad_value(o, value, what);
-}
-
-/* ---- Help ---- */
-
-/* Words of @text from column @indent on, the first line being at column @at already. */
-static void print_wrapped(FILE *f, const char *text, size_t at, size_t indent) {
-        bool is_first = true;
-
-        while (*text) {
-                size_t n = strcspn(text, " ");
-
-                if (!is_first && at + 1 + n > OPTION_WIDTH) { /* I1 */
-                        fprintf(f, "\n%*s", (int) indent, "");
-                        at = indent;
-                        is_first = true;
-                }
-                fprintf(f, "%s%.*s", is_first ? "" : " ", (int) n, text);
-                at += n + !is_first;
-                is_first = false;
-                text += n;
-                text += strspn(text, " ");
-        }
-        fputc('\n', f);
-}
-
-/* A term at the left, what it means at the right, on the next line where there is no room. */
-static void print_item(FILE *f, const char *term, const char *text) {
-        size_t n = 2 + strlen(term);
-
-        fprintf(f, "  %s", term);
-        if (n + 2 > HELP_INDENT) {
-                fputc('\n', f);
-                n = 0;
-        }
-        fprintf(f, "%*s", (int) (HELP_INDENT - n), "");
-        print_wrapped(f, text, HELP_INDENT, HELP_INDENT);
-}
-
-static void print_usage(FILE *f, const struct program *p) {
-        const char *line = p->usage;
-
-        for (bool is_first = true; *line; is_first = false) {
-                size_t n = strcspn(line, "\n");
-
-                fprintf(f, "%s%s %.*s\n", is_first ? "Usage: " : "       ", p->name, (int) n, line);
-                line += n + (line[n] == '\n');
-        }
-}
-
-char *options_help(const struct program *p) {
-        char *text = NULL, *ret;
-        size_t n;
-        FILE *f;
-
-        assert(p);
-
-        f = open_memstream(&text, &n);
-        if (!f)
-                return NULL;
-
-        print_usage(f, p);
-        fprintf(f, "%s\n", p->summary);
-
-        if (p->n_verbs > 0)
-                fputs("\nVerbs:\n", f);
-        for (size_t i = 0; i < p->n_verbs; i++) {
-                const struct verb *v = &p->verbs[i];
-                char term[OPTION_WIDTH];
-
-                (void) snprintf(term,
-                                sizeof(term),
-                                "%s%s%s",
-                                v->name,
-                                *v->arguments ? " " : "",
-                                v->arguments);
-                print_item(f, term, v->help);
-        }
-
-        fputs("\nOptions:\n", f);
-        for (size_t i = 0; i < p->n_options; i++) {
-                const struct option_spec *s = &p->options[i];
-                char term[OPTION_WIDTH], letter[] = "-x, ";
-
-                letter[1] = (char) s->id;
-                (void) snprintf(term,
-                                sizeof(term),
-                                "%s--%s%s%s",
-                                spec_has_letter(s) ? letter : "    ",
-                                s->name,
-                                s->argument ? "=" : "",
-                                s->argument ? s->argument : "");
-                print_item(f, term, s->help);
-        }
-        if (p->footer)
-                fprintf(f, "\n%s\n", p->footer);
-
-        if (fclose(f) != 0) {
-                free(text);
-                return NULL;
-        }
-        ret = mem_strdup(text);
-        free(text);
-        return ret;
 }

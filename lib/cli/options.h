@@ -85,8 +85,8 @@ void options_init(struct options *o, const struct program *p, int argc, char **a
  * @ret_value: its argument, borrowed from argv; NULL where it takes none
  *
  * Return: its id; 0 there are no more, o->args is set; -EINVAL wrong usage, which was logged (leave
- * with EXIT_USAGE); -ECANCELED --help or --version was printed (leave with EXIT_DONE); -EIO it
- * could not be printed.
+ * with EXIT_USAGE); -ECANCELED --help or --version was printed (leave with EXIT_DONE); -EIO or
+ * -ENOMEM it could not be printed.
  */
 int options_next(struct options *o, const char **ret_value);
 
@@ -117,6 +117,3 @@ int options_choice(const struct options *o,
                    const char *value,
                    const char *const *names,
                    unsigned *ret);
-
-/* The whole help as a new string (mem_free()); at most OPTION_WIDTH columns. NULL: no memory. */
-char *options_help(const struct program *p);

@@ -6,6 +6,8 @@
 
 #include <stdio.h>
 
+#include "cli/help.h"
+
 /* How many of the arguments the name of @v is: its words, or 0. */
 static size_t words_matched(const struct verb *v, char **args, size_t n_args) {
         const char *name = v->name;
@@ -23,6 +25,38 @@ static size_t words_matched(const struct verb *v, char **args, size_t n_args) {
         }
 }
 
+const struct verb *
+verbs_match(const struct program *p, char **args, size_t n_args, size_t *ret_n_words) {
+        const struct verb *found = NULL;
+        size_t n_words = 0;
+
+        /* The longest name: there are "shards" and "shards add". */
+        for (size_t i = 0; i < p->n_verbs; i++) {
+                size_t n = words_matched(&p->verbs[i], args, n_args);
+
+                if (n > n_words) {
+                        n_words = n;
+                        found = &p->verbs[i];
+                }
+        }
+        if (ret_n_words)
+                *ret_n_words = n_words;
+        return found;
+}
+
+bool verb_is_in_family(const struct verb *v, const char *family) {
+        size_t n = strlen(family);
+
+        return strncmp(v->name, family, n) == 0 && v->name[n] == ' ';
+}
+
+bool verbs_has_family(const struct program *p, const char *family) {
+        for (size_t i = 0; i < p->n_verbs; i++)
+                if (verb_is_in_family(&p->verbs[i], family))
+                        return true;
+        return false;
+}
+
 /* Second words of verbs whose first is @noun: "list, create, …"; "" where there is no such noun. */
 static void list_below(const struct program *p, const char *noun, char *dest, size_t n_dest) {
         size_t n_noun = strlen(noun), n = 0;
@@ -32,7 +66,7 @@ static void list_below(const struct program *p, const char *noun, char *dest, si
                 const char *name = p->verbs[i].name;
                 int k;
 
-                if (strncmp(name, noun, n_noun) != 0 || name[n_noun] != ' ')
+                if (!verb_is_in_family(&p->verbs[i], noun))
                         continue;
                 k = snprintf(dest + n, n_dest - n, "%s%s", n > 0 ? ", " : "", name + n_noun + 1);
                 assert(k >= 0 && (size_t) k < n_dest - n);
@@ -40,23 +74,33 @@ static void list_below(const struct program *p, const char *noun, char *dest, si
         }
 }
 
-static int not_found(const struct options *o) {
+static int not_found(const struct options *o, char **args, size_t n_args) {
         char list[512];
 
-        list_below(o->program, o->args[0], list, sizeof(list));
+        list_below(o->program, args[0], list, sizeof(list));
         if (!*list)
-                return options_error(o, "Unknown verb '%s'", o->args[0]);
-        if (o->n_args == 1)
-                return options_error(o, "'%s' needs one of %s", o->args[0], list);
-        return options_error(
-                o, "'%s' has no verb '%s'; use one of %s", o->args[0], o->args[1], list);
+                return options_error(o, "Unknown verb '%s'", args[0]);
+        if (n_args == 1)
+                return options_error(o, "'%s' needs one of %s", args[0], list);
+        return options_error(o, "'%s' has no verb '%s'; use one of %s", args[0], args[1], list);
 }
 
-static bool takes_option(const struct verb *v, int id) {
+bool verb_takes_option(const struct verb *v, int id) {
         for (const int *p = v->options; p && *p != 0; p++)
                 if (*p == id)
                         return true;
         return false;
+}
+
+/* The verb "help". Unlike --help, it rejects a verb that does not exist. */
+static int run_help(const struct options *o) {
+        char **words = o->args + 1;
+        size_t n_words = o->n_args - 1;
+
+        if (n_words > 0 && !verbs_match(o->program, words, n_words, /* ret_n_words= */ NULL) &&
+            !(n_words == 1 && (streq(words[0], "help") || verbs_has_family(o->program, words[0]))))
+                return not_found(o, words, n_words);
+        return help_print(o->program, words, n_words);
 }
 
 int verbs_find(const struct options *o,
@@ -64,8 +108,8 @@ int verbs_find(const struct options *o,
                char ***ret_args,
                size_t *ret_n_args) {
 
-        const struct verb *found = NULL;
-        size_t n_words = 0, n_args;
+        const struct verb *found;
+        size_t n_words, n_args;
 
         assert(o);
         assert(o->args);
@@ -75,23 +119,17 @@ int verbs_find(const struct options *o,
 
         if (o->n_args == 0)
                 return options_error(o, "No verb given");
+        if (streq(o->args[0], "help"))
+                return run_help(o);
 
-        /* The longest name: there are "shards" and "shards add". */
-        for (size_t i = 0; i < o->program->n_verbs; i++) {
-                size_t n = words_matched(&o->program->verbs[i], o->args, o->n_args);
-
-                if (n > n_words) {
-                        n_words = n;
-                        found = &o->program->verbs[i];
-                }
-        }
+        found = verbs_match(o->program, o->args, o->n_args, &n_words);
         if (!found)
-                return not_found(o);
+                return not_found(o, o->args, o->n_args);
 
         for (size_t i = 0; i < o->program->n_options; i++) {
                 const struct option_spec *s = &o->program->options[i];
 
-                if (o->is_seen[i] && s->is_of_verbs && !takes_option(found, s->id))
+                if (o->is_seen[i] && s->is_of_verbs && !verb_takes_option(found, s->id))
                         return options_error(o, "'%s' does not accept --%s", found->name, s->name);
         }
 

@@ -7,6 +7,7 @@
 
 #include "base/logging.h"
 #include "cli/exit-code.h"
+#include "cli/help.h"
 #include "cli/verbs.h"
 #include "tests/lib/test.h"
 
@@ -32,9 +33,16 @@ static int run_nothing(char **args, size_t n_args, void *userdata) {
 static const int take_options[] = { OPTION_LONG(1), 0 };
 
 static const struct verb verbs[] = {
-        { "status", "", 0, 0, NULL, "how it is", run_nothing },
-        { "thing take", "NAME", 1, 1, take_options, "take it", run_nothing },
-        { "thing list", "", 0, VERB_ANY, NULL, "list them", run_nothing },
+        { "status", "", 0, 0, NULL, "how it is", run_nothing, .example = "status" },
+        { "thing take",
+          "NAME",
+          1,
+          1,
+          take_options,
+          "take it",
+          run_nothing,
+          .example = "thing take it" },
+        { "thing list", "", 0, VERB_ANY, NULL, "list them", run_nothing, .example = "thing list" },
 };
 
 static const struct program program = {
@@ -175,7 +183,7 @@ TEST(statuses) {
 }
 
 TEST(help_fits_and_names_all) {
-        _cleanup_(mem_freep) char *help = options_help(&program);
+        _cleanup_(mem_freep) char *help = help_text(&program, /* words= */ NULL, 0);
 
         ASSERT_NOT_NULL(help);
         ASSERT_NOT_NULL(strstr(help, "Usage: tool [OPTION]... THING\n       tool --end\n"));
