@@ -21,6 +21,7 @@ enum meter_kind {
         METER_MESSAGES_OUT,
         METER_BYTES_OUT,
         METER_ACKED,
+        METER_HANDLED, /* messages that a group acknowledged, committed, retried or dead-lettered */
         _METER_KIND_MAX,
 };
 

@@ -24,6 +24,7 @@
 #include "drmqctl/view.h"
 
 #define STATE_MAX 512u
+#define FOOTER_MAX 256u /* room for four counts of 20 digits */
 /* On the screen; a node that does not answer so soon is left out. */
 #define ANSWER_USEC (2 * USEC_PER_SEC)
 #define OTHER_USEC (500 * USEC_PER_MSEC)
@@ -52,7 +53,9 @@ struct group_sum {
         char group[TOPIC_NAME_MAX + 1], topic[TOPIC_NAME_MAX + 1];
         bool is_single; /* it reads alone: of it there is n_left alone */
         uint64_t n_members, n_left, n_leased, n_delayed, n_acked, n_redelivered, n_dead;
-        double acked; /* a second */
+        uint64_t n_committed; /* standalone: the sum of its committed offsets */
+        double acked;         /* a second */
+        double activity;      /* METER_HANDLED per second */
         bool is_paused;
 };
 
@@ -74,6 +77,7 @@ struct top {
         bool has_quorum, by_name;
         char state[STATE_MAX];
         char trouble[STATE_MAX]; /* what was logged last */
+        char footer[FOOTER_MAX];
 };
 
 /* ---- Nodes ---- */
@@ -341,7 +345,7 @@ static int compare_group_names(const void *a, const void *b) {
 static int compare_groups(const void *a, const void *b) {
         const struct group_sum *x = a, *y = b;
 
-        return CMP(y->n_left, x->n_left) ?: compare_group_names(a, b);
+        return CMP(y->activity, x->activity) ?: CMP(y->n_leased, x->n_leased) ?: CMP(y->n_left, x->n_left) ?: compare_group_names(a, b);
 }
 
 static void group_sums_done(struct group_sums *sums) {
@@ -408,11 +412,12 @@ static int sum_single(const struct top *t, struct group_sums *sums) {
                 if (!s)
                         return log_oom();
                 s->n_left += p->end_offset - MIN(p->offset, p->end_offset);
+                s->n_committed += p->offset;
         }
         return 0;
 }
 
-/* What the members of those that share acknowledge a second. Return: 0; -ENOMEM. */
+/* Computes the rates of all groups. Return: 0; -ENOMEM. */
 static int meter_groups(struct top *t, struct group_sums *sums) {
         meters_begin(&t->groups, now_monotonic_usec());
         for (size_t i = 0; i < sums->n; i++) {
@@ -420,14 +425,22 @@ static int meter_groups(struct top *t, struct group_sums *sums) {
                 struct group_sum *s = &sums->all[i];
                 const struct meter *m;
 
-                if (s->is_single)
-                        continue;
-                (void) snprintf(name, sizeof(name), "%s/%s", s->group, s->topic);
+                /* A group can read a topic in both ways. */
+                (void) snprintf(
+                        name, sizeof(name), "%s%c%s", s->group, s->is_single ? ':' : '/', s->topic);
                 m = meters_count(&t->groups, name, strlen(name), METER_ACKED, s->n_acked);
+                if (m)
+                        m = meters_count(&t->groups,
+                                         name,
+                                         strlen(name),
+                                         METER_HANDLED,
+                                         s->n_acked + s->n_redelivered + s->n_dead +
+                                                 s->n_committed);
                 if (!m)
                         return -ENOMEM;
                 /* Where it is seen for the first time, that may be of years. */
                 s->acked = m->is_new ? 0 : meter_rate(&t->groups, m, METER_ACKED);
+                s->activity = m->is_new ? 0 : meter_rate(&t->groups, m, METER_HANDLED);
         }
         meters_end(&t->groups);
         return 0;
@@ -499,22 +512,58 @@ static int look_at_groups(struct top *t, struct group_sums *sums) {
 
 /* ---- A look at all of it ---- */
 
-/* Lines of a screen, for lists that have a title and an empty line each: nodes and replicas get a quarter at
- * most, topics and groups half of what is left, or what the other does not need. */
-static void share_lines(struct room *r, size_t n_lines) {
-        size_t n_taken, half;
+/* Takes up to @n_wanted of the lines that are left. */
+static size_t take_lines(size_t *n_left, size_t n_wanted) {
+        size_t n = MIN(*n_left, n_wanted);
 
-        r->n_nodes = MIN(r->n_nodes, n_lines / 4);
-        r->n_replicas = MIN(r->n_replicas, n_lines / 4);
-        n_taken = r->n_nodes + r->n_replicas + 4 * 2;
-        n_lines = n_lines > n_taken ? n_lines - n_taken : 0;
-        half = n_lines / 2;
-        if (r->n_topics < half)
-                r->n_groups = MIN(r->n_groups, n_lines - r->n_topics);
-        else {
-                r->n_groups = MIN(r->n_groups, n_lines - half);
-                r->n_topics = MIN(r->n_topics, n_lines - r->n_groups);
-        }
+        *n_left -= n;
+        return n;
+}
+
+/* Divides a screen among the lists. Nodes and replicas first get up to a quarter each, and topics and groups
+ * half of the rest each. Lines that a list does not need go to the others. */
+static struct room share_lines(const struct room *wanted, size_t n_lines) {
+        size_t n_left = n_lines, quarter;
+        struct room r;
+
+        (void) take_lines(&n_left, 2); /* time and state */
+        quarter = n_left / 4;
+        (void) take_lines(&n_left, 4 * 2); /* each list has an empty line and a header */
+
+        r.n_nodes = take_lines(&n_left, MIN(wanted->n_nodes, quarter));
+        r.n_replicas = take_lines(&n_left, MIN(wanted->n_replicas, quarter));
+        r.n_topics = take_lines(&n_left, MIN(wanted->n_topics, n_left / 2));
+        r.n_groups = take_lines(&n_left, wanted->n_groups);
+        r.n_topics += take_lines(&n_left, wanted->n_topics - r.n_topics);
+        r.n_nodes += take_lines(&n_left, wanted->n_nodes - r.n_nodes);
+        r.n_replicas += take_lines(&n_left, wanted->n_replicas - r.n_replicas);
+        return r;
+}
+
+/* The last line of the screen: the keys, after the number of rows that did not fit. */
+static void
+format_footer(char dest[static FOOTER_MAX], const struct room *wanted, const struct room *shown) {
+        const struct {
+                const char *noun;
+                size_t n;
+        } hidden[] = {
+                { "node", wanted->n_nodes - shown->n_nodes },
+                { "replica", wanted->n_replicas - shown->n_replicas },
+                { "topic", wanted->n_topics - shown->n_topics },
+                { "group", wanted->n_groups - shown->n_groups },
+        };
+        size_t at = 0;
+
+        for (size_t i = 0; i < ELEMENTSOF(hidden); i++)
+                if (hidden[i].n > 0)
+                        at += (size_t) snprintf(dest + at,
+                                                FOOTER_MAX - at,
+                                                "%s%zu %s%s",
+                                                at > 0 ? ", " : "Hidden: ",
+                                                hidden[i].n,
+                                                hidden[i].noun,
+                                                hidden[i].n > 1 ? "s" : "");
+        (void) snprintf(dest + at, FOOTER_MAX - at, "%s", at > 0 ? "   q: quit   s: sort" : KEYS);
 }
 
 /* @n_lines: of the screen that it is for; 0: all is wanted. Return: 0; negative errno, logged. */
@@ -529,7 +578,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         _cleanup_(group_sums_done) struct group_sums groups = {};
         ssize_t n_topics;
         int64_t time_ms;
-        struct room room;
+        struct room wanted, room;
         struct output *o;
         int r;
 
@@ -547,14 +596,15 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         if (r < 0)
                 return r;
 
-        room = (struct room){
-                .n_nodes = t->n_sources,
+        wanted = (struct room){
                 .n_replicas = output_size(replicas),
                 .n_topics = (size_t) n_topics,
                 .n_groups = groups.n,
         };
-        if (n_lines > 0)
-                share_lines(&room, n_lines - 2);
+        for (size_t i = 0; i < t->n_sources; i++)
+                wanted.n_nodes += t->sources[i].is_listed;
+        room = n_lines > 0 ? share_lines(&wanted, n_lines) : wanted;
+        format_footer(t->footer, &wanted, &room);
         output_cut(replicas, room.n_replicas);
 
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
@@ -593,7 +643,7 @@ static int draw(struct top *t, const struct screen *s, struct writer *last) {
         int r;
 
         t->trouble[0] = '\0';
-        r = look(t, s->n_lines - 1, &o);
+        r = look(t, MAX(s->n_lines - 1, 1u), &o);
         if (interrupt_count() > 0 || (r < 0 && last->n == 0))
                 return r;
         if (r >= 0) {
@@ -603,7 +653,7 @@ static int draw(struct top *t, const struct screen *s, struct writer *last) {
                 if (r < 0 || last->error < 0)
                         return log_oom();
         }
-        return screen_draw(s, last->data, t->trouble[0] ? t->trouble : KEYS);
+        return screen_draw(s, last->data, t->trouble[0] ? t->trouble : t->footer);
 }
 
 static int show_live(struct top *t, usec_t interval_usec) {
