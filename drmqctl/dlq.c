@@ -26,6 +26,8 @@
 /* Rows that are shown together. */
 #define SHOW_ROWS 1000u
 #define POLL_MESSAGES 1000u
+/* The warning of a redrive names this many groups, and counts the rest. */
+#define OTHER_GROUPS_NAMED_MAX 10u
 
 /* ---- Their topics ---- */
 
@@ -74,12 +76,12 @@ static int dead_topic_of(struct dead_topic *t, const char *group, const char *to
         int r;
 
         *t = (struct dead_topic){};
-        if (!group_name_is_valid(group) || !topic_name_is_valid(topic)) {
-                log_error("'%s' is not a valid group name, or '%s' is not a valid topic name",
-                          group,
-                          topic);
-                return -EINVAL;
-        }
+        if (!group_name_is_valid(group))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, group);
+        if (!topic_name_is_valid(topic))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, topic);
         name = mem_asprintf(DEAD_LETTER_PREFIX "%s.%s", group, topic);
         r = name ? dead_topic_init(t, name) : -ENOMEM;
         return r < 0 ? log_oom() : 0;
@@ -164,7 +166,14 @@ static int find_topics(drmq_client *c,
         if (!found)
                 return log_oom();
         for (size_t i = 0; i < n_topics; i++) {
-                if (dead_topic_init(&found[n], topics[i].name) < 0)
+                r = dead_topic_init(&found[n], topics[i].name);
+                if (r == -ENOMEM) {
+                        while (n > 0)
+                                dead_topic_done(&found[--n]);
+                        mem_free(found);
+                        return log_oom();
+                }
+                if (r < 0)
                         continue;
                 if ((group && !streq(group, found[n].group)) ||
                     (topic && !streq(topic, found[n].topic)))
@@ -365,24 +374,30 @@ static bool is_text(const void *p, size_t n) {
         return p && utf8_is_valid(p, n) && !memchr(p, '\0', n);
 }
 
-static void put_bytes(struct output *o, const void *p, size_t n) {
+/* Returns false if memory ran out. */
+static bool put_bytes(struct output *o, const void *p, size_t n) {
         _cleanup_(mem_freep) char *text = is_text(p, n) ? mem_strndup(p, n) : NULL;
 
         output_text(o, text);
+        return text || !is_text(p, n);
 }
 
-static void put_base64(struct output *o, const void *p, size_t n) {
+/* Returns false if memory ran out. */
+static bool put_base64(struct output *o, const void *p, size_t n) {
         struct writer w;
+        bool is_complete;
 
         if (!p || is_text(p, n)) {
                 output_none(o);
-                return;
+                return true;
         }
         writer_init_memory(&w);
         writer_put_base64(&w, p, n);
         writer_put_byte(&w, '\0');
-        output_text(o, w.error < 0 ? NULL : (const char *) w.data);
+        is_complete = w.error == 0;
+        output_text(o, is_complete ? (const char *) w.data : NULL);
         writer_done(&w);
+        return is_complete;
 }
 
 static int show_letter(const drmq_message *m, void *userdata) {
@@ -410,10 +425,9 @@ static int show_letter(const drmq_message *m, void *userdata) {
         put_number(o, m, DEAD_HEADER_OFFSET);
         put_number(o, m, DEAD_HEADER_DELIVERIES);
         put_number(o, m, DEAD_HEADER_FAILURES);
-        put_bytes(o, key, n_key);
-        put_bytes(o, value, n_value);
-        put_base64(o, key, n_key);
-        put_base64(o, value, n_value);
+        if (!put_bytes(o, key, n_key) || !put_bytes(o, value, n_value) ||
+            !put_base64(o, key, n_key) || !put_base64(o, value, n_value))
+                return log_oom();
         return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
 }
 
@@ -615,6 +629,64 @@ static int redrive_all(struct redrive *d) {
         return 0;
 }
 
+struct other_groups {
+        char text[OTHER_GROUPS_NAMED_MAX * (TOPIC_NAME_MAX + sizeof(" (standalone), "))];
+        char last[TOPIC_NAME_MAX + 1];
+        size_t n;
+};
+
+/* The broker lists a group once for each partition, in order. */
+static void other_groups_add(struct other_groups *o, const char *group, const char *suffix) {
+        size_t at = strlen(o->text);
+
+        if (streq(group, o->last))
+                return;
+        (void) snprintf(o->last, sizeof(o->last), "%s", group);
+        if (o->n++ < OTHER_GROUPS_NAMED_MAX)
+                (void) snprintf(o->text + at,
+                                sizeof(o->text) - at,
+                                "%s%s%s",
+                                at > 0 ? ", " : "",
+                                o->last,
+                                suffix);
+}
+
+/* Redriven messages are new messages in the topic, so every reader gets them. Return: 0; negative errno, logged. */
+static int warn_of_other_groups(drmq_client *c, const struct dead_topic *t) {
+        const struct drmq_group_position *positions;
+        const struct drmq_group_info *groups;
+        struct other_groups others = {};
+        char more[40] = "";
+        size_t n;
+        int r;
+
+        r = drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &groups, &n);
+        if (r < 0)
+                return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
+        for (size_t i = 0; i < n; i++)
+                if (streq(groups[i].topic, t->topic) && !streq(groups[i].group, t->group))
+                        other_groups_add(&others, groups[i].group, "");
+
+        r = drmq_group_positions(c, /* group= */ NULL, &positions, &n);
+        if (r < 0)
+                return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
+        others.last[0] = '\0';
+        for (size_t i = 0; i < n; i++)
+                if (streq(positions[i].topic, t->topic))
+                        other_groups_add(&others, positions[i].group, " (standalone)");
+
+        if (others.n > OTHER_GROUPS_NAMED_MAX)
+                (void) snprintf(
+                        more, sizeof(more), " and %zu more", others.n - OTHER_GROUPS_NAMED_MAX);
+        if (others.n > 0)
+                log_warning(
+                        "Other groups that read %s also receive the redriven messages, even if they had already finished them: %s%s",
+                        t->topic,
+                        others.text,
+                        more);
+        return 0;
+}
+
 int dlq_redrive(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         struct redrive d = {
@@ -630,6 +702,10 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
         if (r == -ENOENT)
                 return none_there(d.view, args[0], args[1]);
         if (r < 0 || t.n_left == 0)
+                return r;
+
+        r = warn_of_other_groups(d.view->client, &t);
+        if (r < 0)
                 return r;
 
         progress_init(&d.progress, PROGRESS_ON_TERMINAL, "messages", t.n_left);
