@@ -4,7 +4,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -14,6 +13,7 @@
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
+#include "cli/topic-list.h"
 #include "drmqctl/view.h"
 
 /* Names in one request. */
@@ -231,37 +231,40 @@ static int create_arguments(const struct view *v, char **args, size_t n_args, st
         return 0;
 }
 
-/* Reads up to CREATE_MAX lines of stdin. Return: how many; negative errno, logged. */
-static ssize_t read_names(char **names, uint64_t *line_number) {
-        size_t n = 0, n_allocated = 0;
-        char *line = NULL;
-        ssize_t k = 0;
+/* Return: 1; 0 at the end of the input; negative errno, logged. */
+static int read_name(struct topic_list *list, char **ret) {
+        const char *name = NULL;
+        int r;
+
+        r = topic_list_next(list, &name);
+        if (interrupt_count() > 0)
+                return log_error_errno(
+                        -ECANCELED, "Interrupted at line %" PRIu64, list->line_number);
+        if (r == -EBADMSG)
+                return log_error_errno(-EINVAL,
+                                       "Line %" PRIu64
+                                       ": '%.80s%s' is not a valid topic name: " TOPIC_NAME_RULE,
+                                       list->line_number,
+                                       name,
+                                       strlen(name) > 80 ? "..." : "");
+        if (r < 0) {
+                (void) log_error_errno(
+                        r, "Cannot read line %" PRIu64 " of stdin: %m", list->line_number);
+                return -EIO; /* EAGAIN would give the exit status of an unreachable broker */
+        }
+        if (r == 0)
+                return 0;
+        *ret = mem_strdup(name);
+        return *ret ? 1 : log_oom();
+}
+
+/* Reads up to CREATE_MAX names. Return: how many; negative errno, logged. */
+static ssize_t read_names(char **names, struct topic_list *list) {
+        size_t n = 0;
         int r = 0;
 
-        while (n < CREATE_MAX && (k = getline(&line, &n_allocated, stdin)) >= 0) {
-                (*line_number)++;
-                if (k > 0 && line[k - 1] == '\n')
-                        line[--k] = '\0';
-                if (k == 0)
-                        continue;
-                if (strlen(line) != (size_t) k || !topic_name_is_valid(line)) {
-                        r = log_error_errno(-EINVAL,
-                                            "Line %" PRIu64 ": '%s' is not a valid topic name",
-                                            *line_number,
-                                            line);
-                        break;
-                }
-                names[n] = mem_strdup(line);
-                if (!names[n]) {
-                        r = log_oom();
-                        break;
-                }
+        while (n < CREATE_MAX && (r = read_name(list, &names[n])) > 0)
                 n++;
-        }
-        if (k < 0 && ferror(stdin) && interrupt_count() == 0)
-                r = log_error_errno(-EIO, "Cannot read names: %m");
-        free(line);
-
         if (r < 0)
                 while (n > 0)
                         mem_free(names[--n]);
@@ -270,7 +273,7 @@ static ssize_t read_names(char **names, uint64_t *line_number) {
 
 static int create_from_stdin(const struct view *v, struct tally *t) {
         struct progress_state s = { 0 };
-        uint64_t line_number = 0;
+        struct topic_list list = { .file = stdin };
         char *names[CREATE_MAX];
         struct progress p;
         ssize_t n;
@@ -278,7 +281,7 @@ static int create_from_stdin(const struct view *v, struct tally *t) {
 
         progress_init(&p, PROGRESS_ON_TERMINAL, "topics", /* total= */ 0);
         do {
-                n = read_names(names, &line_number);
+                n = read_names(names, &list);
                 if (n < 0)
                         r = (int) n;
                 else if (n > 0)
@@ -289,6 +292,9 @@ static int create_from_stdin(const struct view *v, struct tally *t) {
                 progress_update(&p, &s);
         } while (r >= 0 && n == CREATE_MAX && interrupt_count() == 0);
         progress_finish(&p, &s);
+        if (r >= 0 && n == CREATE_MAX)
+                r = log_error_errno(
+                        -ECANCELED, "Interrupted after line %" PRIu64, list.line_number);
         return r;
 }
 
@@ -297,12 +303,18 @@ int topics_create(char **args, size_t n_args, void *userdata) {
         struct tally t = { 0 };
         int r;
 
-        if (n_args == 1 && streq(args[0], "-"))
+        if (n_args == 1 && streq(args[0], "-")) {
                 r = create_from_stdin(v, &t);
-        else {
+                if (r < 0 && t.n_done > 0) {
+                        log_error("%" PRIu64
+                                  " topics were created; the rest of the input was skipped",
+                                  t.n_done);
+                        return EXIT_PARTLY;
+                }
+        } else {
                 for (size_t i = 0; i < n_args; i++)
                         if (!topic_name_is_valid(args[i])) {
-                                log_error("'%s' is not a valid topic name; see drmqctl --help",
+                                log_error("'%.249s' is not a valid topic name: " TOPIC_NAME_RULE,
                                           args[i]);
                                 return EXIT_USAGE;
                         }
@@ -340,7 +352,12 @@ int topics_delete(char **args, size_t n_args, void *userdata) {
                 return EXIT_USAGE;
         }
 
-        for (size_t i = 0; i < n_args && interrupt_count() == 0; i++) {
+        for (size_t i = 0; i < n_args; i++) {
+                if (interrupt_count() > 0) {
+                        log_error("Interrupted: topic %s was not deleted", args[i]);
+                        tally_add(&t, -ECANCELED);
+                        continue;
+                }
                 if (!v->yes && !view_ask("Delete topic %s and all of its messages?", args[i])) {
                         log_error("Topic %s was not deleted", args[i]);
                         tally_add(&t, -ECANCELED);
