@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/format.h"
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/map.h"
@@ -58,6 +59,7 @@ struct directory {
         const struct directory_config *config;
         struct io *io;
         struct offline_node *node;
+        char cluster_id[FORMAT_MAX]; /* empty if the directory does not name one */
         struct map sources;
         struct log *logs;
         size_t n_logs, n_logs_allocated;
@@ -180,6 +182,7 @@ static int print_record(struct directory *d,
                         const struct record *record,
                         bool is_uncommitted) {
         struct shown shown = {
+                .cluster_id = *d->cluster_id ? d->cluster_id : NULL,
                 .topic = s->topic,
                 .partition = s->number,
                 .offset = (uint64_t) record->offset,
@@ -725,6 +728,8 @@ static int run(struct directory *d) {
                 return log_error_errno(r, "%s", what);
         if (r < 0)
                 return log_error_errno(r, "Cannot read %s: %m", d->config->dir);
+        if (!cluster_id_is_null(offline_node_info(d->node)->identity.cluster_id))
+                format_id128(d->cluster_id, offline_node_info(d->node)->identity.cluster_id);
         if (offline_node_n_lost(d->node) > 0) {
                 d->n_damaged++;
                 log_error("Shard 0 of %s is corrupt: topics may be missing", d->config->dir);

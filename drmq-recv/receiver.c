@@ -128,6 +128,7 @@ static int print(struct receiver *rc, size_t n) {
                 r = message_show(m, wants_headers ? &rc->headers : NULL, &shown);
                 if (r < 0)
                         return log_oom();
+                shown.cluster_id = drmq_client_cluster_id(rc->client);
                 r = rc->config->peek ? peek_look(rc->config->peek, m, &shown) : 1;
                 if (r < 0)
                         return r;

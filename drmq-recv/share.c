@@ -101,6 +101,7 @@ static int print(struct share *s, struct shown *m, const struct drmq_lease *leas
 
         if (s->config->no_commit)
                 m->lease = lease_format(text, lease);
+        m->cluster_id = drmq_client_cluster_id(s->client);
         format_print(s->config->format, &s->output.text, m);
         if (s->output.text.error < 0)
                 return log_oom();

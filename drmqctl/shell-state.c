@@ -280,6 +280,7 @@ static int print(struct shell *s, const drmq_message *m, const struct drmq_lease
 
         if (message_show(m, format_wants_headers(format) ? &s->headers : NULL, &shown) < 0)
                 return log_oom();
+        shown.cluster_id = drmq_client_cluster_id(s->client);
         if (lease) {
                 shown.delivery = drmq_message_delivery(m);
                 shown.lease = s->auto_commit ? NULL : lease_format(text, lease);

@@ -56,6 +56,9 @@ int drmq_client_new(const char *brokers, drmq_client **ret);
 drmq_client *drmq_client_free(drmq_client *c);
 /* What the last failed call of this client, or of what was made from it, has to say. Never NULL. */
 const char *drmq_client_error(const drmq_client *c);
+/* The cluster's id as 32 hex digits, valid as long as the client. Never blocks: NULL until the client
+ * has looked up a topic, which it has by the time it sends or receives a message. */
+const char *drmq_client_cluster_id(const drmq_client *c);
 /* How long a blocking call waits in all, retries included. Default 30 s; UINT64_MAX: for ever. A
  * producer takes it over with its first message, a consumer with its first subscription. */
 int drmq_client_set_timeout(drmq_client *c, uint64_t timeout_usec);

@@ -20,7 +20,7 @@ all_messages() {
                 if [ "$topic" = bulk ]; then
                         drmq-recv "$topic" -e -f '%o %v\n' "$@" | sha256sum
                 else
-                        drmq-recv "$topic" -e --json "$@" | sort
+                        drmq-recv "$topic" -e --json "$@" | sed 's/,"origin":{[^{}]*}}$/}/' | sort
                 fi
         done <"$golden/$version/topics"
 }

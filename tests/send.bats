@@ -82,7 +82,7 @@ teardown_file() { stop_drmqd; }
                 {"value_base64":"AP8=","headers":{"bin":{"base64":"/w=="}}}
                 {"value":"\u0000\"\\\\ä\n"}
 	END
-        all_of "$topic" --json | jq -c 'del(.topic, .partition) | if .offset > 1 then del(.timestamp) else . end' >"$BATS_TEST_TMPDIR/out"
+        all_of "$topic" --json | jq -c 'del(.topic, .partition, .origin) | if .offset > 1 then del(.timestamp) else . end' >"$BATS_TEST_TMPDIR/out"
         diff "$BATS_TEST_TMPDIR/out" - <<-'END'
 	{"offset":0,"timestamp":1234,"key":"k","value":"v","headers":{"a":"1","b":null,"c":["x","y"]}}
 	{"offset":1,"timestamp":1795168800000,"key_base64":"/wA=","value":null}
@@ -101,7 +101,7 @@ teardown_file() { stop_drmqd; }
         printf 'k1:v1\n\xff:\xfe\nplain\n' | drmq-send "$topic" -K : -H a=1 -H a=2 -H b=
         all_of "$topic" --json >"$BATS_TEST_TMPDIR/first"
         jq -c ".topic = \"$topic-copy\"" <"$BATS_TEST_TMPDIR/first" | drmq-send "$topic" --json
-        all_of "$topic-copy" --json | jq -c ".topic = \"$topic\"" | diff - <(jq -c . "$BATS_TEST_TMPDIR/first")
+        all_of "$topic-copy" --json | jq -c "(.topic, .origin.topic) = \"$topic\"" | diff - <(jq -c . "$BATS_TEST_TMPDIR/first")
 }
 
 @test "-k and -H go with every message" {

@@ -254,6 +254,10 @@ _public_ drmq_client *drmq_client_free(drmq_client *c) {
         return NULL;
 }
 
+_public_ const char *drmq_client_cluster_id(const drmq_client *c) {
+        return c ? roster_cluster_id(c->roster) : NULL;
+}
+
 _public_ int drmq_client_set_timeout(drmq_client *c, uint64_t timeout_usec) {
         assert_return(c, -EINVAL);
         assert_return(timeout_usec > 0, -EINVAL);

@@ -792,14 +792,29 @@ _public_ int drmq_message_header(const drmq_message *m,
                                  size_t *ret_value_size) {
         struct header_iterator it;
         struct record_header h;
+        _Atomic uint64_t *cursor;
+        uint64_t last;
+        size_t at = 0;
 
         assert_return(m, -EINVAL);
 
+        if (i >= m->message.record.n_headers)
+                return -ENOENT;
+
+        /* Headers vary in size. Resume at the previous one, so that a loop over all is linear. */
         header_iterator_init(&it, &m->message.record);
-        do
-                if (!header_iterator_next(&it, &h))
-                        return -ENOENT;
-        while (i-- > 0);
+        cursor = (_Atomic uint64_t *) &m->message.header_cursor;
+        last = atomic_load_explicit(cursor, memory_order_relaxed);
+        if (last >> 32 <= i) {
+                at = last >> 32;
+                it.p += (uint32_t) last;
+                it.n_left -= (uint32_t) at;
+        }
+        do {
+                last = (uint64_t) at << 32 | (uint64_t) (it.p - m->message.record.headers);
+                (void) header_iterator_next(&it, &h);
+        } while (at++ < i);
+        atomic_store_explicit(cursor, last, memory_order_relaxed);
 
         if (ret_name)
                 *ret_name = (const char *) h.key;

@@ -5,9 +5,15 @@
 
 #include "cli/shown.h"
 
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/map.h"
 #include "base/parse.h"
+
+/* Up to this many headers are grouped by name without an allocation. */
+#define FEW_HEADERS 32u
 
 void headers_done(struct headers *h) {
         h->items = mem_free(h->items);
@@ -205,45 +211,70 @@ static void print_header_value(struct writer *w, const void *p, size_t n) {
         }
 }
 
-/* The next header from @i on that is called so; the number of headers where there is none. */
-static size_t next_of_name(const struct shown *m, size_t i, const struct shown_header *h) {
-        for (; i < m->n_headers; i++)
-                if (m->headers[i].n_name == h->n_name &&
-                    memcmp(m->headers[i].name, h->name, h->n_name) == 0)
-                        break;
-        return i;
+static int compare_names(const struct shown_header *x, const struct shown_header *y) {
+        return CMP(x->n_name, y->n_name) ?: memcmp(x->name, y->name, x->n_name);
 }
 
-/* A member a name; an array where a name repeats. A name that is not UTF-8 shows what it can. */
-static void print_json_headers(struct writer *w, const struct shown *m) {
-        size_t n_members = 0;
+/* Orders indexes into @headers by name, then by position. */
+static int compare_indexes(const void *a, const void *b, void *headers) {
+        const struct shown_header *h = headers;
+        const uint32_t x = *(const uint32_t *) a, y = *(const uint32_t *) b;
 
-        if (m->n_headers == 0)
-                return;
+        return compare_names(&h[x], &h[y]) ?: CMP(x, y);
+}
 
-        writer_put_string(w, ",\"headers\":{");
-        for (size_t i = 0; i < m->n_headers; i++) {
-                const struct shown_header *h = &m->headers[i];
-                bool is_repeated;
+/* Prints the field of the @n headers at @indexes, which share a name. A name that is not UTF-8 is
+ * printed as "". */
+static void print_header_field(struct writer *w,
+                               const struct shown_header *headers,
+                               const uint32_t *indexes,
+                               size_t n) {
+        const struct shown_header *h = &headers[indexes[0]];
 
-                if (next_of_name(m, 0, h) < i)
-                        continue;
-
-                if (n_members++ > 0)
+        writer_put_json(w, h->name, utf8_is_valid(h->name, h->n_name) ? h->n_name : 0);
+        writer_put_string(w, n > 1 ? ":[" : ":");
+        for (size_t i = 0; i < n; i++) {
+                if (i > 0)
                         writer_put_byte(w, ',');
-                writer_put_json(w, h->name, utf8_is_valid(h->name, h->n_name) ? h->n_name : 0);
-                writer_put_byte(w, ':');
+                print_header_value(w, headers[indexes[i]].value, headers[indexes[i]].n_value);
+        }
+        if (n > 1)
+                writer_put_byte(w, ']');
+}
 
-                is_repeated = next_of_name(m, i + 1, h) < m->n_headers;
-                if (is_repeated)
-                        writer_put_byte(w, '[');
-                for (size_t j = i; j < m->n_headers; j = next_of_name(m, j + 1, h)) {
-                        if (j > i)
-                                writer_put_byte(w, ',');
-                        print_header_value(w, m->headers[j].value, m->headers[j].n_value);
+void shown_print_headers_json(struct writer *w, const struct shown *m) {
+        _cleanup_(mem_freep) uint32_t *allocated = NULL;
+        const struct shown_header *h = m->headers;
+        const size_t n = m->n_headers;
+        uint32_t few[2 * FEW_HEADERS], *sorted = few, *rank;
+
+        if (n > FEW_HEADERS) {
+                sorted = allocated = mem_alloc_array(n, 2 * sizeof(uint32_t));
+                if (!sorted) {
+                        w->error = w->error ?: -ENOMEM;
+                        return;
                 }
-                if (is_repeated)
-                        writer_put_byte(w, ']');
+        }
+
+        /* Sorting makes equal names adjacent. rank[i] is the place of header i in that order. */
+        rank = sorted + n;
+        for (uint32_t i = 0; i < n; i++)
+                sorted[i] = i;
+        qsort_r(sorted, n, sizeof(*sorted), compare_indexes, (void *) h);
+        for (uint32_t i = 0; i < n; i++)
+                rank[sorted[i]] = i;
+
+        writer_put_byte(w, '{');
+        for (size_t i = 0; i < n; i++) {
+                size_t first = rank[i], end = first + 1;
+
+                if (first > 0 && compare_names(&h[sorted[first - 1]], &h[i]) == 0)
+                        continue; /* printed with the first header of this name */
+                while (end < n && compare_names(&h[sorted[end]], &h[i]) == 0)
+                        end++;
+                if (i > 0)
+                        writer_put_byte(w, ',');
+                print_header_field(w, h, sorted + first, end - first);
         }
         writer_put_byte(w, '}');
 }
@@ -261,7 +292,10 @@ static void print_json(struct writer *w, const struct shown *m) {
         if (m->key)
                 print_member(w, "key", m->key, m->n_key);
         print_member(w, "value", m->value, m->n_value);
-        print_json_headers(w, m);
+        if (m->n_headers > 0) {
+                writer_put_string(w, ",\"headers\":");
+                shown_print_headers_json(w, m);
+        }
         if (m->is_uncommitted)
                 writer_put_string(w, ",\"uncommitted\":true");
         if (m->delivery > 0) {
@@ -277,6 +311,14 @@ static void print_json(struct writer *w, const struct shown *m) {
                 writer_put_string(w, ",\"state\":\"");
                 writer_put_string(w, m->state);
                 writer_put_byte(w, '"');
+        }
+        /* The topic is repeated here, so that drmq-send can tell whether a filter changed it. */
+        if (m->cluster_id) {
+                writer_put_string(w, ",\"origin\":{\"cluster_id\":\"");
+                writer_put_string(w, m->cluster_id);
+                writer_put_string(w, "\",\"topic\":\"");
+                writer_put_string(w, m->topic);
+                writer_put_string(w, "\"}");
         }
         writer_put_string(w, "}\n");
 }

@@ -18,6 +18,7 @@ struct shown_header {
 
 /* A message as it is shown, wherever it comes from. Borrows all. */
 struct shown {
+        const char *cluster_id; /* 32 hex digits; NULL: unknown */
         const char *topic;
         uint32_t partition;
         uint64_t offset;
@@ -79,6 +80,10 @@ struct format {
  */
 int format_parse(struct format *f, const char *s);
 void format_done(struct format *f);
+
+/* Prints the headers as a JSON object with one field per name, in order of first occurrence. The
+ * values of a repeated name form an array. Running out of memory becomes the writer's error. */
+void shown_print_headers_json(struct writer *w, const struct shown *m);
 
 /* Whether headers are shown at all. */
 bool format_wants_headers(const struct format *f);

@@ -262,6 +262,7 @@ int chunk_take(struct chunk *c, size_t n_max) {
                 m->topic = topic;
                 m->partition = s->number;
                 m->delivery = 0;
+                atomic_init(&m->header_cursor, 0);
                 m->deliver_at_ms = c->not_before_ms;
                 position = (uint64_t) m->record.offset + 1;
                 n++;

@@ -21,6 +21,8 @@
  * error, it rests until consumer_seek().
  */
 
+#include <stdatomic.h>
+
 #include "batch/batch.h"
 #include "client/call.h"
 
@@ -97,6 +99,10 @@ struct consumer_message {
         uint32_t delivery;     /* to a group's member, from 1 on; 0: to nobody */
         int64_t deliver_at_ms; /* groups get it then; 0: at once, or a member has it now */
         struct record record;
+        /* For drmq_message_header(): the index of the header that it returned last (high half) and
+         * that header's position in record.headers (low half). One atomic word, so that several
+         * threads can still read one message. */
+        _Atomic uint64_t header_cursor;
 };
 
 /* @c: borrows until consumer_free(). @config: borrows until return. Return: 0; -ENOMEM; -EINVAL out

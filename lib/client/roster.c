@@ -19,6 +19,7 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/format.h"
 #include "client/call.h"
 
 #define ROSTER_ID_BYTES 16u
@@ -80,6 +81,7 @@ struct roster {
         struct address *addresses; /* given */
         size_t n_addresses;
         bool has_id;
+        char id_text[FORMAT_MAX];
         uint8_t id[ROSTER_ID_BYTES];
         struct node *nodes;
         size_t n_nodes, n_nodes_allocated;
@@ -467,9 +469,14 @@ static int roster_check_id(struct roster *c, const ProtobufCBinaryData *id) {
                 return c->has_id ? -EUNATCH : 0;
         if (!c->has_id) {
                 memcpy(c->id, id->data, ROSTER_ID_BYTES);
+                format_id128(c->id_text, c->id);
                 c->has_id = true;
         }
         return memcmp(c->id, id->data, ROSTER_ID_BYTES) == 0 ? 0 : -EREMCHG;
+}
+
+const char *roster_cluster_id(const struct roster *c) {
+        return c->has_id ? c->id_text : NULL;
 }
 
 static void node_set(struct roster *c, uint64_t id, const char *words) {

@@ -93,6 +93,8 @@ bool roster_is_up(const struct roster *c);
 struct session *roster_main(struct roster *c);
 /* Connections that stand; sessions that were ever made. */
 unsigned roster_n_connections(const struct roster *c);
+/* The cluster's id as 32 hex digits, or NULL before the first metadata response. */
+const char *roster_cluster_id(const struct roster *c);
 /* Nodes that are known; 0: none has been asked yet. */
 unsigned roster_n_nodes(const struct roster *c);
 

@@ -252,6 +252,7 @@ static int parcel_take_run(struct parcel *p, uint64_t last, size_t n_max, uint64
                 m->partition = sh->number;
                 m->delivery = run->delivery;
                 m->deliver_at_ms = 0;
+                atomic_init(&m->header_cursor, 0);
                 m++;
                 next++;
         }

@@ -73,7 +73,7 @@ while read -r topic _; do
         if [ "$topic" = bulk ]; then
                 drmq-recv "$topic" -e -f '%o %v\n' | sha256sum
         else
-                drmq-recv "$topic" -e --json | sort
+                drmq-recv "$topic" -e --json | sed 's/,"origin":{[^{}]*}}$/}/' | sort
         fi
 done <"$here/$name/topics" | gzip -n9 >"$here/$name/messages.json.gz"
 echo 700 >"$here/$name/position"
