@@ -559,6 +559,9 @@ int groups_why(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
+        if (!group_name_is_valid(args[0]))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, args[0]);
         r = parse_offset(args[2], &offset);
         if (r == 0)
                 r = find_partition(v, args[1], &partition);

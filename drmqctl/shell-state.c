@@ -37,7 +37,8 @@ int shell_init(struct shell *s, drmq_client *c, enum output_form form, bool is_t
                 .client = c,
                 .form = form,
                 .is_talking = is_talking,
-                .shows_place = form == OUTPUT_AUTO && isatty(STDOUT_FILENO),
+                .shows_place =
+                        form == OUTPUT_TABLE || (form == OUTPUT_AUTO && isatty(STDOUT_FILENO)),
                 .auto_commit = true,
         };
         return writer_init(&s->output, STDOUT_FILENO, OUTPUT_BYTES) < 0 ? log_oom() : 0;
@@ -172,7 +173,7 @@ int shell_subscribe(struct shell *s, char **topics, size_t n, const char *group)
         }
         if (group && !s->group) {
                 if (!group_name_is_valid(group)) {
-                        log_error("'%s' is not a valid group name", group);
+                        log_error("'%.249s' is not a valid group name: " GROUP_NAME_RULE, group);
                         return EXIT_USAGE;
                 }
                 s->group = mem_strdup(group);

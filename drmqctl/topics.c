@@ -305,6 +305,8 @@ int topics_create(char **args, size_t n_args, void *userdata) {
 
         if (n_args == 1 && streq(args[0], "-")) {
                 r = create_from_stdin(v, &t);
+                if (r >= 0 && t.n_done + t.n_failed == 0)
+                        log_warning("No topic was created: stdin contains no names");
                 if (r < 0 && t.n_done > 0) {
                         log_error("%" PRIu64
                                   " topics were created; the rest of the input was skipped",

@@ -105,7 +105,8 @@ _public_ int drmq_consumer_set_group(drmq_consumer *k, const char *group) {
         if (r < 0)
                 return r;
         if (!group_name_is_valid(group)) {
-                client_say(k->client, "\"%.249s\" is not a valid group name", group);
+                client_say(
+                        k->client, "\"%.249s\" is not a valid group name: " GROUP_NAME_RULE, group);
                 return -EINVAL;
         }
         copy = mem_strdup(group);
