@@ -12,12 +12,15 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/format.h"
 #include "base/logging.h"
 #include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "drmq-snapshot/source.h"
+
+#define PORT_DEFAULT 9092u
 
 /* What a signal interrupts; it is only read there. */
 static drmq_client *interruptible;
@@ -33,6 +36,23 @@ static drmq_client *disconnect(drmq_client *c) {
 }
 DEFINE_CLEANUP(drmq_client *, disconnect)
 
+/* Returns the first address of a list as a new string, or NULL if out of memory. A malformed list is
+ * returned whole, for connect_new() to report. */
+static char *first_address(const char *brokers) {
+        struct address *list;
+        char *first;
+        size_t n;
+        int r;
+
+        r = parse_address_list(brokers, PORT_DEFAULT, &list, &n);
+        if (r < 0)
+                return r == -ENOMEM ? NULL : mem_strdup(brokers);
+
+        first = format_address(list);
+        address_array_free(list, n);
+        return first;
+}
+
 /* Of several nodes the first: a snapshot is one node's, and has to be found there again. A signal
  * interrupts what is asked of it, until disconnect(). */
 static int connect_node(const struct tool *t, drmq_client **ret) {
@@ -44,7 +64,7 @@ static int connect_node(const struct tool *t, drmq_client **ret) {
         if (!brokers && given && *given)
                 brokers = given;
         if (brokers) {
-                first = mem_asprintf("%.*s", (int) strcspn(brokers, ","), brokers);
+                first = first_address(brokers);
                 if (!first)
                         return log_oom();
         }

@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/parse.h"
 #include "base/nearest.h"
 #include "base/time.h"
 #include "cli/connect.h"
@@ -147,6 +148,25 @@ static void tell_who_does_not_follow(drmq_client *c, const char *name) {
         tell_own(c, node_id, name);
 }
 
+/* Rewrites a size such as "10 gb" as "10gB". The cluster stores the text, and older nodes ignore a
+ * size that has a space or a lowercase "b". */
+static void respell_size(char *value) {
+        uint64_t n_bytes;
+        char *to = value;
+
+        if (parse_size(value, &n_bytes) < 0)
+                return;
+
+        for (const char *p = value; *p; p++)
+                if (*p == 'b')
+                        *to++ = 'B';
+                else if (*p == 'I')
+                        *to++ = 'i';
+                else if (*p != ' ')
+                        *to++ = *p;
+        *to = 0;
+}
+
 int config_set(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
@@ -159,6 +179,7 @@ int config_set(char **args, size_t n_args, void *userdata) {
                 return EXIT_USAGE;
         }
 
+        respell_size(args[1]);
         r = drmq_config_set(v->client, args[0], args[1]);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot set %s", args[0]);

@@ -126,7 +126,7 @@ static int parse_node(const char *s, uint64_t *ret) {
 /* Return: 0; EXIT_USAGE, logged. */
 static int check_address(const char *s) {
         struct address a = {};
-        int r = parse_address(s, PORT_DEFAULT, &a);
+        int r = parse_address(address_skip_scheme(s), PORT_DEFAULT, &a);
 
         address_done(&a);
         if (r >= 0)
@@ -157,7 +157,7 @@ int node_add(char **args, size_t n_args, void *userdata) {
         if (r != 0)
                 return r;
         return changed(v,
-                       drmq_node_add(v->client, node, args[1]),
+                       drmq_node_add(v->client, node, address_skip_scheme(args[1])),
                        "add",
                        node,
                        "The node may now join: start it with --join and the address of "
@@ -230,7 +230,7 @@ int node_replace(char **args, size_t n_args, void *userdata) {
         if (r != 0)
                 return r;
         return changed(v,
-                       drmq_node_replace(v->client, node, args[1]),
+                       drmq_node_replace(v->client, node, address_skip_scheme(args[1])),
                        "replace",
                        node,
                        "The replacement may now join: start it with --join and the "

@@ -3,22 +3,15 @@
 /* drmqctl offsets: where a topic's partitions begin, end, or were at a time. */
 
 #include "base/logging.h"
-#include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/where.h"
 #include "drmqctl/view.h"
 
 static int parse_at(const char *at, enum drmq_from *ret, int64_t *ret_value) {
-        *ret_value = 0;
-        if (!at || streq(at, "end"))
-                *ret = DRMQ_FROM_END;
-        else if (streq(at, "beginning"))
-                *ret = DRMQ_FROM_BEGINNING;
-        else if (parse_time_ms(at, now_wall_ms(), ret_value) >= 0)
-                *ret = DRMQ_FROM_TIME;
-        else
+        if (where_parse(at ?: "end", ret, ret_value) < 0)
                 return -EINVAL;
-        return 0;
+        return *ret == DRMQ_FROM_OFFSET || *ret == DRMQ_FROM_LAST ? -EINVAL : 0;
 }
 
 int offsets_show(char **args, size_t n_args, void *userdata) {

@@ -15,6 +15,7 @@
 
 #include "base/alloc.h"
 
+#define WHITESPACE " \t\r\n"
 #define HOST_MAX 255u
 /* struct sockaddr_un has room for 108 bytes, with the NUL. */
 #define UNIX_PATH_MAX 107u
@@ -185,15 +186,17 @@ int parse_size(const char *s, uint64_t *ret_bytes) {
         if (r == -EINVAL)
                 return r;
 
+        if (is_letter(s[strspn(s, " ")]))
+                s += strspn(s, " ");
         for (size_t i = 0; prefixes[i]; i++)
                 if (*s == prefixes[i] || *s == (prefixes[i] | 0x20)) {
                         unit = UINT64_C(1) << 10 * (i + 1);
                         s++;
-                        if (*s == 'i')
+                        if (*s == 'i' || *s == 'I')
                                 s++;
                         break;
                 }
-        if (*s == 'B')
+        if (*s == 'B' || *s == 'b')
                 s++;
         if (*s || (has_fraction && unit == 1))
                 return -EINVAL;
@@ -298,6 +301,11 @@ int parse_duration(const char *s, usec_t *ret_usec) {
 
         *ret_usec = (usec_t) sum;
         return 0;
+}
+
+bool duration_lacks_unit(const char *s) {
+        assert(s);
+        return s[strspn(s, "0123456789.")] == 0;
 }
 
 /* Days from 1970-01-01 to a date of the Gregorian calendar, years from 0. March begins the counted
@@ -439,11 +447,67 @@ static int parse_calendar_ms(const char *s, int64_t *ret_ms) {
         return 0;
 }
 
+/* Local midnight, @days after the day of @now_ms. A day does not always have 24 hours, so this
+ * counts calendar days. */
+static int midnight_ms(int64_t now_ms, int days, int64_t *ret_ms) {
+        time_t sec = now_ms / 1000;
+        struct tm tm;
+
+        tzset();
+        if (!localtime_r(&sec, &tm))
+                return -ERANGE;
+
+        tm = (struct tm){ .tm_year = tm.tm_year,
+                          .tm_mon = tm.tm_mon,
+                          .tm_mday = tm.tm_mday + days,
+                          .tm_isdst = -1 };
+        sec = mktime(&tm);
+        if (sec == (time_t) -1 || __builtin_mul_overflow(sec, 1000, &now_ms))
+                return -ERANGE;
+
+        *ret_ms = now_ms;
+        return 0;
+}
+
+/* @now_ms plus (@sign 1) or minus (@sign -1) a duration. */
+static int shifted_ms(int64_t now_ms, int sign, const char *duration, int64_t *ret_ms) {
+        usec_t usec;
+        int r;
+
+        r = parse_duration(duration, &usec);
+        if (r < 0)
+                return r;
+        if (__builtin_add_overflow(now_ms, sign * (int64_t) (usec / USEC_PER_MSEC), &now_ms))
+                return -ERANGE;
+
+        *ret_ms = now_ms;
+        return 0;
+}
+
+/* "+1h" or "1 hour ago". The unit is required, because "+5" might be meant as an offset.
+ * Returns 0 if @s has neither form, and 1 if it was parsed. */
+static int parse_relative_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
+        const size_t n = strlen(s), n_ago = strlen(" ago");
+        char duration[128];
+        int r;
+
+        if (*s == '+')
+                r = duration_lacks_unit(s + 1) ? -EINVAL : shifted_ms(now_ms, 1, s + 1, ret_ms);
+        else if (n > n_ago && n - n_ago < sizeof(duration) && streq(s + n - n_ago, " ago")) {
+                memcpy(duration, s, n - n_ago);
+                duration[n - n_ago] = 0;
+                r = duration_lacks_unit(duration) ? -EINVAL
+                                                  : shifted_ms(now_ms, -1, duration, ret_ms);
+        } else
+                return 0;
+        return r < 0 ? r : 1;
+}
+
 int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
+        static const char *const days[] = { "yesterday", "today", "tomorrow" };
         uint64_t v, billionths;
         unsigned __int128 ms;
         bool has_fraction;
-        usec_t ago_usec;
         int r;
 
         assert(s);
@@ -454,15 +518,15 @@ int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
                 return 0;
         }
 
-        if (*s == '-') {
-                r = parse_duration(s + 1, &ago_usec);
-                if (r < 0)
-                        return r;
-                if (__builtin_sub_overflow(now_ms, (int64_t) (ago_usec / USEC_PER_MSEC), &now_ms))
-                        return -ERANGE;
-                *ret_ms = now_ms;
-                return 0;
-        }
+        for (size_t i = 0; i < ELEMENTSOF(days); i++)
+                if (streq(s, days[i]))
+                        return midnight_ms(now_ms, (int) i - 1, ret_ms);
+
+        if (*s == '-')
+                return shifted_ms(now_ms, -1, s + 1, ret_ms);
+        r = parse_relative_ms(s, now_ms, ret_ms);
+        if (r != 0)
+                return MIN(r, 0);
 
         if (*s == '@') {
                 s++;
@@ -590,6 +654,24 @@ struct address *address_array_free(struct address *a, size_t n) {
         return mem_free(a);
 }
 
+const char *address_skip_scheme(const char *s) {
+        const size_t n = strlen("tcp://");
+
+        assert(s);
+
+        return strncasecmp(s, "tcp://", n) == 0 && strncmp(s + n, "unix:", 5) != 0 ? s + n : s;
+}
+
+/* The length of the list item at @s. The path of a socket may contain spaces, so only a comma
+ * ends it. */
+static size_t list_item_length(const char *s) {
+        size_t n = strcspn(s, strncmp(s, "unix:", 5) == 0 ? "," : "," WHITESPACE);
+
+        while (n > 0 && strchr(WHITESPACE, s[n - 1]))
+                n--;
+        return n;
+}
+
 int parse_address_list(const char *s, uint16_t default_port, struct address **ret, size_t *ret_n) {
         struct address *addresses = NULL;
         size_t n = 0, n_allocated = 0;
@@ -599,23 +681,24 @@ int parse_address_list(const char *s, uint16_t default_port, struct address **re
         assert(ret);
         assert(ret_n);
 
-        for (;;) {
-                const char *end = strchrnul(s, ',');
-                _cleanup_(mem_freep) char *one = mem_strndup(s, (size_t) (end - s));
+        s += strspn(s, WHITESPACE);
+        do {
+                const size_t length = list_item_length(s);
+                _cleanup_(mem_freep) char *one = mem_strndup(s, length);
 
                 if (!one || !grow(addresses, n_allocated, n + 1)) {
                         r = -ENOMEM;
                         break;
                 }
-                r = parse_address(one, default_port, &addresses[n]);
+                r = parse_address(address_skip_scheme(one), default_port, &addresses[n]);
                 if (r < 0)
                         break;
                 n++;
 
-                if (!*end)
-                        break;
-                s = end + 1;
-        }
+                s += length + strspn(s + length, WHITESPACE);
+                if (*s == ',')
+                        s += 1 + strspn(s + 1, WHITESPACE);
+        } while (*s);
         if (r < 0) {
                 address_array_free(addresses, n);
                 return r;

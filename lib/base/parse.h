@@ -20,19 +20,21 @@ int parse_uint64_range(const char *s, uint64_t min, uint64_t max, uint64_t *ret)
 int parse_bool(const char *s, bool *ret);
 
 /* Bytes: "4096", "64K", "1.5M", "2G", "1T", "1P", "1E" (powers of 1024, in either case; "B" or "iB"
- * may follow, "B" alone is bytes). A fraction needs a unit; what is left of it below a byte is
- * dropped. */
+ * may follow, "B" alone is bytes). Spaces may precede the unit: "10 GB". A fraction needs a unit;
+ * what is left of it below a byte is dropped. */
 int parse_size(const char *s, uint64_t *ret_bytes);
 
 /* A duration as systemd.time(7) writes it: "30s", "5min", "1h 30min", "100ms", "20us", "2d", "1w",
  * and the long names; a bare number is seconds; "1.5s" is allowed. -ERANGE: USEC_INFINITY or
  * more. */
 int parse_duration(const char *s, usec_t *ret_usec);
+/* Whether a duration is a bare number, which parse_duration() reads as seconds. */
+bool duration_lacks_unit(const char *s);
 
 /* A point in time, as milliseconds since 1970: "2026-11-20T10:00:00Z", with fraction, with
  * "+01:00", without seconds, with a space for the T, a date alone (its midnight); without a zone it
- * is local time. Or "-1h" (relative to @now_ms), "now", or "@1700000000" (seconds, a fraction is
- * allowed). */
+ * is local time. Or relative to @now_ms: "now", "-1h", "1 hour ago", "+1h", and "yesterday",
+ * "today" or "tomorrow" (local midnight). Or "@1700000000" (seconds, a fraction is allowed). */
 int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms);
 
 /* One address of a broker: "host", "host:port", "[::1]", "[::1]:port", "unix:/path". Host names are
@@ -53,8 +55,12 @@ int parse_address(const char *s, uint16_t default_port, struct address *ret);
 /* Whether it is "0.0.0.0" or "[::]": one to listen on, where nobody can be found. */
 bool address_is_any(const struct address *a);
 
-/* Comma-separated addresses: returns new array; address_array_free(). -EINVAL on an empty list or
- * part. */
+/* Returns @s without a leading "tcp://". parse_address() rejects that prefix, so that it never gets
+ * into an address that is stored in the cluster or sent to an older node or client. */
+const char *address_skip_scheme(const char *s);
+
+/* Addresses separated by commas or whitespace, each with an optional "tcp://"; a trailing comma is
+ * ignored. Returns new array; address_array_free(). -EINVAL on an empty list or part. */
 int parse_address_list(const char *s, uint16_t default_port, struct address **ret, size_t *ret_n);
 struct address *address_array_free(struct address *a, size_t n);
 

@@ -14,6 +14,8 @@
  *                 "2026-11-20T10:00:00Z")
  * @ret_value: as drmq_consumer_subscribe() takes it with @ret
  *
+ * "earliest" and "latest" are Kafka's names for "beginning" and "end".
+ *
  * Return: 0; -EINVAL none of these.
  */
 int where_parse(const char *s, enum drmq_from *ret, int64_t *ret_value);
