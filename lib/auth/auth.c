@@ -45,6 +45,32 @@ ssize_t auth_secret_length(const void *p, size_t n) {
         return n > AUTH_SECRET_BYTES_MAX ? -EMSGSIZE : (ssize_t) n;
 }
 
+static bool is_whitespace(char c) {
+        return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+size_t auth_secret_trim(const void *p, size_t n, size_t *ret_offset) {
+        const char *s = p;
+        size_t first = 0, end = n;
+
+        assert(p || n == 0);
+        assert(ret_offset);
+
+        if (n >= 3 && memcmp(s, "\xef\xbb\xbf", 3) == 0)
+                first = 3;
+        while (first < end && is_whitespace(s[first]))
+                first++;
+        while (end > first && is_whitespace(s[end - 1]))
+                end--;
+        if (end - first < AUTH_SECRET_BYTES_MIN) {
+                first = 0;
+                end = n;
+        }
+
+        *ret_offset = first;
+        return end - first;
+}
+
 void auth_forget(void *p, size_t n) {
         assert(p || n == 0);
 

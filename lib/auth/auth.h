@@ -27,5 +27,9 @@ bool auth_is_equal(const uint8_t a[static AUTH_PROOF_BYTES],
  * Return: the length; -EINVAL shorter than AUTH_SECRET_BYTES_MIN; -EMSGSIZE longer than
  * AUTH_SECRET_BYTES_MAX. */
 ssize_t auth_secret_length(const void *p, size_t n);
+/* The text of a secret without what editors add around it: a UTF-8 byte order mark, and spaces, tabs
+ * and line ends. Returns its length, and its position in @ret_offset. If less than
+ * AUTH_SECRET_BYTES_MIN would be left, it returns the whole secret. */
+size_t auth_secret_trim(const void *p, size_t n, size_t *ret_offset);
 /* Overwrites what must not stay in memory; not optimised away. */
 void auth_forget(void *p, size_t n);

@@ -31,6 +31,9 @@ int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
         m.version = (char *) h->version;
         if (h->has_proof)
                 m.proof = (ProtobufCBinaryData){ sizeof(h->proof), (uint8_t *) h->proof };
+        if (h->has_trimmed_proof)
+                m.trimmed_proof = (ProtobufCBinaryData){ sizeof(h->trimmed_proof),
+                                                         (uint8_t *) h->trimmed_proof };
         return message_pack(&m, w);
 }
 
@@ -60,8 +63,9 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                 return r;
 
         is_good = m->cluster_id.len == sizeof(h.cluster_id) && m->nonce.len == sizeof(h.nonce) &&
-                  (m->proof.len == 0 || m->proof.len == sizeof(h.proof)) && m->node_id > 0 &&
-                  m->lane < _PEER_LANE_MAX && m->feature_level_min > 0 &&
+                  (m->proof.len == 0 || m->proof.len == sizeof(h.proof)) &&
+                  (m->trimmed_proof.len == 0 || m->trimmed_proof.len == sizeof(h.trimmed_proof)) &&
+                  m->node_id > 0 && m->lane < _PEER_LANE_MAX && m->feature_level_min > 0 &&
                   m->feature_level_min <= m->feature_level_max &&
                   take_text(h.address, PEER_ADDRESS_MAX, m->address) &&
                   take_text(h.version, PEER_VERSION_MAX, m->version);
@@ -76,6 +80,9 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                 h.has_proof = m->proof.len > 0;
                 if (h.has_proof)
                         memcpy(h.proof, m->proof.data, sizeof(h.proof));
+                h.has_trimmed_proof = m->trimmed_proof.len > 0;
+                if (h.has_trimmed_proof)
+                        memcpy(h.trimmed_proof, m->trimmed_proof.data, sizeof(h.trimmed_proof));
                 *ret = h;
         }
         message_free(m);

@@ -54,6 +54,8 @@ struct peer_hello {
         char version[PEER_VERSION_MAX + 1];
         bool has_proof;
         uint8_t proof[AUTH_PROOF_BYTES];
+        bool has_trimmed_proof; /* made with the trimmed secret (link.h) */
+        uint8_t trimmed_proof[AUTH_PROOF_BYTES];
 };
 
 /* The header of PEER_HELLO. Return: 0; -ENOMEM. */

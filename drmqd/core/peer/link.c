@@ -351,18 +351,38 @@ static void link_write(struct link *l) {
 /* ---- Handshake ---- */
 
 /* Whose is whose in a proof. */
-static int link_proof(const struct link *l, enum peer_side side, uint8_t *ret) {
-        return peer_proof_make(l->peers->secret,
-                               l->peers->secret_bytes,
+static int link_proof(const struct link *l, enum peer_side side, bool is_trimmed, uint8_t *ret) {
+        const struct peers *p = l->peers;
+
+        return peer_proof_make(is_trimmed ? p->secret + p->trimmed_offset : p->secret,
+                               is_trimmed ? p->trimmed_bytes : p->secret_bytes,
                                side,
                                l->is_dialed ? &l->mine : &l->theirs,
                                l->is_dialed ? &l->theirs : &l->mine,
                                ret);
 }
 
+/* Finds the form of our secret that the other node has proved to know.
+ * Return: 0; -EACCES neither form matches; -ENOMEM. */
+static int link_match_proof(struct link *l, const uint8_t *proof) {
+        for (unsigned i = 0; i < 2; i++) {
+                uint8_t wanted[AUTH_PROOF_BYTES];
+                int r;
+
+                l->is_trimmed = i > 0;
+                r = link_proof(l, l->is_dialed ? PEER_ACCEPTS : PEER_DIALS, l->is_trimmed, wanted);
+                if (r < 0)
+                        return r;
+                if (auth_is_equal(wanted, proof) ||
+                    (l->theirs.has_trimmed_proof && auth_is_equal(wanted, l->theirs.trimmed_proof)))
+                        return 0;
+        }
+        return -EACCES;
+}
+
 /* I4. @proof: NULL where there is none. Return: 0; -EACCES it proves nothing: @l has ended. */
 static int link_check_proof(struct link *l, const uint8_t *proof) {
-        uint8_t wanted[AUTH_PROOF_BYTES];
+        const int r = l->peers->secret && proof ? link_match_proof(l, proof) : 0;
         const char *why = NULL;
 
         if (!l->peers->secret)
@@ -371,9 +391,9 @@ static int link_check_proof(struct link *l, const uint8_t *proof) {
                             : NULL;
         else if (!proof)
                 why = "it has no cluster secret, but this node requires one (cluster.secret_file)";
-        else if (link_proof(l, l->is_dialed ? PEER_ACCEPTS : PEER_DIALS, wanted) < 0)
+        else if (r == -ENOMEM)
                 why = "out of memory while verifying its cluster secret";
-        else if (!auth_is_equal(wanted, proof))
+        else if (r < 0)
                 why = "its cluster secret differs from this node's (cluster.secret_file)";
         if (!why)
                 return 0;
@@ -405,7 +425,7 @@ static int link_send_proof(struct link *l, enum drmq_error code, const char *tex
                 m.error = &e;
         }
         if (l->is_dialed && l->peers->secret) {
-                r = link_proof(l, PEER_DIALS, proof);
+                r = link_proof(l, PEER_DIALS, l->is_trimmed, proof);
                 if (r < 0)
                         return r;
                 m.proof = (ProtobufCBinaryData){ sizeof(proof), proof };
@@ -1014,7 +1034,12 @@ int link_accept(struct peers *p,
                 l->stage = LINK_PROVING;
                 l->lane = l->mine.lane = l->theirs.lane;
                 l->mine.has_proof = p->secret != NULL;
-                r = p->secret ? link_proof(l, PEER_ACCEPTS, l->mine.proof) : 0;
+                r = p->secret ? link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ false, l->mine.proof)
+                              : 0;
+        }
+        if (r >= 0 && p->trimmed_bytes != p->secret_bytes) {
+                l->mine.has_trimmed_proof = true;
+                r = link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ true, l->mine.trimmed_proof);
         }
         if (r >= 0)
                 r = io_timer_set(p->io, &l->timer, usec_add(io_now(p->io), LINK_HANDSHAKE_USEC));

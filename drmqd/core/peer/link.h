@@ -16,6 +16,11 @@
  * A proof is made of the cluster secret (handshake.h). Nothing but its hello is told to who has not
  * proved that it knows it; refusals name both sides. Without a secret on either side there are no
  * proofs. All of it is due within LINK_HANDSHAKE_USEC.
+ *
+ * Two secret files may hold the same text with different line ends. Older nodes key their proofs
+ * with the untrimmed secret, so that remains the first choice. If auth_secret_trim() changes its
+ * secret, the accepting node adds a proof made with the trimmed one. The dialing node responds with
+ * the form of its own secret that matched either proof.
  */
 
 #include "base/list.h"

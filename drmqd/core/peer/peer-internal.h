@@ -29,6 +29,7 @@ struct link {
         bool is_blocked;   /* the stream takes no more for now */
         bool is_full;      /* peers_has_room() said no */
         bool is_limited;
+        bool is_trimmed;  /* their proof matched the trimmed form of our secret */
         usec_t room_usec; /* when peers_has_room() said yes last */
         uint64_t group;   /* whose entries were sent last */
         struct peer_hello mine, theirs;
@@ -101,6 +102,7 @@ struct peers {
         char version[PEER_VERSION_MAX + 1];
         uint8_t *secret;
         size_t secret_bytes;
+        size_t trimmed_offset, trimmed_bytes; /* within secret: auth_secret_trim() */
         bool must_have_secret;
         uint32_t whole_bytes;
         uint32_t feature_level_min, feature_level_max;

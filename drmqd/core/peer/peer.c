@@ -891,6 +891,7 @@ int peers_new(const struct peers_config *config,
                         return -ENOMEM;
                 }
                 p->secret_bytes = config->secret_bytes;
+                p->trimmed_bytes = auth_secret_trim(p->secret, p->secret_bytes, &p->trimmed_offset);
         }
 
         *ret = p;
