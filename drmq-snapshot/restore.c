@@ -2,9 +2,9 @@
 /*
  * A node's directory out of an archive.
  *
- *  I1  Everything is written below DIR.partial, which is locked. It gets the file `node`, without
- *      which it is no node's directory, when all of the archive has been checked and is synced; and
- *      its name after that.
+ *  I1  Everything is written to a staging directory (offline/staging.h). It gets the file `node`,
+ *      without which it is no node's directory, when all of the archive has been checked and is
+ *      synced; and is published after that.
  *  I2  What was restored is a new cluster of one: new cluster id, new incarnation, no vote. The file
  *      `origin` says what it came from.
  */
@@ -13,7 +13,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -27,6 +26,7 @@
 #include "log/datadir.h"
 #include "log/hardstate.h"
 #include "offline/recover.h"
+#include "offline/staging.h"
 
 /* Files stay open until all are written, and are synced then: what reaches the disk meanwhile does so
  * without waiting for it, and one commit of the file system takes most of them. Past this, or as
@@ -38,10 +38,9 @@
 
 struct restore {
         struct io *io;
-        char *dir;     /* without slashes at its end */
-        char *partial; /* "DIR.partial" */
-        struct io_file *lock;
-        bool is_ours; /* the partial folder is: it goes with us */
+        struct staging *staging;
+        const char *dir;     /* the target; borrowed from the staging */
+        const char *partial; /* where it is built; borrowed from the staging */
         const struct manifest *contents;
         struct segments segments;
         int fd; /* of the file that is being written */
@@ -58,13 +57,9 @@ static void restore_done(struct restore *d) {
         for (size_t i = 0; i < d->n_unsynced; i++)
                 fd_close(d->unsynced[i]);
         mem_free(d->unsynced);
-        if (d->is_ours)
-                (void) fs_remove_tree(d->partial);
         segments_done(&d->segments);
-        io_file_unref(d->lock);
+        staging_free(d->staging);
         io_posix_free(d->io);
-        mem_free(d->dir);
-        mem_free(d->partial);
 }
 
 /* ---- Writing files ---- */
@@ -163,131 +158,6 @@ static const struct archive_events restore_events = {
 
 /* ---- The directory ---- */
 
-/* What is restored takes its name with rename(2), which is refused for these: after all has been read. */
-static bool can_be_replaced(const char *dir) {
-        const char *slash = strrchr(dir, '/'), *name = slash ? slash + 1 : dir;
-        struct statx st;
-
-        if (streq(name, "") || streq(name, ".") || streq(name, ".."))
-                return false;
-        return statx(AT_FDCWD, dir, AT_SYMLINK_NOFOLLOW, /* mask= */ 0, &st) < 0 ||
-               !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
-}
-
-/* An existing DIR may be an empty folder. */
-static int check_target(struct io *io, const char *dir) {
-        struct stat st;
-        char **names;
-        size_t n;
-        int r;
-
-        if (lstat(dir, &st) < 0)
-                return errno == ENOENT ? 0 : log_error_errno(-errno, "Cannot use %s: %m", dir);
-        if (!S_ISDIR(st.st_mode))
-                return log_error_errno(-ENOTDIR, "%s exists and is not a directory", dir);
-
-        r = io_list(io, dir, &names, &n);
-        if (r < 0)
-                return log_error_errno(r, "Cannot use %s: %m", dir);
-        io_names_free(names, n);
-        if (n > 0)
-                return log_error_errno(-ENOTEMPTY, "%s is not empty: nothing was restored", dir);
-        if (!can_be_replaced(dir))
-                return log_error_errno(
-                        -EBUSY,
-                        "Cannot restore to %s because it cannot be replaced by a rename. Specify a new directory, such as a subdirectory of it",
-                        dir);
-        return 0;
-}
-
-static int lock_partial(struct restore *d, const char *path) {
-        int r;
-
-        r = io_open(d->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &d->lock);
-        if (r == -EEXIST)
-                r = io_open(d->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &d->lock);
-        return r < 0 ? r : io_lock(d->lock);
-}
-
-/* What is made in the partial folder gets its owner (base/fs.h): the one of the empty DIR that it replaces, if
- * there is one. */
-static void give_partial(const struct restore *d) {
-        struct stat st;
-
-        if (geteuid() == 0 && lstat(d->dir, &st) >= 0)
-                /* Where the file system knows no owners it stays as it is. */
-                (void) fs_chown_folder_at(AT_FDCWD, d->partial, st.st_uid, st.st_gid);
-}
-
-/* Whether it is what a restore before this one left: it has the lock, or nothing yet. Of another owner than DIR
- * it cannot take its place. */
-static bool is_left_over(struct restore *d, const char *lock) {
-        struct stat st, dir;
-        char **names;
-        size_t n;
-
-        if (lstat(d->partial, &st) < 0 || !S_ISDIR(st.st_mode))
-                return false;
-        if (geteuid() == 0 && lstat(d->dir, &dir) >= 0 && dir.st_uid != st.st_uid)
-                return false;
-        if (lstat(lock, &st) >= 0)
-                return S_ISREG(st.st_mode);
-        if (io_list(d->io, d->partial, &names, &n) < 0)
-                return false;
-        io_names_free(names, n);
-        return n == 0;
-}
-
-/* All but the lock, which is held. */
-static int empty_partial(struct restore *d) {
-        char **names;
-        size_t n;
-        int r;
-
-        r = io_list(d->io, d->partial, &names, &n);
-        if (r < 0)
-                return r;
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                _cleanup_(mem_freep) char *path = NULL;
-
-                if (streq(names[i], "lock"))
-                        continue;
-                path = mem_asprintf("%s/%s", d->partial, names[i]);
-                r = path ? fs_remove_tree(path) : -ENOMEM;
-        }
-        io_names_free(names, n);
-        return r;
-}
-
-/* Makes the partial folder; one that a kill left is taken over. */
-static int make_partial(struct restore *d) {
-        _cleanup_(mem_freep) char *lock = mem_asprintf("%s/lock", d->partial);
-        int r;
-
-        if (!lock)
-                return log_error_errno(-ENOMEM, "Cannot restore: %m");
-        r = io_mkdir(d->io, d->partial);
-        if (r >= 0)
-                give_partial(d);
-        if (r == -EEXIST) {
-                if (!is_left_over(d, lock))
-                        return log_error_errno(
-                                r,
-                                "%s already exists and cannot be reused. Move or remove it",
-                                d->partial);
-                r = 0;
-        }
-        if (r >= 0)
-                r = lock_partial(d, lock);
-        if (r == -EBUSY)
-                return log_error_errno(r, "Another process is restoring to %s", d->partial);
-        if (r >= 0) {
-                d->is_ours = true;
-                r = empty_partial(d);
-        }
-        return r < 0 ? log_error_errno(r, "Cannot create %s: %m", d->partial) : 0;
-}
-
 static int write_hardstates(struct restore *d) {
         for (size_t i = 0; i < d->contents->n_shards; i++) {
                 const struct manifest_shard *s = d->contents->shards + i;
@@ -329,24 +199,15 @@ static int write_origin(struct restore *d, const struct manifest *m) {
         return r;
 }
 
-static char *parent_of(const char *path) {
-        const char *slash = strrchr(path, '/');
-
-        return !slash          ? mem_strdup(".")
-               : slash == path ? mem_strdup("/")
-                               : mem_strndup(path, (size_t) (slash - path));
-}
-
 /* I1: all that is left once the archive is known to be good. */
 static int finish(struct restore *d, const struct manifest *m, struct node_identity *ret) {
         _cleanup_(mem_freep) char *incoming = mem_asprintf("%s/incoming", d->partial);
-        _cleanup_(mem_freep) char *parent = parent_of(d->dir);
         struct node_identity identity;
         uint64_t *shards;
         int r;
 
         shards = new (uint64_t, m->n_shards + 1);
-        if (!incoming || !parent || !shards) {
+        if (!incoming || !shards) {
                 mem_free(shards);
                 return -ENOMEM;
         }
@@ -374,12 +235,9 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
         mem_free(shards);
         if (r < 0)
                 return r;
-        if (rename(d->partial, d->dir) < 0) /* only an empty folder is replaced */
-                return -errno;
 
-        d->is_ours = false;
         *ret = identity;
-        return io_sync_dir(d->io, parent);
+        return staging_publish(d->staging);
 }
 
 static int show(const struct restore *d,
@@ -425,27 +283,22 @@ static size_t count_files_allowed(void) {
 
 static int restore(struct restore *d, const char *file, const struct tool *t) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
+        _cleanup_(mem_freep) char *what = NULL;
         const struct manifest *m;
         struct node_identity id;
         struct progress progress;
-        size_t n;
         int r;
 
-        n = strlen(t->data_dir);
-        while (n > 1 && t->data_dir[n - 1] == '/')
-                n--;
-        d->dir = mem_strndup(t->data_dir, n);
-        d->partial = d->dir ? mem_asprintf("%s.partial", d->dir) : NULL;
-        r = d->partial ? io_posix_new(/* root= */ NULL, &d->io) : -ENOMEM;
-        if (r < 0)
-                return log_error_errno(r, "Cannot restore: %m");
-
-        d->n_unsynced_max = count_files_allowed();
-        r = check_target(d->io, d->dir);
+        r = io_posix_new(/* root= */ NULL, &d->io);
         if (r >= 0)
-                r = make_partial(d);
+                r = staging_new(d->io, t->data_dir, ".partial", &d->staging, &what);
         if (r < 0)
-                return r;
+                return what ? log_error_errno(r, "%s", what)
+                            : log_error_errno(r, "Cannot restore: %m");
+
+        d->dir = staging_target(d->staging);
+        d->partial = staging_path(d->staging);
+        d->n_unsynced_max = count_files_allowed();
 
         progress_init(&progress, t->progress ? PROGRESS_ALWAYS : PROGRESS_NEVER, "files", 0);
         r = archive_in_read(file, &restore_events, d, &progress, &reader);

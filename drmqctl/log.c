@@ -585,7 +585,9 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
         };
         const struct view *view = userdata;
         struct salvage_view v = {};
+        _cleanup_(mem_freep) char *what = NULL;
         struct salvage_sums sums = {};
+        struct staging *to = NULL;
         struct io *io = NULL;
         uint64_t n_bytes = 0;
         int r;
@@ -603,21 +605,18 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                 v.node = NULL;
         progress_init(&v.progress, when(view), "MiB", n_bytes);
         if (r >= 0)
-                r = salvage_run(io, args[0], view->to, &events, &v, &sums);
+                r = staging_new(io, view->to, ".part", &to, &what);
+        if (r >= 0)
+                r = salvage_run(io, args[0], to, &events, &v, &sums);
+        staging_free(to);
         progress_finish(&v.progress,
                         &(struct progress_state){
                                 .n = v.n_bytes >> 20, .n_bytes = v.n_bytes, .done = v.n_bytes });
 
         if (r == -ECANCELED)
-                r = log_error_errno(r, "Interrupted; no directory was created");
-        else if (r == -EEXIST)
-                r = log_error_errno(
-                        r,
-                        "%s already exists (or %s.part, left by an interrupted salvage)",
-                        view->to,
-                        view->to);
+                r = log_error_errno(r, "Interrupted; nothing was salvaged");
         else if (r < 0)
-                r = fail(r, "salvage", args[0], NULL);
+                r = fail(r, "salvage", args[0], what);
         else {
                 log_info("Salvaged %" PRIu64 " topics, %" PRIu64 " messages in "
                          "%" PRIu64 " batches to %s",

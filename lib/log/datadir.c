@@ -239,6 +239,7 @@ static int remove_tree(struct io *io, const char *path) {
 struct contents {
         bool has_node;
         bool has_shards;
+        bool is_unfinished;
         char *foreign; /* the first name that is not ours */
 };
 
@@ -257,6 +258,8 @@ static int look_into(struct datadir *d, struct contents *ret) {
 
                 if (streq(names[i], "node"))
                         ret->has_node = true;
+                else if (streq(names[i], DATADIR_UNFINISHED))
+                        ret->is_unfinished = true;
                 else if (shard_name_parse(names[i], &shard) || streq(names[i], "snapshots"))
                         ret->has_shards = true;
                 else if (!streq(names[i], "lock") && !streq(names[i], "incoming") &&
@@ -279,7 +282,14 @@ static int check_contents(struct datadir *d, bool *ret_has_node, char **reterr_w
         if (r < 0)
                 return r;
 
-        if (!c.has_node && c.has_shards)
+        if (!c.has_node && c.is_unfinished)
+                r = refuse(
+                        reterr_what,
+                        -ENOTEMPTY,
+                        "%s holds an unfinished restore or salvage: wait for it, or run it again "
+                        "if it was interrupted",
+                        d->path);
+        else if (!c.has_node && c.has_shards)
                 r = refuse(reterr_what,
                            -EBADMSG,
                            "%s holds shards, but the file \"node\" that lists them is missing",

@@ -23,6 +23,8 @@ struct datadir;
 
 /* As many as can be listed. */
 #define DATADIR_SHARDS_MAX 504u
+/* The subdirectory in which a restore or a salvage builds a node (offline/staging.h). */
+#define DATADIR_UNFINISHED "unfinished"
 
 struct node_identity {
         uint64_t node_id;

@@ -31,7 +31,7 @@
 struct salvage {
         struct io *io;
         const char *from;
-        char *part; /* where it is made */
+        const char *part; /* where it is made */
         const struct salvage_events *events;
         void *userdata;
         struct salvage_sums sums;
@@ -798,45 +798,24 @@ static int salvage_cluster(struct salvage *s) {
                                 &s->sums.n_anew);
 }
 
-/* Removes what was made, as far as it can. */
-static void remove_tree(struct io *io, const char *path) {
-        char **names;
-        size_t n;
+/* Renames a file in the new directory. */
+static int rename_in_part(struct salvage *s, const char *from_name, const char *to_name) {
+        _cleanup_(mem_freep) char *from = mem_asprintf("%s/%s", s->part, from_name);
+        _cleanup_(mem_freep) char *to = mem_asprintf("%s/%s", s->part, to_name);
+        int r;
 
-        if (io_list(io, path, &names, &n) < 0) {
-                (void) io_unlink(io, path);
-                return;
-        }
-        for (size_t i = 0; i < n; i++) {
-                _cleanup_(mem_freep) char *child = mem_asprintf("%s/%s", path, names[i]);
-
-                if (child)
-                        remove_tree(io, child);
-        }
-        io_names_free(names, n);
-        (void) io_rmdir(io, path);
-}
-
-static char *parent_of(const char *path) {
-        const char *slash = strrchr(path, '/');
-
-        return !slash          ? mem_strdup(".")
-               : slash == path ? mem_strdup("/")
-                               : mem_strndup(path, (size_t) (slash - path));
+        r = from && to ? io_rename(s->io, from, to) : -ENOMEM;
+        return r < 0 ? r : io_sync_dir(s->io, s->part);
 }
 
 int salvage_run(struct io *io,
                 const char *from,
-                const char *to,
+                struct staging *to,
                 const struct salvage_events *events,
                 void *userdata,
                 struct salvage_sums *ret) {
         struct salvage s = { .io = io, .from = from, .events = events, .userdata = userdata };
         _cleanup_(mem_freep) struct datadir_info *info = NULL;
-        _cleanup_(mem_freep) char *final = NULL;
-        _cleanup_(mem_freep) char *parent = NULL;
-        struct io_stat st;
-        size_t n;
         int r;
 
         assert(io);
@@ -845,29 +824,18 @@ int salvage_run(struct io *io,
         assert(events);
         assert(ret);
 
-        for (n = strlen(to); n > 1 && to[n - 1] == '/'; n--)
-                ;
-        final = mem_strndup(to, n);
+        s.part = staging_path(to);
         info = new0(struct datadir_info, 1);
-        if (!final || !info)
-                return -ENOMEM;
-        parent = parent_of(final);
-        s.part = mem_asprintf("%s.part", final);
-        if (!parent || !s.part) {
-                mem_free(s.part);
-                return -ENOMEM;
-        }
-
-        r = datadir_read(io, from, info);
-        if (r >= 0)
-                r = io_stat(io, final, &st) >= 0 || io_stat(io, s.part, &st) >= 0 ? -EEXIST : 0;
-        if (r < 0) {
-                mem_free(s.part);
+        r = info ? datadir_read(io, from, info) : -ENOMEM;
+        if (r < 0)
                 return r;
-        }
         s.sums.n_lost_places += info->is_guessed;
 
+        /* Until the copy is complete, `node` has another name, so that drmqd rejects the directory.
+         * The open datadir keeps writing to the same file. */
         r = datadir_open(io, s.part, info->identity.node_id, NULL, &s.dir, NULL);
+        if (r >= 0)
+                r = rename_in_part(&s, "node", "node.new");
         if (r >= 0) {
                 struct node_identity identity;
 
@@ -880,12 +848,9 @@ int salvage_run(struct io *io,
                 r = salvage_cluster(&s);
         s.dir = datadir_free(s.dir);
         if (r >= 0)
-                r = io_rename(io, s.part, final);
+                r = rename_in_part(&s, "node.new", "node");
         if (r >= 0)
-                r = io_sync_dir(io, parent);
-        if (r < 0)
-                remove_tree(io, s.part);
-        mem_free(s.part);
+                r = staging_publish(to);
         if (r < 0)
                 return r;
 

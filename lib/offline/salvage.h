@@ -11,11 +11,11 @@
  * the node keeps its id and is a new cluster, alone, for it is not what the old one was. Shards that it had
  * no replica of begin anew, empty (recover.h).
  *
- * It is made under another name beside its place, and renamed when all of it is synced: what has
- * the final name is whole.
+ * It is built in a staging directory and published when all of it is synced (staging.h).
  */
 
 #include "io/io.h"
+#include "offline/staging.h"
 
 struct salvage_sums {
         uint64_t n_topics;
@@ -41,14 +41,12 @@ struct salvage_events {
  * salvage_run() - make @to of what is good in @from
  * @io: of io/io-posix.h: its jobs are run here
  *
- * Return: 0, also where something was lost: @ret says so; -EEXIST @to is there already (or what an
- * earlier attempt left, "@to.part"); -ENOENT, -ENOTDIR @from is not a node's directory;
- * -EPROTONOSUPPORT a newer format; -ECANCELED; -ENOSPC, -ENOMEM, … of the system: nothing of that
- * name is left.
+ * Return: 0, also where something was lost: @ret says so; -ENOENT, -ENOTDIR @from is not a node's
+ * directory; -EPROTONOSUPPORT a newer format; -ECANCELED; -ENOSPC, -ENOMEM, … of the system.
  */
 int salvage_run(struct io *io,
                 const char *from,
-                const char *to,
+                struct staging *to,
                 const struct salvage_events *events,
                 void *userdata,
                 struct salvage_sums *ret);
