@@ -89,7 +89,13 @@ int config_add_cluster(struct config *c,
                         r = 0; /* the node's own word */
                 else {
                         r = assign(c, k, s->value, &why);
-                        if (why)
+                        if (r >= 0)
+                                r = config_note_bare_duration(notes,
+                                                              k,
+                                                              s->value,
+                                                              "Cluster-wide setting",
+                                                              /* file= */ NULL);
+                        else if (why)
                                 r = config_notes_add(notes,
                                                      LOG_WARNING,
                                                      /* file= */ NULL,

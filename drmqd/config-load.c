@@ -19,14 +19,18 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "base/format.h"
 #include "base/fs.h"
 #include "base/ini.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-names.h"
+#include "drmqd/config-peers.h"
 #include "proto/frame.h"
 #include "state/cluster.h"
 
 #define ENVIRONMENT_PREFIX "DRMQ_"
+/* All nodes of a machine read the files of this name. */
+#define MACHINE_NAME "drmq"
 
 /* Notes */
 
@@ -70,6 +74,31 @@ int config_notes_add(struct config_notes *n, int level, const char *file, const 
         return 0;
 }
 
+int config_note_bare_duration(struct config_notes *notes,
+                              const struct config_key *k,
+                              const char *value,
+                              const char *place,
+                              const char *file) {
+        char meaning[FORMAT_MAX];
+        usec_t usec;
+
+        if (k->type != CONFIG_DURATION || !duration_lacks_unit(value) ||
+            parse_duration(value, &usec) < 0)
+                return 0;
+
+        return config_notes_add(notes,
+                                LOG_WARNING,
+                                file,
+                                "%s: %s=%s means %s, because bare numbers are seconds. Add a unit, "
+                                "as in %ss or %sms",
+                                place,
+                                k->name,
+                                value,
+                                format_duration(meaning, usec),
+                                value,
+                                value);
+}
+
 /* One assignment */
 
 /* @place: where it stands, as people read it. */
@@ -84,7 +113,9 @@ static int assign(struct config *c,
         int r;
 
         r = config_assign(c, k, value, source, place);
-        if (r >= 0 || r == -ENOMEM)
+        if (r >= 0)
+                return config_note_bare_duration(notes, k, value, place, file);
+        if (r == -ENOMEM)
                 return r;
 
         why = config_key_complain(k, value, r);
@@ -97,6 +128,7 @@ struct file_reader {
         struct config *config;
         struct config_notes *notes;
         const char *name;
+        enum config_source source;
         bool skips; /* the section is unknown, which has been said */
 };
 
@@ -120,6 +152,78 @@ static int read_section(struct file_reader *f, const struct ini_line *line) {
                                 suggestion);
 }
 
+/* Cuts a trailing comment off @value. Returns whether there was one. In a list, ";" does not start
+ * a comment: if it was meant as a separator, the remaining items would be lost. */
+static bool cut_comment(const struct config_key *k, char *value) {
+        const char *marks = k->type >= CONFIG_PEERS ? "#" : "#;";
+        size_t n = 0;
+
+        while (value[n] && !(strchr(marks, value[n]) && (n == 0 || strchr(" \t", value[n - 1]))))
+                n++;
+        if (!value[n])
+                return false;
+
+        while (n > 0 && strchr(" \t", value[n - 1]))
+                n--;
+        value[n] = 0;
+        return true;
+}
+
+/* Removes a pair of quotes around @value. Returns whether there was one. */
+static bool cut_quotes(char *value) {
+        const size_t n = strlen(value);
+
+        if (n < 2 || !strchr("\"'", value[0]) || value[n - 1] != value[0])
+                return false;
+
+        memmove(value, value + 1, n - 2);
+        value[n - 2] = 0;
+        return true;
+}
+
+static int try_value(const struct config_key *k, const char *value) {
+        struct config scratch;
+        int r;
+
+        config_init(&scratch);
+        r = config_assign(&scratch, k, value, CONFIG_FILE, /* where= */ "");
+        config_done(&scratch);
+        return r;
+}
+
+/* Quotes and a trailing comment are dropped, unless the value is valid with them. A path is, and a
+ * node may already have its data there, so the path stays as written and gets a warning. */
+static int
+read_value(struct file_reader *f, const struct config_key *k, const struct ini_line *line) {
+        _cleanup_(mem_freep) char *place = mem_asprintf("%s:%u", f->name, line->number);
+        _cleanup_(mem_freep) char *plain = mem_strdup(line->value);
+        bool has_comment;
+        int r;
+
+        if (!place || !plain)
+                return -ENOMEM;
+
+        has_comment = cut_comment(k, plain);
+        r = cut_quotes(plain) || has_comment ? try_value(k, line->value) : -EINVAL;
+        if (r == -ENOMEM)
+                return r;
+        if (r < 0)
+                return assign(f->config, k, plain, f->source, place, f->name, f->notes);
+
+        r = config_notes_add(f->notes,
+                             LOG_WARNING,
+                             f->name,
+                             "%s: %s is \"%s\", because %s",
+                             place,
+                             k->name,
+                             line->value,
+                             has_comment
+                                     ? "a comment after a path is part of the path. Move the "
+                                       "comment to its own line"
+                                     : "quotes around a path are part of the path. Remove them");
+        return r < 0 ? r : assign(f->config, k, line->value, f->source, place, f->name, f->notes);
+}
+
 static int read_assignment(struct file_reader *f, const struct ini_line *line) {
         _cleanup_(mem_freep) char *name = NULL, *text = NULL;
         const struct config_key *k = NULL;
@@ -131,17 +235,10 @@ static int read_assignment(struct file_reader *f, const struct ini_line *line) {
                 k = config_key_find(name, strlen(name));
         }
 
-        if (k) {
-                text = mem_asprintf("%s:%u", f->name, line->number);
-                return text ? assign(f->config,
-                                     k,
-                                     line->value,
-                                     CONFIG_FILE,
-                                     text,
-                                     f->name,
-                                     f->notes)
-                            : -ENOMEM;
-        }
+        if (!k) /* the full name, "log.max_age", is valid in any section */
+                k = config_key_find(line->key, strlen(line->key));
+        if (k)
+                return read_value(f, k, line);
 
         if (f->notes->n_others > CONFIG_NOTES_MAX)
                 return 0;
@@ -181,7 +278,7 @@ int config_read(struct config *c,
                 const char *text,
                 size_t n,
                 struct config_notes *notes) {
-        struct file_reader f = { .config = c, .notes = notes, .name = name };
+        struct file_reader f = { .config = c, .notes = notes, .name = name, .source = CONFIG_FILE };
 
         assert(c);
         assert(name);
@@ -191,7 +288,11 @@ int config_read(struct config *c,
 }
 
 /* Return: 1 read; 0 it cannot be, which was noted; -ENOENT there is none; -ENOMEM. */
-static int read_file(struct config *c, const char *path, struct config_notes *notes) {
+static int read_file(struct config *c,
+                     const char *path,
+                     enum config_source source,
+                     struct config_notes *notes) {
+        struct file_reader f = { .config = c, .notes = notes, .name = path, .source = source };
         _cleanup_(mem_freep) char *text = NULL;
         struct stat st;
         size_t n;
@@ -209,7 +310,7 @@ static int read_file(struct config *c, const char *path, struct config_notes *no
                 return config_notes_add(
                         notes, LOG_ERR, path, "Cannot read %s: %s", path, strerrordesc_np(-r));
 
-        r = config_read(c, path, text, n, notes);
+        r = ini_parse(text, n, on_line, &f);
         if (r >= 0)
                 r = config_notes_add(notes, LOG_INFO, path, "Read configuration %s", path);
         return r < 0 ? r : 1;
@@ -285,12 +386,15 @@ static int compare_dropins(const void *a, const void *b) {
         return strcmp(((const struct dropin *) a)->name, ((const struct dropin *) b)->name);
 }
 
-static int dropins_read(struct dropins *d, struct config *c, struct config_notes *notes) {
+static int dropins_read(struct dropins *d,
+                        struct config *c,
+                        enum config_source source,
+                        struct config_notes *notes) {
         if (d->n > 0)
                 qsort(d->files, d->n, sizeof(d->files[0]), compare_dropins);
 
         for (size_t i = 0; i < d->n; i++) {
-                int r = read_file(c, d->files[i].path, notes);
+                int r = read_file(c, d->files[i].path, source, notes);
 
                 if (r < 0 && r != -ENOENT) /* gone since it was listed */
                         return r;
@@ -304,7 +408,7 @@ static int load_file(struct config *c, const char *file, struct config_notes *no
         _cleanup_(mem_freep) char *dir = NULL;
         int r;
 
-        r = read_file(c, file, notes);
+        r = read_file(c, file, CONFIG_FILE, notes);
         if (r == -ENOENT)
                 r = config_notes_add(
                         notes, LOG_ERR, file, "Cannot read %s: %s", file, strerrordesc_np(ENOENT));
@@ -315,12 +419,14 @@ static int load_file(struct config *c, const char *file, struct config_notes *no
         if (!dir)
                 return -ENOMEM;
         r = dropins_list(&d, dir, notes);
-        return r < 0 ? r : dropins_read(&d, c, notes);
+        return r < 0 ? r : dropins_read(&d, c, CONFIG_FILE, notes);
 }
 
 /* NAME.conf of the first folder that has it, and the drop-ins of all. */
 static int
 load_by_name(struct config *c, const char *name, const char *path, struct config_notes *notes) {
+        const enum config_source source =
+                streq(name, MACHINE_NAME) ? CONFIG_MACHINE_FILE : CONFIG_FILE;
         _cleanup_(dropins_done) struct dropins d = {};
         bool is_found = false;
         int r;
@@ -333,7 +439,7 @@ load_by_name(struct config *c, const char *name, const char *path, struct config
                 if (!file || !dir)
                         return -ENOMEM;
 
-                r = is_found ? 0 : read_file(c, file, notes);
+                r = is_found ? 0 : read_file(c, file, source, notes);
                 if (r < 0 && r != -ENOENT)
                         return r;
                 is_found = is_found || r >= 0;
@@ -343,7 +449,7 @@ load_by_name(struct config *c, const char *name, const char *path, struct config
                 folder += n;
         }
 
-        return dropins_read(&d, c, notes);
+        return dropins_read(&d, c, source, notes);
 }
 
 /* Environment and command line */
@@ -459,16 +565,18 @@ static int fill_name(struct config *c) {
         return c->node_name ? 0 : -ENOMEM;
 }
 
-/* The name by which a node's files are searched: what environment and command line make of it. New
- * string; NULL: no memory. */
-static char *search_name(const struct config_sources *sources) {
+/* The name by which a node's files are searched: what drmq.conf, environment and command line make
+ * of it. New string; NULL: no memory. */
+static char *search_name(const struct config_sources *sources, const char *path) {
         struct config_notes notes = {};
         struct config c;
         char *name = NULL;
         int r;
 
         config_init(&c);
-        r = load_environment(&c, sources->environment, &notes);
+        r = load_by_name(&c, MACHINE_NAME, path, &notes);
+        if (r >= 0)
+                r = load_environment(&c, sources->environment, &notes);
         if (r >= 0)
                 r = load_arguments(&c, sources->arguments, sources->n_arguments, &notes);
         if (r >= 0)
@@ -488,12 +596,12 @@ load_all(const struct config_sources *sources, struct config *c, struct config_n
         if (sources->file)
                 r = load_file(c, sources->file, notes);
         else {
-                name = search_name(sources);
-                r = name ? load_by_name(c,
-                                        name,
-                                        sources->path ? sources->path : CONFIG_PATH_DEFAULT,
-                                        notes)
-                         : -ENOMEM;
+                const char *path = sources->path ? sources->path : CONFIG_PATH_DEFAULT;
+
+                name = search_name(sources, path);
+                r = name ? load_by_name(c, MACHINE_NAME, path, notes) : -ENOMEM;
+                if (r >= 0 && !streq(name, MACHINE_NAME))
+                        r = load_by_name(c, name, path, notes);
         }
         if (r >= 0)
                 r = load_environment(c, sources->environment, notes);
@@ -511,7 +619,8 @@ load_all(const struct config_sources *sources, struct config *c, struct config_n
                 return r;
         if (!c->data_dir)
                 c->data_dir = mem_asprintf("/var/lib/drmq/%s", c->node_name);
-        return c->data_dir ? config_check(c, notes) : -ENOMEM;
+        r = c->data_dir ? config_apply_peers(c, notes) : -ENOMEM;
+        return r < 0 ? r : config_check(c, notes);
 }
 
 int config_load(const struct config_sources *sources,
@@ -552,12 +661,14 @@ static int check_addresses(const struct config *c, struct config_notes *notes) {
         for (size_t i = 0; i < c->n_listen; i++)
                 for (size_t j = 0; j < i; j++)
                         if (address_equals(c->listen + i, c->listen + j)) {
-                                r = config_notes_add(notes,
-                                                     LOG_ERR,
-                                                     NULL,
-                                                     "node.listen lists %s twice",
-                                                     c->listen[i].path ? c->listen[i].path
-                                                                       : c->listen[i].host);
+                                _cleanup_(mem_freep) char *text = format_address(c->listen + i);
+
+                                r = text ? config_notes_add(notes,
+                                                            LOG_ERR,
+                                                            NULL,
+                                                            "node.listen lists %s twice",
+                                                            text)
+                                         : -ENOMEM;
                                 if (r < 0)
                                         return r;
                         }
@@ -621,13 +732,6 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
         if (r < 0)
                 return r;
         for (size_t i = 0; i < n && r >= 0; i++) {
-                if (nodes[i].node_id == c->broker.node_id)
-                        r = config_notes_add(notes,
-                                             LOG_ERR,
-                                             NULL,
-                                             "cluster.peers lists node %" PRIu64
-                                             ", which is this node: list only the other nodes",
-                                             nodes[i].node_id);
                 for (size_t j = 0; j < i && r >= 0; j++)
                         if (nodes[i].node_id == nodes[j].node_id)
                                 r = config_notes_add(notes,

@@ -5,7 +5,9 @@
  * Where the configuration comes from. As in systemd: NAME.conf of the first folder that has one,
  * then the drop-ins NAME.conf.d/….conf of all folders, sorted by file name, where a name in an
  * earlier folder masks that name in later ones; then the environment (DRMQ_SECTION_KEY); then the
- * command line. Below all that lies what the cluster sets (config-cluster.h). A node needs none of it.
+ * command line. drmq.conf and its drop-ins, which all nodes of a machine read, are searched the same
+ * way and rank below NAME.conf. Below all that lies what the cluster sets (config-cluster.h). A node
+ * needs none of it.
  *
  * Nothing is printed here: what there is to say is gathered in struct config_notes. Unknown keys
  * are warnings, with the nearest that there is; malformed values are errors.
@@ -55,6 +57,13 @@ void config_notes_done(struct config_notes *n);
  * that there is more. */
 int config_notes_add(struct config_notes *n, int level, const char *file, const char *format, ...)
         _printf_(4, 5);
+/* Adds a warning if @value is a duration without a unit, because other brokers count milliseconds.
+ * @place says where it was set. -ENOMEM. */
+int config_note_bare_duration(struct config_notes *notes,
+                              const struct config_key *k,
+                              const char *value,
+                              const char *place,
+                              const char *file);
 
 /**
  * config_load() - the configuration of a node, from all sources

@@ -94,7 +94,7 @@ const struct config_key config_keys[] = {
           "per-shard cache of recent entries for replication", {} },
 
         { "cluster.peers", CONFIG_PEERS, MEMBER(peers), 0, PEERS_MAX, "none", false,
-          "the other nodes of the cluster", {} },
+          "the nodes of the cluster", {} },
         { "cluster.join", CONFIG_ASKED, MEMBER(join), 0, PEERS_MAX, "none", false,
           "nodes that a new node contacts to join a cluster", {} },
         { "cluster.secret_file", CONFIG_FILENAME, MEMBER(secret_file), 0, 0, "none", false,
@@ -265,11 +265,9 @@ char *config_key_complain(const struct config_key *k, const char *value, int err
 
 const char *config_source_name(enum config_source source) {
         static const char *const names[] = {
-                [CONFIG_DEFAULT] = "default",
-                [CONFIG_CLUSTER] = "cluster",
-                [CONFIG_FILE] = "file",
-                [CONFIG_ENVIRONMENT] = "environment",
-                [CONFIG_COMMAND_LINE] = "command line",
+                [CONFIG_DEFAULT] = "default",         [CONFIG_CLUSTER] = "cluster",
+                [CONFIG_MACHINE_FILE] = "file",       [CONFIG_FILE] = "file",
+                [CONFIG_ENVIRONMENT] = "environment", [CONFIG_COMMAND_LINE] = "command line",
         };
 
         return names[source];
@@ -292,6 +290,7 @@ static int set_address(char **s, const char *value) {
         struct address address;
         int r;
 
+        value = address_skip_scheme(value);
         r = parse_address(value, DEFAULT_PORT, &address);
         if (r < 0)
                 return r;
@@ -300,7 +299,7 @@ static int set_address(char **s, const char *value) {
         return set_string(s, value);
 }
 
-/* Blanks part as commas do. */
+/* Blanks part as commas do. A trailing comma is dropped. */
 static char *part_by_commas(const char *value) {
         char *with_commas;
         size_t n = 0;
@@ -314,6 +313,8 @@ static char *part_by_commas(const char *value) {
                 else if (n > 0 && with_commas[n - 1] != ',' && p[1] != ',' && p[1] != ' ' &&
                          p[1] != '\t' && p[1] != 0)
                         with_commas[n++] = ',';
+        if (n > 0 && with_commas[n - 1] == ',')
+                n--;
         with_commas[n] = 0;
         return with_commas;
 }
@@ -365,6 +366,7 @@ static int parse_node(const char *text, bool has_number, struct broker_peer *ret
                 text = colon + 1;
         }
 
+        text = address_skip_scheme(text);
         r = parse_address(text, DEFAULT_PORT, &address);
         if (r < 0)
                 return r;

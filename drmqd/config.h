@@ -65,7 +65,8 @@ extern const size_t config_n_keys;
 /* Where a value comes from; each wins over those before it. */
 enum config_source {
         CONFIG_DEFAULT,
-        CONFIG_CLUSTER, /* shard 0 says it to all nodes: drmqd/config-cluster.h */
+        CONFIG_CLUSTER,      /* shard 0 says it to all nodes: drmqd/config-cluster.h */
+        CONFIG_MACHINE_FILE, /* drmq.conf, which all nodes of the machine read */
         CONFIG_FILE,
         CONFIG_ENVIRONMENT,
         CONFIG_COMMAND_LINE,

@@ -35,7 +35,7 @@ static const struct option_spec option_specs[] = {
         { OPTION_CONFIG,
           "config",
           "FILE",
-          "read FILE (default: drmq/NAME.conf in /etc, /run, /usr/local/lib or /usr/lib)",
+          "read FILE instead of drmq.conf and NAME.conf in /etc/drmq",
           false },
         { OPTION_NODE, "node", "NAME", "name of the node (default: node1)", false },
         { OPTION_NODE_ID,
@@ -66,7 +66,7 @@ static const struct option_spec option_specs[] = {
         { OPTION_PEERS,
           "peers",
           "N:ADDRESS,...",
-          "bootstrap a cluster with these other nodes; N is the node ID",
+          "bootstrap a cluster with these nodes; N is the node ID",
           false },
         { OPTION_JOIN,
           "join",
@@ -77,7 +77,7 @@ static const struct option_spec option_specs[] = {
         { OPTION_CHECK_CONFIG,
           "check-config",
           NULL,
-          "check the configuration, report problems and exit",
+          "list the configuration files, report problems and exit",
           false },
         { OPTION_DEBUG, "debug", NULL, "log debug messages too", false },
 #ifdef DRMQ_PLANTED_BUGS
@@ -246,6 +246,13 @@ static int parse_argv(int argc, char **argv) {
         return 0;
 }
 
+static bool has_read_a_file(const struct config_notes *notes) {
+        for (size_t i = 0; i < notes->n; i++)
+                if (notes->notes[i].file)
+                        return true;
+        return false;
+}
+
 static int run(int argc, char **argv) {
         _cleanup_(config_notes_done) struct config_notes notes = {};
         struct config_sources sources;
@@ -269,7 +276,11 @@ static int run(int argc, char **argv) {
         r = config_load(&sources, &c, &notes);
         if (r >= 0 && !arg_check)
                 log_set_max_level((int) c.log_level);
-        shell_log_notes(&notes, arg_check ? LOG_WARNING : LOG_DEBUG);
+        shell_log_notes(&notes, LOG_DEBUG);
+        if (r >= 0 && arg_check && !has_read_a_file(&notes))
+                log_info("Read no configuration file: found neither drmq.conf nor %s.conf in %s",
+                         c.node_name,
+                         sources.path ? sources.path : CONFIG_PATH_DEFAULT);
         if (r == -ENOMEM)
                 log_oom();
         if (r < 0)

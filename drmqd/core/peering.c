@@ -260,6 +260,7 @@ static int transport_send_append(void *userdata,
 static int peering_name(struct broker *b, const struct broker_config *config, char **reterr_what) {
         _cleanup_(mem_freep) struct peer_node *nodes = NULL;
         const uint64_t node_id = datadir_identity(b->datadir)->node_id;
+        size_t n = 0;
         int r;
 
         if (config->n_nodes == 0)
@@ -269,20 +270,16 @@ static int peering_name(struct broker *b, const struct broker_config *config, ch
         if (!nodes)
                 return -ENOMEM;
         for (size_t i = 0; i < config->n_nodes; i++) {
-                if (config->nodes[i].node_id == node_id) {
-                        *reterr_what =
-                                mem_asprintf("it belongs to node %" PRIu64
-                                             ", but cluster.peers lists that ID as another node",
-                                             node_id);
-                        return -EXDEV;
-                }
-                nodes[i].node_id = config->nodes[i].node_id;
-                nodes[i].address = config->nodes[i].address;
+                if (config->nodes[i].node_id == node_id)
+                        continue; /* all nodes may be given the same list */
+                nodes[n].node_id = config->nodes[i].node_id;
+                nodes[n++].address = config->nodes[i].address;
         }
-        r = peers_set(b->peers, nodes, config->n_nodes);
+        b->has_peers = n > 0;
+        r = peers_set(b->peers, nodes, n);
         if (r == -EINVAL)
                 *reterr_what = mem_strdup("the address of a peer is malformed");
-        for (size_t i = 0; r >= 0 && i < config->n_nodes; i++) {
+        for (size_t i = 0; r >= 0 && i < n; i++) {
                 nodes[i].address = mem_strdup(nodes[i].address);
                 if (!nodes[i].address)
                         r = -ENOMEM;
@@ -317,7 +314,6 @@ int peering_open(struct broker *b, const struct broker_config *config, char **re
         if (r < 0)
                 return r;
 
-        b->has_peers = config->n_nodes > 0;
         b->transport = (struct shard_transport){
                 .userdata = b,
                 .send = transport_send,

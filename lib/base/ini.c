@@ -96,6 +96,10 @@ static char *next_line(struct ini_reader *r, size_t *ret_n, unsigned *ret_number
         return line;
 }
 
+static bool is_empty_or_comment(const char *s) {
+        return *s == 0 || *s == '#' || *s == ';';
+}
+
 /* What one line says. */
 static struct ini_line parse_line(char *s, size_t n, const char **section) {
         struct ini_line line = { .kind = INI_MALFORMED };
@@ -109,14 +113,14 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
         cut_blanks(s, n);
         s = skip_blanks(s);
         if (s[0] == '[') {
-                char *end = strchr(s, ']');
+                char *name = skip_blanks(s + 1), *end = strchr(s, ']');
 
-                if (!end || end[1] != 0 || end == s + 1) {
+                if (!end || end == name || !is_empty_or_comment(skip_blanks(end + 1))) {
                         line.why = "invalid section header, expected [name]";
                         return line;
                 }
-                *end = 0;
-                *section = s + 1;
+                cut_blanks(name, (size_t) (end - name));
+                *section = name;
                 return (struct ini_line){ .kind = INI_SECTION, .section = *section };
         }
 
@@ -134,6 +138,11 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
 }
 
 int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdata) {
+        static const struct ini_line utf16 = {
+                .kind = INI_MALFORMED,
+                .number = 1,
+                .why = "the file is encoded as UTF-16, save it as UTF-8",
+        };
         struct ini_reader reader = { .text = text, .n = n };
         _cleanup_(mem_freep) char *copy = NULL;
         const char *section = NULL;
@@ -143,6 +152,9 @@ int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdat
 
         assert(text || n == 0);
         assert(callback);
+
+        if (n >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0))
+                return MIN(callback(userdata, &utf16), 0);
 
         copy = reader.copy = mem_alloc(n + 1);
         if (!copy)
