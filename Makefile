@@ -256,6 +256,8 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 # A part of a tool, whose nodes the test makes up.
 $(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
+json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
+$(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
@@ -350,7 +352,8 @@ $(F)/obj/%.o: %.c $(B)/packages.mk | $(proto_header)
 $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
-	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $^ $(libs)
+	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
+$(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
 
 .PHONY: fuzz
 fuzz: deps-more $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))

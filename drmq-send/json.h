@@ -2,41 +2,51 @@
 #pragma once
 
 /*
- * A message as a JSON object, as drmq-recv --json writes it:
+ * Turns a JSON object into a message. The object is in the format of drmq-recv --json or of kcat -J;
+ * drmq-send(1) lists the fields:
  *
  *     {"topic":"t","partition":0,"key":"k","value":"v","headers":{"name":"value"},"timestamp":1763632800000}
  *
- * Only "value" must be there; null is none. Instead of "key" and "value" there may be "key_base64"
- * and "value_base64". The value of a header is a string, null, {"base64":"…"}, or an array of these
- * where the name repeats. "timestamp" is in milliseconds since 1970, or a text as parse_time_ms()
- * takes it. Members of other names are passed over: "offset".
+ * Memory use is at most the size of the object, plus one array element per header.
  */
 
 #include "drmq.h"
 
-#include "base/macro.h"
+#include "drmq-send/json-stream.h"
+#include "drmq-send/json-text.h"
 
-#define JSON_ERROR_MAX 256u
+/* No message can have more: a header takes at least 2 bytes of a 16M request. */
+#define JSON_HEADERS_MAX ((size_t) 8 << 20)
 
-struct json_message;
+/* Start with {} and reuse it for all objects. The results are valid until the next parse. */
+struct json_message {
+        struct drmq_outgoing outgoing;
+        /* The id of the cluster that the message was read from, if its "topic" field still names
+         * the topic that it was read from. Otherwise absent. */
+        struct json_text returns_to;
+        /* Warnings about this object, or "". Each kind is given only once. */
+        char field_warning[JSON_ERROR_MAX], time_warning[JSON_ERROR_MAX];
+        char error[JSON_ERROR_MAX];
 
-/* One for all lines: it keeps its memory. Return: 0; -ENOMEM. */
-int json_message_new(struct json_message **ret);
-struct json_message *json_message_free(struct json_message *m);
-DEFINE_CLEANUP(struct json_message *, json_message_free)
+        bool has_warned_of_fields, has_warned_of_time;
+        char *bytes; /* decoded values; large enough from the start, so that it never moves */
+        size_t n_bytes, n_bytes_allocated;
+        struct drmq_header *headers;
+        size_t n_headers_allocated;
+        size_t n_header_bytes;
+};
+
+void json_message_done(struct json_message *m);
 
 /**
- * json_message_parse() - a line as a message
- * @p:        @n bytes of one object
- * @template: what holds where the object does not say
- * @ret:      borrows from @m and @template, until the next call
- * @reterr:   what is wrong, in words
+ * json_message_parse() - fill in m->outgoing
+ * @object:       from json_stream_next()
+ * @defaults:     used for the fields that the object does not have; borrowed by the result
+ * @ignore_topic: keep the topic of @defaults, and its partition if the object names another topic
  *
- * Return: 1; 0 there are only blanks; -EBADMSG it is not such an object; -ENOMEM.
+ * Return: 0; -EBADMSG, described in m->error; -EMSGSIZE the headers exceed MESSAGE_BYTES_MAX; -ENOMEM.
  */
 int json_message_parse(struct json_message *m,
-                       const char *p,
-                       size_t n,
-                       const struct drmq_outgoing *template,
-                       struct drmq_outgoing *ret,
-                       char reterr[static JSON_ERROR_MAX]);
+                       struct json_text object,
+                       const struct drmq_outgoing *defaults,
+                       bool ignore_topic);

@@ -135,27 +135,8 @@ int source_send_files(const struct source *src, struct sender *s, char **paths, 
         return 0;
 }
 
-static int send_record(const struct source *src,
-                       struct sender *s,
-                       struct json_message *json,
-                       const char *p,
-                       size_t n,
-                       char reterr[static JSON_ERROR_MAX]) {
-
-        struct drmq_outgoing m;
-        int r;
-
-        if (!json)
-                return send_value(src, s, p, n);
-
-        r = json_message_parse(json, p, n, &src->message, &m, reterr);
-        return r <= 0 ? r : sender_send(s, &m);
-}
-
-/* Why record @number could not be cut from the stream or be sent; @why: what is wrong with its
- * JSON, or "". */
-static int
-bad_record(const struct source *src, struct sender *s, uint64_t number, int r, const char *why) {
+/* Why record @number could not be cut from the stream or be sent. */
+static int bad_record(const struct source *src, struct sender *s, uint64_t number, int r) {
         char name[64];
 
         (void) snprintf(name, sizeof(name), "%s %" PRIu64, src->unit, number);
@@ -163,17 +144,11 @@ bad_record(const struct source *src, struct sender *s, uint64_t number, int r, c
                 return refused(s, r, name);
 
         progress_clear(&s->progress);
-        return log_error_errno(
-                r, "%s: %s", name, *why ? why : "the input ends in the middle of the message");
+        return log_error_errno(r, "%s: the input ends in the middle of the message", name);
 }
 
 /* Sends all that is in the buffer. Return: 0; negative errno, logged. */
-static int send_buffered(const struct source *src,
-                         struct sender *s,
-                         struct input *in,
-                         struct json_message *json) {
-
-        char why[JSON_ERROR_MAX] = "";
+static int send_buffered(const struct source *src, struct sender *s, struct input *in) {
         const char *p;
         size_t n;
         int r;
@@ -183,20 +158,109 @@ static int send_buffered(const struct source *src,
                 if (r == 0)
                         return 0;
                 if (r < 0)
-                        return bad_record(src, s, in->n_records + 1, r, "");
+                        return bad_record(src, s, in->n_records + 1, r);
 
-                r = send_record(src, s, json, p, n, why);
+                r = send_value(src, s, p, n);
                 if (r < 0)
-                        return bad_record(src, s, in->n_records, r, why);
+                        return bad_record(src, s, in->n_records, r);
         }
+}
+
+struct json_source {
+        struct json_stream stream;
+        struct json_message message;
+        char place[64];
+};
+
+/* Names the current object in a message. */
+static const char *place_of(struct json_source *j) {
+        const uint64_t line = j->stream.object_line + 1;
+
+        if (j->stream.element > 0)
+                (void) snprintf(j->place,
+                                sizeof(j->place),
+                                "Line %" PRIu64 ", array element %" PRIu64,
+                                line,
+                                j->stream.element);
+        else
+                (void) snprintf(j->place, sizeof(j->place), "Line %" PRIu64, line);
+        return j->place;
+}
+
+static int bad_object(struct sender *s, struct json_source *j, int r, const char *why) {
+        if (r != -EBADMSG)
+                return refused(s, r, place_of(j));
+
+        progress_clear(&s->progress);
+        return log_error_errno(r, "%s: %s", place_of(j), why);
+}
+
+static void warn_of_object(struct sender *s, struct json_source *j, const char *warning) {
+        if (*warning == '\0')
+                return;
+        progress_clear(&s->progress);
+        log_warning("%s: %s", place_of(j), warning);
+}
+
+/* Rejects a message that would return to its origin although TOPIC names another topic. Return: 0;
+ * negative errno, logged. */
+static int check_origin(const struct source *src, struct sender *s, struct json_source *j) {
+        const char *topic = j->message.outgoing.topic;
+        const struct drmq_topic_info *topics;
+        const char *cluster_id;
+        size_t n;
+        int r;
+
+        if (!j->message.returns_to.p || streq(topic, src->message.topic))
+                return 0;
+
+        /* Before the first message, the client learns the cluster's id by looking up topics. */
+        if (!drmq_client_cluster_id(s->client)) {
+                r = drmq_topics_list(s->client, &topics, &n);
+                if (r < 0)
+                        return refused(s, r, place_of(j));
+        }
+        cluster_id = drmq_client_cluster_id(s->client);
+        if (!cluster_id || !json_text_equals(j->message.returns_to, cluster_id))
+                return 0;
+
+        progress_clear(&s->progress);
+        return log_error_errno(-ELOOP,
+                               "%s: the message was read from topic %s of this cluster, and its "
+                               "\"topic\" field would send it back there. To send it to %s, add "
+                               "--ignore-topic",
+                               place_of(j),
+                               topic,
+                               src->message.topic);
+}
+
+/* Like send_buffered(), for JSON. */
+static int
+send_objects(const struct source *src, struct sender *s, struct input *in, struct json_source *j) {
+        struct json_text object;
+        int r;
+
+        while ((r = json_stream_next(&j->stream, in, &object.p, &object.n)) > 0) {
+                r = json_message_parse(&j->message, object, &src->message, src->ignore_topic);
+                if (r < 0)
+                        return bad_object(s, j, r, j->message.error);
+                r = check_origin(src, s, j);
+                if (r < 0)
+                        return r;
+
+                warn_of_object(s, j, j->message.field_warning);
+                warn_of_object(s, j, j->message.time_warning);
+                r = sender_send(s, &j->message.outgoing);
+                if (r < 0)
+                        return refused(s, r, place_of(j));
+        }
+        return r < 0 ? bad_object(s, j, r, j->stream.error) : 0;
 }
 
 /* Signals end it between two reads: what was read is sent, but for a line that is not whole yet; or nothing,
  * where all of it is to be there together. */
-static int send_input(const struct source *src,
-                      struct sender *s,
-                      struct input *in,
-                      struct json_message *json) {
+static int
+send_input(const struct source *src, struct sender *s, struct input *in, struct json_source *json) {
         int r;
 
         for (;;) {
@@ -215,7 +279,7 @@ static int send_input(const struct source *src,
                         return log_error_errno(r, "Cannot read input: %m");
                 s->n_consumed = in->n_bytes;
 
-                r = send_buffered(src, s, in, json);
+                r = src->is_json ? send_objects(src, s, in, json) : send_buffered(src, s, in);
                 if (r < 0)
                         return r;
                 if (in->is_at_end)
@@ -224,15 +288,13 @@ static int send_input(const struct source *src,
 }
 
 int source_send_stream(const struct source *src, struct sender *s, int fd) {
-        _cleanup_(json_message_freep) struct json_message *json = NULL;
+        struct json_source json = { 0 };
         struct input in;
         int r;
 
         assert(src);
         assert(s);
 
-        if (src->is_json && json_message_new(&json) < 0)
-                return log_oom();
         r = input_init(&in,
                        fd,
                        src->delimiter,
@@ -241,7 +303,8 @@ int source_send_stream(const struct source *src, struct sender *s, int fd) {
         if (r < 0)
                 return log_oom();
 
-        r = send_input(src, s, &in, json);
+        r = send_input(src, s, &in, &json);
+        json_message_done(&json.message);
         input_done(&in);
         return r;
 }

@@ -72,29 +72,29 @@ drmqd_fails() { # STATUS OPTION...
         refuses() { # LINE PATTERN
                 run_timeout drmq-send "$topic" --json <<<"$1"
                 expect 1
-                says "^drmq-send: Line 1: .*$2"
+                says "^drmq-send: Line 1[:,] .*$2"
         }
         refuses '{"value":"x"' 'invalid JSON at byte [0-9]+'
-        refuses '{"value":"x"} {}' 'invalid JSON'
+        refuses '{"value":"x",}' 'invalid JSON at byte 14'
         refuses '[1]' 'not a JSON object'
         refuses '"text"' 'invalid JSON'
-        refuses '{"key":"k"}' 'there is no "value"'
-        refuses '{"value":1}' '"value" is neither a string nor null'
-        refuses '{"value":"a","value_base64":"YQ=="}' 'exclude each other'
+        refuses '{"key":"k"}' 'the "value" field is missing'
+        refuses '{"value":01}' 'invalid JSON at byte 10'
+        refuses '{"value":"a","value_base64":"YQ=="}' 'cannot be used together'
         refuses '{"value_base64":"?"}' '"value_base64" is not base64'
         refuses '{"value":"a","value":"b"}' 'duplicate'
-        refuses '{"value":"a","topic":"a b"}' '"topic" is not a topic.s name'
-        refuses '{"value":"a","topic":7}' '"topic" is not a topic.s name'
-        refuses '{"value":"a","partition":-1}' '"partition" is not a number'
-        refuses '{"value":"a","timestamp":"soon"}' '"timestamp" is neither'
-        refuses '{"value":"a","headers":[]}' '"headers" is not an object'
-        refuses '{"value":"a","headers":{"h":1}}' '"h" is neither a string nor null'
+        refuses '{"value":"a","topic":"a b"}' '"topic" is not a valid topic name'
+        refuses '{"value":"a","topic":7}' '"topic" is not a valid topic name'
+        refuses '{"value":"a","partition":-1}' '"partition" is not a valid partition number'
+        refuses '{"value":"a","timestamp":"soon"}' '"timestamp" must be milliseconds'
+        refuses '{"value":"a","headers":"h"}' '"headers" is not an object'
+        refuses '{"value":"a","headers":{"h":{"base64":"?"}}}' 'a value in "headers" is not base64'
         refuses $'{"value":"\xff"}' 'invalid JSON'
 
         run_timeout drmq-send "$topic" --json <<<$'{"value":"1"}\n{"value":"2"}\nnonsense\n{"value":"4"}'
         expect 7
         says 'Line 3: invalid JSON'
-        says '2 messages that came before are in the log'
+        says '2 earlier messages are in the log'
         all_of "$topic" | cmp - <(seq 2)
 }
 

@@ -249,7 +249,8 @@ void shown_print_headers_json(struct writer *w, const struct shown *m) {
         uint32_t few[2 * FEW_HEADERS], *sorted = few, *rank;
 
         if (n > FEW_HEADERS) {
-                sorted = allocated = mem_alloc_array(n, 2 * sizeof(uint32_t));
+                allocated = mem_alloc_array(n, 2 * sizeof(uint32_t));
+                sorted = allocated;
                 if (!sorted) {
                         w->error = w->error ?: -ENOMEM;
                         return;
