@@ -32,7 +32,8 @@ _drmq_send() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer -0 --null -D --delimiter= --file --json --framed -k --key= -K --key-separator= \
+                _drmq_offer -0 --null -D --delimiter= --file --json --ignore-topic --framed \
+                        -k --key= -K --key-separator= \
                         -H --header= --partition= --partitioner= -z --compress= --acks= --linger= --batch= \
                         --rate= --delay= --at= --ttl= --atomic --offsets --progress -b --brokers= --timeout= \
                         -h --help --version

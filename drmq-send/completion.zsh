@@ -7,7 +7,8 @@ _arguments -s -S \
         '(-0 --null)'{-0,--null}'[split the input at NUL instead of newline]' \
         '(-D --delimiter)'{-D+,--delimiter=}'[split the input at STR, which may contain C escapes]:str: ' \
         '--file[send each FILE argument as one message]' \
-        '--json[read each line as a JSON object]' \
+        '--json[read JSON objects\: one per line, pretty-printed, or in an array]' \
+        '--ignore-topic[with --json\: send everything to TOPIC, even if an object names another topic]' \
         '--framed[read messages with a 4-byte big-endian length prefix]' \
         '(-k --key)'{-k+,--key=}'[set the key of every message]:key: ' \
         '(-K --key-separator)'{-K+,--key-separator=}'[split each message into key and value at the first SEP]:sep: ' \
@@ -15,10 +16,10 @@ _arguments -s -S \
         '--partition=[send to this partition]:n: ' \
         '--partitioner=[how keys map to partitions\: murmur2 (default), crc32 or round-robin]:rule:(murmur2 crc32 round-robin)' \
         '(-z --compress)'{-z+,--compress=}'[compress batches\: none (default), gzip, snappy, lz4 or zstd]:codec:(none gzip snappy lz4 zstd)' \
-        '--acks=[acknowledgement to wait for\: all (a quorum; default), leader or none]:whose:(all leader none)' \
+        '--acks=[acknowledgement to wait for\: all or -1 (a quorum; default), leader or 1, none or 0]:level:(all leader none)' \
         '--linger=[wait up to TIME to fill a batch (default 5ms)]:time: ' \
         '--batch=[send a batch when it reaches SIZE (default 256K)]:size: ' \
-        '--rate=[send at most N messages per second]:n: ' \
+        '--rate=[send at most N messages per second, minute or hour]:rate: ' \
         '--delay=[delay delivery to consumer groups by TIME]:time: ' \
         '--at=[delay delivery to consumer groups until WHEN]:when: ' \
         '--ttl=[do not deliver messages that are older than TIME]:time: ' \

@@ -15,12 +15,14 @@
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/options.h"
+#include "cli/rate.h"
 #include "cli/writer.h"
 #include "drmq-send/sources.h"
 
 enum {
         ARG_FILE = OPTION_LONG(0),
         ARG_JSON,
+        ARG_IGNORE_TOPIC,
         ARG_FRAMED,
         ARG_PARTITION,
         ARG_PARTITIONER,
@@ -44,7 +46,16 @@ static const struct option_spec options[] = {
         { '0', "null", NULL, "split the input at NUL instead of newline", false },
         { 'D', "delimiter", "STR", "split the input at STR, which may contain C escapes", false },
         { ARG_FILE, "file", NULL, "send each FILE argument as one message", false },
-        { ARG_JSON, "json", NULL, "read each line as a JSON object", false },
+        { ARG_JSON,
+          "json",
+          NULL,
+          "read JSON objects: one per line, pretty-printed, or in an array",
+          false },
+        { ARG_IGNORE_TOPIC,
+          "ignore-topic",
+          NULL,
+          "with --json: send everything to TOPIC, even if an object names another topic",
+          false },
         { ARG_FRAMED,
           "framed",
           NULL,
@@ -70,12 +81,16 @@ static const struct option_spec options[] = {
           false },
         { ARG_ACKS,
           "acks",
-          "WHOSE",
-          "acknowledgement to wait for: all (a quorum; default), leader or none",
+          "LEVEL",
+          "acknowledgement to wait for: all or -1 (a quorum; default), leader or 1, none or 0",
           false },
         { ARG_LINGER, "linger", "TIME", "wait up to TIME to fill a batch (default 5ms)", false },
         { ARG_BATCH, "batch", "SIZE", "send a batch when it reaches SIZE (default 256K)", false },
-        { ARG_RATE, "rate", "N", "send at most N messages per second", false },
+        { ARG_RATE,
+          "rate",
+          "N[/s|/min|/h]",
+          "send at most N messages per second, minute or hour",
+          false },
         { ARG_DELAY, "delay", "TIME", "delay delivery to consumer groups by TIME", false },
         { ARG_AT, "at", "WHEN", "delay delivery to consumer groups until WHEN", false },
         { ARG_TTL, "ttl", "TIME", "do not deliver messages that are older than TIME", false },
@@ -110,7 +125,7 @@ static const struct program program = {
 static const char *arg_brokers;
 static const char *arg_topic;
 static const char *arg_key;
-static bool arg_file, arg_json, arg_null, arg_framed, arg_has_delimiter;
+static bool arg_file, arg_json, arg_ignore_topic, arg_null, arg_framed, arg_has_delimiter;
 static char *arg_delimiter, *arg_key_separator;
 static size_t arg_n_delimiter, arg_n_key_separator;
 static struct drmq_header *arg_headers;
@@ -200,7 +215,8 @@ static int parse_at(const struct options *o, const char *value) {
 
 static int parse_option(struct options *o, int id, const char *value) {
         static const char *const codecs[] = { "none", "gzip", "snappy", "lz4", "zstd", NULL };
-        static const char *const acks[] = { "all", "leader", "none", NULL };
+        /* The three levels of enum drmq_acks by name, then by Kafka's numbers. */
+        static const char *const acks[] = { "all", "leader", "none", "-1", "1", "0", NULL };
         static const char *const partitioners[] = { "murmur2", "crc32", "round-robin", NULL };
         uint64_t v;
         unsigned which;
@@ -218,6 +234,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_JSON:
                 arg_json = true;
+                return 0;
+        case ARG_IGNORE_TOPIC:
+                arg_ignore_topic = true;
                 return 0;
         case ARG_FRAMED:
                 arg_framed = true;
@@ -248,7 +267,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_ACKS:
                 r = options_choice(o, value, acks, &which);
                 if (r >= 0)
-                        arg_config.acks = (enum drmq_acks) which;
+                        arg_config.acks = (enum drmq_acks)(which % 3);
                 return r;
         case ARG_LINGER:
                 r = options_duration(o, value, &arg_config.linger_usec);
@@ -259,7 +278,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_BATCH:
                 return options_size(o, value, 1 << 10, 8 << 20, &arg_config.batch_bytes);
         case ARG_RATE:
-                return options_uint(o, value, 1, UINT32_MAX, &arg_config.rate);
+                return options_rate(o, value, &arg_config.rate);
         case ARG_DELAY:
                 return parse_milliseconds(o, value, &arg_config.delay_ms);
         case ARG_AT:
@@ -312,6 +331,8 @@ static int check_options(const struct options *o) {
                         o,
                         "Unexpected argument '%s': -0, -D, --json and --framed read messages from stdin",
                         arg_messages[0]);
+        if (arg_ignore_topic && !arg_json)
+                return options_error(o, "--ignore-topic needs --json");
         if (arg_file && arg_n_messages == 0)
                 return options_error(o, "--file needs at least one file name");
         return 0;
@@ -368,6 +389,7 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
+                .ignore_topic = arg_ignore_topic,
                 .key_separator = arg_key_separator,
                 .n_key_separator = arg_n_key_separator,
                 .unit = "Line",

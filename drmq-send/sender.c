@@ -186,7 +186,7 @@ int sender_pace(struct sender *s) {
         int r;
 
         due = s->paced_since_usec +
-              (usec_t) ((double) s->n_paced * (double) USEC_PER_SEC / (double) s->rate);
+              (usec_t) ((double) s->n_paced * (double) USEC_PER_SEC / s->rate);
         if (s->n_paced == 0 ||
             usec_sub(now, due) > PACE_BEHIND_USEC) { /* that is not made up for */
                 s->n_paced = 0;

@@ -17,7 +17,7 @@ struct sender {
         bool has_offsets;
         struct writer offsets;
         struct progress progress;
-        uint64_t rate;                        /* messages a second; 0: as fast as it goes */
+        double rate;                          /* messages a second; 0: as fast as it goes */
         int64_t at_ms, delay_ms, ttl_ms;      /* as in the configuration */
         int64_t deliver_at_ms, expires_at_ms; /* of the last message */
         uint64_t n_paced;
@@ -36,7 +36,7 @@ struct sender_config {
         enum drmq_partitioner partitioner;
         usec_t linger_usec;   /* USEC_INFINITY: the library's default */
         uint64_t batch_bytes; /* 0: the library's default */
-        uint64_t rate;
+        double rate;
         int64_t at_ms;    /* no group gets a message before that time; 0: at once */
         int64_t delay_ms; /* or before it is so old */
         int64_t ttl_ms;   /* so long after that it is gone; 0: never */

@@ -8,6 +8,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
+#include "cli/rate.h"
 #include "cli/verbs.h"
 #include "drmqctl/view.h"
 
@@ -519,29 +520,6 @@ static void on_signal(unsigned n) {
                 drmq_client_interrupt(client);
 }
 
-/* "100", "100/s", "6000/min": so many a second. */
-static int parse_rate(struct options *o, const char *value) {
-        static const struct {
-                const char *unit;
-                double seconds;
-        } units[] = { { "", 1 }, { "/s", 1 }, { "/min", 60 }, { "/h", 3600 } };
-        const size_t n = strcspn(value, "/");
-        char number[24];
-        uint64_t v;
-
-        if (n < sizeof(number)) {
-                memcpy(number, value, n);
-                number[n] = '\0';
-                for (size_t i = 0; i < ELEMENTSOF(units); i++)
-                        if (streq(value + n, units[i].unit) &&
-                            parse_uint64_range(number, 1, UINT32_MAX, &v) >= 0) {
-                                arg_view.rate = (double) v / units[i].seconds;
-                                return 0;
-                        }
-        }
-        return options_error(o, "Option --rate: '%s' is not a rate, such as 100/s", value);
-}
-
 static int parse_option(struct options *o, int id, const char *value) {
         uint64_t v;
         int r;
@@ -593,7 +571,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_DELAY:
                 return options_duration(o, value, &arg_view.delay_usec);
         case ARG_RATE:
-                return parse_rate(o, value);
+                return options_rate(o, value, &arg_view.rate);
         case ARG_INTERVAL:
                 r = options_duration(o, value, &arg_view.interval_usec);
                 if (r >= 0 && arg_view.interval_usec < INTERVAL_MIN_USEC)
