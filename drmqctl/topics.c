@@ -316,7 +316,8 @@ int topics_create(char **args, size_t n_args, void *userdata) {
         } else {
                 for (size_t i = 0; i < n_args; i++)
                         if (!topic_name_is_valid(args[i])) {
-                                log_error("'%.249s' is not a valid topic name: " TOPIC_NAME_RULE,
+                                log_error("'%.249s' is not a valid topic name: " TOPIC_NAME_RULE
+                                          "; see drmqctl --help",
                                           args[i]);
                                 return EXIT_USAGE;
                         }

@@ -217,9 +217,11 @@ char *config_key_describe(const struct config_key *k) {
         case CONFIG_CHOICE:
                 return mem_strdup(words);
         case CONFIG_NAME:
-                return mem_asprintf("a name of up to %" PRIu64
-                                    " letters, digits, dots, dashes and underscores",
-                                    k->max);
+                return mem_asprintf(
+                        "a name of up to %" PRIu64
+                        " ASCII letters, digits, dots, dashes and underscores, other than "
+                        "one or two dots",
+                        k->max);
         case CONFIG_PATH:
                 return mem_strdup("a directory");
         case CONFIG_FILENAME:
