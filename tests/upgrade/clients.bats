@@ -1,0 +1,146 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Programs written against the release keep working: its tools and its library talk to the current daemon, and the
+# current build still has every name that the release had.
+
+load ../lib/drmq
+load upgrade
+
+setup_file() {
+        old start_drmqd_as old
+        use_node old
+        old fill
+        start_drmqd_as new
+        use_node new
+        old fill
+}
+
+teardown_file() {
+        stop_drmqd old
+        stop_drmqd new
+}
+
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+# keeps COMMAND...: every line that the command prints for the release, it also prints for the current build.
+keeps() {
+        use_node old
+        old "$@" | sort -u >before
+        use_node new
+        "$@" | sort -u >after
+        [ -s before ] || { echo "The release prints nothing for: $*" >&2 && return 1; }
+        ! comm -23 before after | sed "s|^|$*: missing: |" | grep . >&2
+}
+
+# Commands that only read, and that print something after fill().
+queries=(status leader nodes shards 'topics list' 'topics describe wide' 'offsets wide' 'groups list'
+        'groups describe workers' 'groups why workers numbers 5' 'dlq list' 'config show')
+
+symbols() {
+        nm -D --defined-only "$(dirname "$(command -v drmqd)")/../lib/libdrmq.so.0" | cut -d ' ' -f 3
+}
+options() {
+        "$1" --help | sed -nE 's/^ +(-.*)/\1/p' | sed -E 's/  .*//' | grep -oE -- '--?[a-zA-Z0-9][a-z0-9-]*'
+}
+keys() {
+        drmqctl config show --json | jq -r .key
+}
+metrics() {
+        drmqctl metrics | metric_families | perl -ne 'my ($m, @l) = split /[:,] |\n/; print "$m $_\n" for "", @l'
+}
+
+@test "functions, options, configuration keys and metrics are kept" {
+        keeps symbols
+        for tool in drmqd drmqctl drmq-send drmq-recv drmq-snapshot; do
+                keeps options "$tool"
+        done
+        keeps keys
+        keeps metrics
+}
+
+fields() {
+        "$@" --json | jq -r 'paths as $p | "\($p | map(numbers = "*") | join(".")): \(getpath($p) | type)"'
+}
+
+@test "JSON fields keep their names and types" {
+        for query in "${queries[@]}" 'dlq show billing jobs'; do
+                # shellcheck disable=SC2086 # several words
+                keeps fields drmqctl $query
+        done
+        keeps fields drmq-recv special -e
+}
+
+@test "piped lists keep their columns" {
+        for query in leader nodes shards 'topics list' 'offsets wide' 'groups list' 'dlq list'; do
+                # shellcheck disable=SC2086 # several words
+                old drmqctl $query >before
+                # shellcheck disable=SC2086
+                drmqctl $query | cut -f "1-$(head -n 1 before | awk -F '\t' '{ print NF }')" >after
+                # Ages and log positions advance between the two calls.
+                diff <(sed -E 's/[0-9]+/0/g' before) <(sed -E 's/[0-9]+/0/g' after)
+        done
+}
+
+status_of() {
+        "$@" >/dev/null 2>&1 </dev/null && echo 0 || echo $?
+}
+
+@test "exit statuses and HTTP routes are kept" {
+        keeps status_of drmqctl topics describe missing
+        keeps status_of drmqctl topics create wide
+        keeps status_of drmqctl --no-such-option
+        keeps status_of drmq-send 'bad name' x
+        keeps status_of drmq-recv numbers --from end -e --fail-if-empty
+        keeps status_of drmq-recv numbers -e -b unix:/nonexistent --timeout 1s
+
+        [ "$(curl -fsS --unix-socket "$(drmqd_dir new)/socket" http://node/health)" = ok ]
+        curl -fsS --unix-socket "$(drmqd_dir new)/socket" http://node/metrics | grep -q '^drmq_'
+}
+
+# The tests from here on change the data, so they come after the comparisons.
+
+@test "the released tools work against the current daemon" {
+        old contents >seen
+        contents | cmp - seen
+        for query in "${queries[@]}" metrics 'top -n 1' 'dlq show billing jobs'; do
+                # shellcheck disable=SC2086 # several words
+                old drmqctl $query >out
+                [ -s out ]
+        done
+
+        old drmq-snapshot create --to backup.tar.zst
+        old drmq-snapshot verify backup.tar.zst
+        old drmqctl dlq redrive billing jobs
+        [ "$(old drmq-recv jobs -g billing -n 1)" = poison ]
+        old continues
+}
+
+@test "a program linked against the released libdrmq works with that library and with the current one" {
+        for program in producer consumer; do
+                cc -o "$program" "$DRMQ_RELEASE/man/examples/$program.c" -I"$DRMQ_RELEASE/lib" -L"$DRMQ_RELEASE/build/lib" -ldrmq
+        done
+
+        for library in "$DRMQ_RELEASE/build/lib" "$DRMQ_BUILD/lib"; do
+                topic=linked$((++n))
+                seq 1000 | LD_LIBRARY_PATH=$library ./producer "$topic"
+                LD_LIBRARY_PATH=$library timeout 30 ./consumer "$topic" reader >"$topic" 3>&- &
+                wait_until has_lines "$topic" 1000
+                kill $!
+                wait $!
+                cut -d ' ' -f 2 "$topic" | cmp - <(seq 1000)
+        done
+}
+
+@test "the current tools work against the released daemon" {
+        use_node old
+        seq 10 | drmq-send newer
+        drmq-recv newer -g workers -n 10 --exec 'cat; echo' | cmp - <(seq 10)
+        for query in "${queries[@]}"; do
+                # shellcheck disable=SC2086 # several words
+                drmqctl $query >out
+                [ -s out ]
+        done
+}

@@ -1,0 +1,55 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# A three-node cluster of the release is upgraded one node at a time, while released tools send and consume.
+
+load ../lib/drmq
+load ../lib/cluster
+load upgrade
+
+setup() {
+        cluster_setup
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+teardown() {
+        kill -KILL ${worker:+"$worker"} 2>/dev/null || true
+        cluster_load_kill
+        cluster_teardown
+}
+
+runs_from() { # NODE BUILD
+        [ "/proc/$(cluster_pid "$1")/exe" -ef "$2/bin/drmqd" ]
+}
+
+has_consumed() { # N
+        [ "$(sort -nu consumed | head -n "$1" | tail -n 1)" = "$1" ]
+}
+
+@test "a rolling upgrade under load fails no send and loses no message" {
+        old cluster_start 3
+        old drmqctl topics create numbers
+        old cluster_load_start numbers --rate 5000
+        "$DRMQ_RELEASE/build/bin/drmq-recv" numbers -g workers >consumed 3>&- &
+        worker=$!
+
+        for node in 1 2 3; do
+                cluster_wait_acked 2000
+                runs_from "$node" "$DRMQ_RELEASE/build"
+                cluster_kill "$node" TERM
+                cluster_node_start "$node"
+                cluster_wait_healthy 60
+                runs_from "$node" "$DRMQ_BUILD"
+
+                # The upgraded node also leads the nodes that still run the release.
+                for shard in 0 1; do
+                        cluster_until 20 drmqctl transfer-leader "$shard" --to "$node"
+                done
+        done
+        cluster_wait_acked 2000
+
+        # The sender exits with 0 only if every message was acknowledged.
+        cluster_load_stop
+        cluster_check_numbers numbers "$(cluster_acked)"
+        cluster_until 60 has_consumed "$(cluster_acked)"
+}
