@@ -39,6 +39,8 @@ CLANG ?= clang
 FUZZ_SECONDS ?= 10
 SOAK ?= 60s
 SOAK_FIRST ?= 1000000
+# The commit that later builds stay compatible with.
+RELEASE := f0783d1
 PROVE_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)
@@ -135,6 +137,8 @@ help:
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
+	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
+	@echo 'make check-long           the crash tests, the simulator and the fuzzers at full volume'
 	@echo 'make check-threads        the library in several threads, under the thread sanitizer'
 	@echo 'make check-valgrind       the unit tests under valgrind'
 	@echo 'make soak                 the simulator on further seeds, for SOAK=$(SOAK) from SOAK_FIRST=$(SOAK_FIRST) on (SIM_FLAGS=)'
@@ -150,7 +154,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format stop install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -288,8 +292,9 @@ test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
 # nothing to run.
 run_tests = $(if $(strip $(1)),$(quiet)$(test_environment) $(2) $(PROVE) -j$(PROVE_JOBS) --failures --comments --exec tests/lib/run-test.sh $(PROVE_FLAGS) $(or $(TESTS),$(1)),@echo 'Nothing to run.')
 
+# The longest suites start first, so that no core is idle at the end.
 check: deps-check tests
-	$(call run_tests,$(unit_tests) $(replays) $(sim_suites) $(tool_suites))
+	$(call run_tests,$(sim_suites) $(tool_suites) $(unit_tests) $(replays))
 check-unit: deps-check $(unit_tests) $(replays)
 	$(call run_tests,$(unit_tests) $(replays))
 check-raft: deps-check $(filter $(B)/tests/unit/raft/%,$(unit_tests))
@@ -310,6 +315,20 @@ soaker:
 	$(quiet)$(MAKE) --no-print-directory PROFILE=use $(soaker)
 check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
+
+.PHONY: check-upgrade check-long release
+release: deps-more
+	$(quiet)tests/upgrade/build-release.sh $(RELEASE) build/release
+check-upgrade: all release
+	$(call run_tests,$(sort $(wildcard tests/upgrade/*.bats)),DRMQ_RELEASE='$(abspath build/release)')
+
+# CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
+check-long: deps-more all
+	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-sim
+	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-crash
+	$(quiet)$(B)/bin/drmq-sim --first 1 --count 430 --jobs $(PROVE_JOBS) --twice --counts --every-kind --quiet
+	$(quiet)$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=60
+
 # A build of its own, with the thread sanitizer.
 .PHONY: check-threads
 check-threads:

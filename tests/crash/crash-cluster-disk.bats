@@ -7,9 +7,10 @@
 load ../lib/drmq
 load ../lib/cluster
 load ../lib/disk
+load ../lib/volume
 topic=numbers
 
-setup_file() { export CUTS=${CUTS:-8}; }
+setup_file() { export CUTS=${CUTS:-$(volume 3 8)}; }
 setup() { cluster_setup; }
 teardown() {
         cluster_load_kill

@@ -6,9 +6,10 @@
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/volume
 topic=numbers
 
-setup_file() { export ROUNDS=${ROUNDS:-15}; }
+setup_file() { export ROUNDS=${ROUNDS:-$(volume 4 15)}; }
 setup() {
         cluster_setup
         cluster_start 3

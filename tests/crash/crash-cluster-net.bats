@@ -7,6 +7,7 @@
 load ../lib/drmq
 load ../lib/cluster
 load ../lib/net
+load ../lib/volume
 
 setup_file() {
         local why
@@ -87,7 +88,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
 
 @test "a leader that is cut off in silence is replaced within a second or so, and nothing is lost" {
         cluster_start 3
-        cluster_load_start numbers
+        cluster_load_start numbers --rate "$(volume 100000 100000000)"
         cluster_wait_acked 1000
         leader=$(cluster_leader 1)
         others=$(cluster_live | grep -vx "$leader")
@@ -111,7 +112,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
 
 @test "a leader that is heard by nobody, and hears all, is replaced" {
         cluster_start 3
-        cluster_load_start numbers
+        cluster_load_start numbers --rate "$(volume 100000 100000000)"
         cluster_wait_acked 1000
         leader=$(cluster_leader 1)
         others=$(cluster_live | grep -vx "$leader")
@@ -130,7 +131,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
 @test "a follower that is heard by nobody disturbs nobody" {
         cluster_start 3
         cluster_keep_leaders 1
-        cluster_load_start numbers
+        cluster_load_start numbers --rate "$(volume 100000 100000000)"
         cluster_wait_acked 1000
         leader=$(cluster_leader 1)
         follower=$(cluster_follower 1)
@@ -151,7 +152,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
 
 @test "two nodes that do not hear each other, and a third that hears both, go on" {
         cluster_start 3
-        cluster_load_start numbers
+        cluster_load_start numbers --rate "$(volume 100000 100000000)"
         cluster_wait_acked 1000
         for pair in "1 2" "1 3" "2 3"; do
                 # shellcheck disable=SC2086 # words
@@ -243,7 +244,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
         leader=$(cluster_leader 1)
         term=$(term "$leader")
         mapfile -t others < <(cluster_live | grep -vx "$leader")
-        cluster_load_start numbers
+        cluster_load_start numbers --rate "$(volume 100000 100000000)"
         cluster_wait_acked 100000
         before=$(resident_kib "$leader")
         alone=$(acked_in 5)

@@ -8,12 +8,13 @@
 load ../lib/drmq
 load ../lib/cluster
 load ../lib/net
+load ../lib/volume
 topic=numbers
 
 setup_file() {
         local why
 
-        export ROUNDS=${ROUNDS:-3}
+        export ROUNDS=${ROUNDS:-$(volume 1 3)}
         why=$(net_is_there) || {
                 lacks "$why"
                 return 0

@@ -7,9 +7,10 @@
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/volume
 topic=numbers
 
-setup_file() { export ROUNDS=${ROUNDS:-10}; }
+setup_file() { export ROUNDS=${ROUNDS:-$(volume 3 10)}; }
 setup() {
         cluster_setup
         cluster_start 3

@@ -8,10 +8,11 @@
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/volume
 
 KEYS=20
 
-setup_file() { export ROUNDS=${ROUNDS:-6}; }
+setup_file() { export ROUNDS=${ROUNDS:-$(volume 2 6)}; }
 setup() {
         cluster_setup
         cluster_start 3

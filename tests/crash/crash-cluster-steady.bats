@@ -6,6 +6,7 @@
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/volume
 
 setup() { cluster_setup; }
 teardown() {
@@ -25,7 +26,7 @@ elections() {
         done
 }
 
-@test "a minute of full load, written, read and retained, makes no election" {
+@test "full load, written, read and retained, makes no election" {
         cluster_start 3 --set log.max_bytes=2G
         cluster_keep_leaders 0 1
         elections >"$cluster/before"
@@ -37,7 +38,7 @@ elections() {
         drmq-recv load --from end >/dev/null 2>"$cluster/recv.log" 3>&- &
         reader=$!
         # It ends only where it fails.
-        timeout 60 tail -s 0.5 --pid="$sender" -f /dev/null || [ "$?" -eq 124 ]
+        timeout "$(volume 15 60)" tail -s 0.5 --pid="$sender" -f /dev/null || [ "$?" -eq 124 ]
         kill -TERM "$sender"
         wait "$sender"
         echo "# $(drmqctl offsets load --json | jq -r .offset) messages" >&3

@@ -6,9 +6,10 @@
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/volume
 topic="jobs"
 
-setup_file() { export ROUNDS=${ROUNDS:-10}; }
+setup_file() { export ROUNDS=${ROUNDS:-$(volume 3 10)}; }
 setup() {
         cluster_setup
         cluster_start 3

@@ -1,13 +1,14 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The daemon is killed with -9 a hundred times under load: what was acknowledged is there, once, in order, and the sender
+# The daemon is killed with -9 many times under load: what was acknowledged is there, once, in order, and the sender
 # never notices more than a pause.
 
 load ../lib/crash
+load ../lib/volume
 
 setup_file() {
-        export KILLS=${KILLS:-100}
+        export KILLS=${KILLS:-$(volume 25 100)}
 }
 
 setup() {

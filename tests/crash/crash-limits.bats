@@ -1,12 +1,13 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Ten thousand clients at a time, over real sockets: all of them stand, the node answers others, holds little memory for them,
+# Thousands of clients at a time, over real sockets: all of them stand, the node answers others, holds little memory for them,
 # and gives it back when they have gone.
 
 load ../lib/drmq
+load ../lib/volume
 topic=t$BATS_TEST_NUMBER
-crowd=10000
+crowd=$(volume 2000 10000)
 
 setup_file() {
         ulimit -n "$(ulimit -H -n)"
@@ -14,7 +15,7 @@ setup_file() {
                 lacks "12,000 descriptors are not allowed here (ulimit -n)"
                 return 0
         }
-        start_drmqd
+        start_drmqd --set "limits.connections=$crowd" --set "limits.idle=$(volume 10s 30s)"
 }
 setup() {
         skip_where_it_lacks
@@ -120,20 +121,20 @@ memory_is_back() { # MIB
 @test "half frames, until their time is up" {
         crowd_comes $((crowd - 10)) halves
         node_works 200
-        is_alone # 30 s
+        is_alone # limits.idle
         [ "$(metric drmq_partial_requests_used_bytes)" -le 65536 ] # of the one that asks
         memory_is_back 40
         exec {hold}>&-
         wait "$client" || true
 }
 
-@test "number 10,001 is refused; that is counted, and told of once" {
+@test "a connection over the limit is refused; that is counted, and told of once" {
         refused=$(metric drmq_connections_refused_total)
         crowd_comes $((crowd - 10)) idle
         [ "$(hostile extra 110 1)" = 'refused 100' ]
         crowd_goes $((crowd - 10))
         [ $(($(metric drmq_connections_refused_total) - refused)) -eq 100 ]
-        [ "$(grep -c 'connections were refused: there are 10000 already' "$(drmqd_dir)/log")" -eq 1 ]
+        [ "$(grep -c "connections were refused: there are $crowd already" "$(drmqd_dir)/log")" -eq 1 ]
 }
 
 @test "readers of half a gigabyte" {

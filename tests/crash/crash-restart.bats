@@ -6,8 +6,9 @@
 
 load ../lib/drmq
 load ../lib/manager
+load ../lib/volume
 
-restarts=${DRMQ_RESTARTS:-50}
+restarts=${DRMQ_RESTARTS:-$(volume 15 50)}
 topic=numbers
 # A tool gives up after half a minute, and says so: until then a machine is only busy.
 patience=40

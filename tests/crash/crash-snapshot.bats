@@ -6,6 +6,7 @@
 
 load ../lib/drmq
 load ../lib/disk
+load ../lib/volume
 
 setup() {
         [ "$(id -u)" -eq 0 ] || skip "needs root to mount"
@@ -53,7 +54,7 @@ teardown() {
 @test "power cuts while an archive is written and brought back: there and whole, or not there" {
         drmq-send topic --file part-*
         drmq-snapshot create --to good
-        for ((i = 0; i < ${CUTS:-12}; i++)); do
+        for ((i = 0; i < ${CUTS:-$(volume 4 12)}; i++)); do
                 drmq-snapshot create --to "$mnt/a" >/dev/null 2>&1 3>&- &
                 tool=$!
                 wait_until has_written $((i * 2800000)) "$mnt/a" "$mnt/a.partial"
@@ -66,7 +67,7 @@ teardown() {
                 rm -f "$mnt"/a*
                 drmq-snapshot list | cut -f 1 | xargs -r drmq-snapshot delete
         done
-        for ((i = 0; i < ${CUTS:-12}; i++)); do
+        for ((i = 0; i < ${CUTS:-$(volume 4 12)}; i++)); do
                 drmq-snapshot restore good --data-dir "$mnt/r" >/dev/null 2>&1 3>&- &
                 tool=$!
                 wait_until has_written $((i * 2800000)) "$mnt/r" "$mnt/r.partial"

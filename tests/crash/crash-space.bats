@@ -6,10 +6,11 @@
 # the folder stays within its bound, and a kill in the middle of dropping loses nothing that was not to go.
 
 load ../lib/crash
+load ../lib/volume
 
 setup_file() {
-        export FILLS=${FILLS:-10}
-        export KILLS=${KILLS:-20}
+        export FILLS=${FILLS:-$(volume 3 10)}
+        export KILLS=${KILLS:-$(volume 6 20)}
 }
 
 setup() {

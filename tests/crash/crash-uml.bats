@@ -9,6 +9,7 @@
 load ../lib/drmq
 load ../lib/cluster
 load ../lib/net
+load ../lib/volume
 
 setup_file() {
         if ! net_is_there >"$BATS_FILE_TMPDIR/why"; then
@@ -101,7 +102,7 @@ cluster_node_start() { # NODE [OPTION]...
         cluster_start 3
         cluster_load_start numbers --rate 5000
         cluster_wait_acked 2000 120
-        for round in 1 2; do
+        for round in $(seq "$(volume 1 2)"); do
                 node=$(cluster_leader 1)
                 cluster_kill "$node"
                 cluster_wait_acked 2000 120
@@ -123,7 +124,7 @@ cluster_node_start() { # NODE [OPTION]...
         local round i pids
 
         cluster_start 3
-        for round in 1 2; do
+        for round in $(seq "$(volume 1 2)"); do
                 cluster_load_start "numbers-$round" --rate 5000
                 cluster_wait_acked 5000 120
                 mapfile -t pids < <(for i in 1 2 3; do cluster_pid "$i"; done)

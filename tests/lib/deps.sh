@@ -7,9 +7,9 @@ set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev)
-check=(bats jq perl systemd strace)
-more=(clang libclang-rt-14-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
-        nftables iproute2 user-mode-linux)
+check=(bats curl iproute2 jq perl systemd strace)
+more=(git clang libclang-rt-14-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
+        nftables user-mode-linux)
 
 only_check=
 packages=()

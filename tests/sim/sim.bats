@@ -5,6 +5,7 @@
 # (lib/base/bug.h) is found by the ordinary run, from no special seed.
 
 bats_require_minimum_version 1.5.0
+load ../lib/volume
 
 # found BUG CHECKER... — ordinary runs with the bug planted, from the first seed on, are stopped by one of these checkers
 # within a minute of processor time: past that the kernel ends them.
@@ -21,7 +22,7 @@ found() {
 }
 
 @test "runs without a planted bug are clean" {
-        run -0 drmq-sim --first 1 --for 60s
+        run -0 drmq-sim --first 1 --for "$(volume 20s 60s)"
         echo "# $output" >&3
         # log.sync at an interval, and never, are among them, and log.max_bytes: both do take something
         [[ $output =~ ^[0-9]+\ runs\ clean:\ [1-9][0-9]*\ messages\ acknowledged.*\ [1-9][0-9]*\ not\ synced\ yet\ and\ lost,\ [1-9][0-9]*\ gone\ by\ retention$ ]]
