@@ -34,7 +34,7 @@ for ((i = 0; i < 5; i++)); do
         milliseconds drmq-snapshot create --name "s$i" >>"$work/made"
         [ "$i" = 4 ] || drmq-snapshot delete "s$i"
 done
-sed -n 's/.*The snapshot s[0-9] was made:.* in \([0-9]*\) us/\1/p' "$work/node.log" | awk '{ print $1 / 1000 }' >"$work/inside"
+sed -n 's/.*Snapshot s[0-9] was created:.* in \([0-9]*\) us/\1/p' "$work/node.log" | awk '{ print $1 / 1000 }' >"$work/inside"
 
 held=$work/node/snapshots/s4
 # A second after a file was closed the zeroes behind its end go: tar sees that, and exits with 1.

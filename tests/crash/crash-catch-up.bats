@@ -39,16 +39,16 @@ rot() { # FILE POSITION
 }
 
 was_sent_files() { # NODE [TIMES]
-        [ "$(grep -c 'has been sent files' "$cluster/$1/log")" -ge "${2:-1}" ]
+        [ "$(grep -c 'finished catch-up from node' "$cluster/$1/log")" -ge "${2:-1}" ]
 }
 
 # Either way: by files, or by the entries that were hit.
 was_helped() { # NODE TIMES
-        [ "$(grep -c 'has been sent files\|it was put back from another replica' "$cluster/$1/log")" -ge "$2" ]
+        [ "$(grep -c 'finished catch-up from node\|has been repaired from another replica' "$cluster/$1/log")" -ge "$2" ]
 }
 
 was_mended() { # NODE
-        grep -q 'it was put back from another replica' "$cluster/$1/log"
+        grep -q 'has been repaired from another replica' "$cluster/$1/log"
 }
 
 newest_file() { # NODE

@@ -23,7 +23,7 @@ for_ms() {
 
 # What nodes say as a birth goes on: a machine may take its time, and is still hit at each step. Who comes late does not say
 # that all are there.
-steps=('Listening on' 'asks the other nodes' 'All nodes are there|founded a cluster' 'founded a cluster' 'was born into' 'founded a cluster')
+steps=('Listening on' 'is contacting the other nodes' 'All nodes are up|bootstrapped a cluster' 'bootstrapped a cluster' 'joined a new cluster' 'bootstrapped a cluster')
 
 says_one() { grep -qsE "$1" "$cluster"/[123]/log; }
 wait_for_words() { # PATTERN
@@ -83,7 +83,7 @@ is_half_born() { # NODE...
                 echo "${ports[i - 1]}" >"$cluster/$i/port"
         done
         for i in 1 2; do cluster_node_start "$i" --peers "$(cluster_peers_of "$i")"; done
-        wait_until grep -q 'Node 3 has not come to node 1' "$cluster/1/log" # both have asked for a while
+        wait_until grep -q 'Node 3 has not connected to node 1' "$cluster/1/log" # both have asked for a while
         run_timeout drmqctl -b "$(cluster_address 1)" leader --timeout 1s
         [ "$status" -ne 0 ]
         cluster_node_start 3 --peers "$(cluster_peers_of 3)"

@@ -80,7 +80,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
                 --listen 10.77.0.4:9092 --join 10.77.0.1:9092 --set "cluster.secret_file=$cluster/4/secret" \
                 >"$cluster/4/log" 2>&1 </dev/null 3>&- &
         echo $! >"$cluster/4/pid"
-        cluster_until 10 grep -q 'its cluster secret is another one' "$cluster/4/log"
+        cluster_until 10 grep -q 'its cluster secret differs from this node' "$cluster/4/log"
         cluster_kill 4
         rm -r "$cluster/4"
         cluster_wait_healthy

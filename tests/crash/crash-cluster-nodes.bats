@@ -45,7 +45,7 @@ has_gone() { ! cluster_is_up "$1"; }
         # It asks until it is let in.
         join 4
         # shellcheck disable=SC2154 # cluster_setup sets it
-        cluster_until 20 grep -q 'not let in' "$cluster/4/log"
+        cluster_until 20 grep -q 'cannot join the cluster' "$cluster/4/log"
         timeout 300 drmqctl -b "$(cluster_address 1)" watch --json >"$BATS_TEST_TMPDIR/events" 2>/dev/null 3>&- &
         watching=$!
         run_timeout drmqctl node add 4 "$(cluster_address 4)"
@@ -58,7 +58,7 @@ has_gone() { ! cluster_is_up "$1"; }
         expect 0
         cluster_until 60 has_voters 1 '1 2 4'
         cluster_until 60 has_gone 3
-        grep -q 'does not belong to its cluster any more' "$cluster/3/log"
+        grep -q 'is no longer a member of its cluster' "$cluster/3/log"
         touch "$cluster/3/removed"
         cluster_ask 1 2 4
         wait_until tells 'select(.kind == "member-added" and .shard == 1 and .node == 4)'
@@ -68,7 +68,7 @@ has_gone() { ! cluster_is_up "$1"; }
         mapfile -t options <"$cluster/3/options"
         run_timeout drmqd --node "$(cluster_name 3)" --node-id 3 --data-dir "$(cluster_data 3)" --port "$(cat "$cluster/3/port")" "${options[@]}"
         expect 77
-        says 'does not belong to its cluster any more'
+        says 'is no longer a member of its cluster'
         # Known for what it was.
         run_timeout drmqctl node remove 9 --yes
         expect 1
@@ -92,7 +92,7 @@ is_removed() { [ "$(drmqctl nodes --json --timeout 2s | jq -r 'select(.node == 3
         cluster_ask 1 2
         cluster_node_start 3
         cluster_until 30 has_gone 3
-        grep -q 'does not belong to its cluster any more' "$cluster/3/log"
+        grep -q 'is no longer a member of its cluster' "$cluster/3/log"
         cluster_load_stop
         cluster_check_prefix "$topic" "$(cluster_acked)"
 }
@@ -135,7 +135,7 @@ leads_nothing() { # NODE
         shard=$(jq .shard <<<"$output")
         cluster_until 30 has_voters "$shard" '1 2 3'
         cluster_until 30 cluster_has_leader "$shard"
-        cluster_until 30 grep -qh "Shard $shard is there" "$cluster"/{1,2,3}/log
+        cluster_until 30 grep -qh "Shard $shard was created" "$cluster"/{1,2,3}/log
         drmqctl topics create wide --partitions 8
         [ "$(drmqctl topics describe wide --json | jq -c '[.partitions[].shard] | unique')" = "[1,$shard]" ]
         drmqctl topics alter wide --partitions 10
@@ -158,7 +158,7 @@ leads_nothing() { # NODE
         cluster_kill "$other"
         cluster_until 20 has_no_quorum "$one"
         grep -q 'shard 2 has no leader' "$cluster/$one/status"
-        [ "$(grep -c 'cannot be asked' "$cluster/$one/status")" -eq 0 ]
+        [ "$(grep -c 'is unreachable' "$cluster/$one/status")" -eq 0 ]
         cluster_node_start "$other"
         settle
 }
@@ -207,7 +207,7 @@ has_nothing() { # NODE
         cluster_kill "$holder"
         run_timeout drmq-snapshot create --dir "$(cluster_data "$holder")" --to "$BATS_TEST_TMPDIR/a"
         expect 7
-        says 'has nothing of shard 2 yet'
+        says 'has no entries of shard 2 yet'
         drmq-snapshot verify "$BATS_TEST_TMPDIR/a"
         cluster_continue "$one"
         cluster_node_start "$holder"
@@ -271,13 +271,13 @@ has_folder() { # NODE...
         run_timeout drmqctl node recover --data-dir "$(cluster_data 1)" --json
         expect 2
         says 'had 3 voters'
-        says 'Nothing was changed: --accept-loss'
+        says 'Nothing was changed\. With --accept-loss'
         jq -e -s 'map(select(.shard == 1 and .here and .voters == 3 and .last_index >= .commit_index)) | length == 1' <<<"$output"
         before=$(od -A n -t x1 -j 32 -N 32 "$(cluster_data 1)/node")
         ASAN_OPTIONS=detect_leaks=0 run_timeout strace -o /dev/null -e trace=flock -e inject=flock:signal=INT \
                 drmqctl node recover --data-dir "$(cluster_data 1)" --accept-loss
         expect 1
-        says 'is in its cluster as before'
+        says 'still belongs to its original cluster'
         [ "$before" = "$(od -A n -t x1 -j 32 -N 32 "$(cluster_data 1)/node")" ]
         run_timeout drmqctl node recover --data-dir "$(cluster_data 1)" --accept-loss
         expect 0
@@ -321,7 +321,7 @@ lose_disk() { # NODE
         cluster_kill "$1"
         cluster_wipe "$1"
         cluster_node_start "$1"
-        cluster_until 30 grep -q 'has no majority without the disk' "$cluster/$1/log"
+        cluster_until 30 grep -q 'has no quorum without the previous disk' "$cluster/$1/log"
         run_timeout drmqctl node replace "$1" "$(cluster_address "$1")" --yes
         expect 0
 }
@@ -342,7 +342,7 @@ lose_disk() { # NODE
         cluster_kill "$left" TERM
         run_timeout drmqctl node recover --data-dir "$(cluster_data "$left")" --shard 1 --accept-loss
         expect 1
-        says 'Shard 1 can have a majority again'
+        says 'Shard 1 can still regain its quorum'
         run_timeout drmqctl node recover --data-dir "$(cluster_data "$left")" --shard "$shard"
         expect 2
         says 'Nothing was changed'
@@ -386,12 +386,12 @@ votes_again() { # NODE
         cluster_kill "$behind" TERM
         run_timeout drmqctl node recover --data-dir "$(cluster_data "$behind")" --shard "$shard" --accept-loss
         expect 1
-        says "Node $ahead has more of shard $shard"
+        says "Node $ahead has a more recent log of shard $shard"
         # Who says nothing may have more, too.
         cluster_kill "$ahead" TERM
         run_timeout drmqctl node recover --data-dir "$(cluster_data "$behind")" --shard "$shard" --accept-loss
         expect 1
-        says "Node $ahead does not say what it has of shard $shard"
+        says "Node $ahead did not report its state of shard $shard"
         cluster_node_start "$behind"
         cluster_until 30 is_another "$behind" "$lost1" none
         run_timeout drmqctl node recover -b "$(cluster_address "$lost1")" --data-dir "$(cluster_data "$ahead")" \
@@ -419,7 +419,7 @@ votes_again() { # NODE
         cluster_kill "$lost" TERM
         run_timeout drmqctl node recover --data-dir "$(cluster_data "$lost")" --shard "$shard"
         expect 2
-        says 'begin anew, empty'
+        says 'restarts empty'
         run_timeout drmqctl node recover --data-dir "$(cluster_data "$lost")" --shard "$shard" --accept-loss
         expect 0
         cluster_node_start "$lost"

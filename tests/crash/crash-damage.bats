@@ -66,8 +66,8 @@ is_whole() {
         flip 60 "$data"/shard-1/checkpoint-*
         flip 10 "$data"/shard-1/*.idx
         comes_back
-        grep -q 'damaged checkpoint(s) of shard 1 passed over' "$cluster/$node/log"
-        grep -q 'One copy of the hard state of shard 0 was renewed from the other' "$cluster/$node/log"
+        grep -q 'Skipped [0-9]* corrupt checkpoint(s) of shard 1\b' "$cluster/$node/log"
+        grep -q 'One copy of the hard state of shard 0 was repaired from the other copy' "$cluster/$node/log"
 }
 
 @test "checkpoints are gone, and a file of the log is cut: mended by the others" {
@@ -81,7 +81,7 @@ is_whole() {
         rm "$(first log)"
         comes_back
         is_whole
-        grep -q 'a file is missing' "$cluster/$node/log"
+        grep -qE 'a (segment )?file is missing' "$cluster/$node/log"
 }
 
 # What it had promised to others stands there: to begin without it would break its word.
@@ -98,7 +98,7 @@ is_whole() {
                 XDG_RUNTIME_DIR=$cluster/$node run_timeout drmqd --node "$(cluster_name "$node")" --node-id "$node" --data-dir "$data" \
                         --port "$(cat "$cluster/$node/port")" "${options[@]}"
                 expect 65
-                says 'started with an empty directory instead, it is sent all by the others'
+                says 'to restore the node from the other nodes, start it with an empty data directory'
                 # An empty file may have been begun; all that was there is there.
                 find "$data" -type f ! -name lock -exec sha256sum {} + | sort >"$BATS_TEST_TMPDIR/after"
                 [ -z "$(comm -23 "$BATS_TEST_TMPDIR/before" "$BATS_TEST_TMPDIR/after")" ]

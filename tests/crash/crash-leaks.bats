@@ -44,5 +44,5 @@ teardown() {
         [ "$(grep -c '== Open ' "$dir/valgrind")" -eq "$(grep -c '<inherited from parent>' "$dir/valgrind")" ]
 
         daemon_start
-        grep 'the start read 0 entries' "$dir/daemon.log"
+        grep 'startup replayed 0 entries' "$dir/daemon.log"
 }

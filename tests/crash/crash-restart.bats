@@ -178,6 +178,6 @@ restart_once() { # N
         echo "--listen $address --listen unix:$socket" >"$dir/options"
         load_start "$address"
         restart_all
-        run grep 'as before' "$managed/stderr"
+        run grep 'kept from the previous run' "$managed/stderr"
         [ "$status" -eq 1 ]
 }

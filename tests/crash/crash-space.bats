@@ -133,14 +133,14 @@ n_log_bytes() {
 
         # It said so, once each time.
         cat "$dir/send.log"
-        n=$(grep -c "no more messages are taken" "$dir/send.log")
+        n=$(grep -c "so new messages are rejected" "$dir/send.log")
         [ "$n" -ge 1 ]
         [ "$n" -le "$FILLS" ]
         grep -q "$data" "$dir/send.log"
 
         # And so did the daemon, and that there is space again.
-        [ "$(grep -c "new entries are refused\|new messages are refused" "$dir/daemon.log")" -ge "$FILLS" ]
-        [ "$(grep -c "There is space again" "$dir/daemon.log")" -ge "$FILLS" ]
+        [ "$(grep -c "; new log entries are rejected\|; new messages are rejected" "$dir/daemon.log")" -ge "$FILLS" ]
+        [ "$(grep -c "Disk space is available again" "$dir/daemon.log")" -ge "$FILLS" ]
 }
 
 @test "a snapshot of a directory on a full disk says so, and ends" {
@@ -185,7 +185,7 @@ n_log_bytes() {
         drmqctl status
         run drmq-recv "$topic" --from 5 -n 1
         [ "$status" -eq 1 ]
-        [[ $output == *"$topic/0: offset 5 is gone, the first is $((first - 1)) and the next to come $n"* ]]
+        [[ $output == *"$topic/0: offset 5 is no longer available; the first offset is $((first - 1)) and the end offset is $n"* ]]
 }
 
 @test "kill -9 in the middle of dropping loses nothing that was to stay" {

@@ -20,7 +20,7 @@ static const struct address address = { .host = (char *) "broker", .port = 9092 
 static void on_log(void *userdata, const struct log_record *record) {
         struct broker_fixture *f = userdata;
 
-        if (strstr(record->text, "damaged"))
+        if (strstr(record->text, "corrupt"))
                 f->n_damaged++;
 }
 

@@ -87,7 +87,7 @@ static int64_t committed(const struct server *s, const char *topic) {
         ASSERT_OK(drmq_consumer_subscribe(k, topic, NULL, 0, DRMQ_FROM_END, 0));
         r = drmq_consumer_committed(k, topic, 0, &offset);
         if (r == -ENODATA)
-                ASSERT_NOT_NULL(strstr(drmq_client_error(c), "committed nothing"));
+                ASSERT_NOT_NULL(strstr(drmq_client_error(c), "has no committed offset"));
         else
                 ASSERT_OK(r);
         drmq_consumer_free(k);
@@ -229,8 +229,9 @@ TEST(a_consumer_seeks_to_the_beginning_the_end_and_a_time) {
         ASSERT_ERROR(drmq_consumer_seek_to(k, "t", 0, DRMQ_FROM_POSITION, 0), EINVAL);
         ASSERT_OK(drmq_consumer_seek(k, "t", 0, 1000));
         ASSERT_ERROR(drmq_consumer_poll(k, 1, 10 * USEC_PER_SEC), ERANGE);
-        ASSERT_STREQ(drmq_client_error(c),
-                     "t/0: offset 1000 is not there yet, the first is 0 and the next to come 20");
+        ASSERT_STREQ(
+                drmq_client_error(c),
+                "t/0: offset 1000 does not exist yet; the first offset is 0 and the end offset is 20");
         drmq_consumer_free(k);
         drmq_client_free(c);
         server_end(&s, SIGTERM);

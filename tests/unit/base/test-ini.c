@@ -83,18 +83,18 @@ TEST(a_backslash_goes_on) {
         /* An escaped one does not. */
         EXPECT("[s]\na=b\\\\\nc=d\n", "1 [s]\n2 s: 'a' 'b\\\\'\n3 s: 'c' 'd'\n");
         EXPECT("\\\n[s]\n", "1 [s]\n");
-        EXPECT("\\\n", "1 ! neither [section] nor key=value\n");
+        EXPECT("\\\n", "1 ! expected [section] or key=value\n");
 }
 
 TEST(malformed_lines_are_named_and_the_rest_is_read) {
         EXPECT("[s\nnothing\n=value\n[]\n[s] x\n[t]\na=b\n",
-               "1 ! not a section: [name]\n"
-               "2 ! neither [section] nor key=value\n"
+               "1 ! invalid section header, expected [name]\n"
+               "2 ! expected [section] or key=value\n"
                "3 ! no key before the \"=\"\n"
-               "4 ! not a section: [name]\n"
-               "5 ! not a section: [name]\n"
+               "4 ! invalid section header, expected [name]\n"
+               "5 ! invalid section header, expected [name]\n"
                "6 [t]\n7 t: 'a' 'b'\n");
-        EXPECT("[s]\na=b\0c\nd=e\n", "1 [s]\n2 ! a NUL byte\n3 s: 'd' 'e'\n");
+        EXPECT("[s]\na=b\0c\nd=e\n", "1 [s]\n2 ! the line contains a NUL byte\n3 s: 'd' 'e'\n");
 }
 
 TEST(indented_lines_are_lines) {

@@ -96,7 +96,10 @@ TEST(two_pages_are_there_and_no_more) {
         expect(&f, GET_HEALTH, 200, "ok\n");
         expect(&f, "GET /health?verbose HTTP/1.0\r\n\r\n", 200, "ok\n");
         expect(&f, GET_METRICS, 200, NULL);
-        expect(&f, "GET / HTTP/1.1\r\n\r\n", 404, "there are /metrics and /health\n");
+        expect(&f,
+               "GET / HTTP/1.1\r\n\r\n",
+               404,
+               "not found; the available paths are /metrics and /health\n");
         expect(&f, "GET /metrics/ HTTP/1.1\r\n\r\n", 404, NULL);
         expect(&f, "POST /metrics HTTP/1.1\r\nContent-Length: 2\r\n\r\nhi", 405, NULL);
         expect(&f, "DELETE /metrics HTTP/1.1\r\n\r\n", 405, NULL);
@@ -399,7 +402,7 @@ TEST(where_too_many_answers_wait_a_large_report_is_not_made) {
                 (void) broker_client_produce(&c, broker_client_topic(&c, name, 1), 1, 1);
         }
         budget_charge_forced(&f.broker->answers, f.config.request_budget_bytes);
-        expect(&f, GET_METRICS, 503, "too many answers wait to be read\n");
+        expect(&f, GET_METRICS, 503, "too many responses are waiting to be read\n");
         expect(&f, GET_HEALTH, 200, "ok\n"); /* it is small */
         budget_release(&f.broker->answers, f.config.request_budget_bytes);
         expect(&f, GET_METRICS, 200, NULL);
@@ -514,7 +517,7 @@ TEST(a_full_disk_is_no_health_until_there_is_room) {
                         1,
                         /* atomic= */ false);
         broker_fixture_run(&f, 5 * USEC_PER_SEC);
-        expect(&f, GET_HEALTH, 503, "shard 1 takes no messages: the disk is full\n");
+        expect(&f, GET_HEALTH, 503, "shard 1 rejects writes: the disk is full\n");
 
         sim_disk_set_capacity(f.disk, 0);
         broker_fixture_run(&f, 5 * USEC_PER_SEC);
@@ -561,7 +564,7 @@ TEST(a_damaged_end_is_no_health) {
         broker_fixture_start(&f);
         if (broker_find_shard(f.broker, 1)->raft)
                 test_fail(__FILE__, __LINE__, "its end is not damaged");
-        expect(&f, GET_HEALTH, 503, "shard 1 takes no messages: its end is damaged\n");
+        expect(&f, GET_HEALTH, 503, "shard 1 rejects writes: the end of its log is corrupt\n");
         expect(&f, GET_METRICS, 200, NULL);
         broker_fixture_done(&f);
 }

@@ -256,7 +256,7 @@ TEST(in_the_reserve_all_goes_on_but_messages) {
         ASSERT_GT(m->disk_free_bytes, 2 << 20);
         message_free(m);
         ASSERT_FALSE(broker_health(f.broker, words, sizeof(words)));
-        ASSERT_NOT_NULL(strstr(words, "takes no messages"));
+        ASSERT_NOT_NULL(strstr(words, "rejects writes"));
 
         ASSERT_EQ(broker_client_read(&c, id, 0), (uint64_t) n);
         for (unsigned i = 0; i < 100; i++)

@@ -221,9 +221,10 @@ TEST(an_offset_that_is_not_there_is_an_error_in_words) {
                 ASSERT_EQ(run_subscribe(&t, "t", NULL, 0, CONSUMER_FROM_OFFSET, offsets[i]), 1);
                 ASSERT_ERROR(run_take(&t, 10, USEC_PER_SEC), ERANGE);
                 ASSERT_NOT_NULL(strstr(t.text, "t/0"));
-                ASSERT_NOT_NULL(strstr(
-                        t.text, i == 0 ? "offset 9 is gone" : "offset 101 is not there yet"));
-                ASSERT_NOT_NULL(strstr(t.text, "the first is 10 and the next to come 100"));
+                ASSERT_NOT_NULL(strstr(t.text,
+                                       i == 0 ? "offset 9 is no longer available"
+                                              : "offset 101 does not exist yet"));
+                ASSERT_NOT_NULL(strstr(t.text, "the first offset is 10 and the end offset is 100"));
                 ASSERT_ERROR(run_take(&t, 10, USEC_PER_SEC),
                              ERANGE); /* nothing else is there to read */
 
@@ -338,7 +339,7 @@ TEST(a_late_topic_that_the_group_shares_is_an_error) {
         t.scene.node.lie = lie_of_members;
         (void) node_topic_add(&t.scene.node, "t", 1);
         ASSERT_ERROR(run_take(&t, 10, 10 * USEC_PER_SEC), EBUSY);
-        ASSERT_NOT_NULL(strstr(t.text, "the other mode"));
+        ASSERT_NOT_NULL(strstr(t.text, "cannot be mixed"));
         run_end(&t);
 }
 

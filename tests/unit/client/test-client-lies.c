@@ -68,7 +68,7 @@ static void expect_no_sense(void (*lie)(struct node_said *said)) {
 
         run_begin(&t, lie);
         ASSERT_ERROR(run_read(&t), EPROTO);
-        ASSERT_NOT_NULL(strstr(consumer_error(t.consumer), "makes no sense"));
+        ASSERT_NOT_NULL(strstr(consumer_error(t.consumer), "invalid response"));
         run_end(&t);
 }
 

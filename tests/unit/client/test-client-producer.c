@@ -36,14 +36,14 @@ static void on_delivery(const struct producer_delivery *d, void *userdata) {
         if (d->error < 0) {
                 t->n_failed += d->n_messages;
                 t->last_error = d->error;
-                t->has_doubt = t->has_doubt || strstr(d->text, "may be in the log");
+                t->has_doubt = t->has_doubt || strstr(d->text, "may still have been written");
                 (void) snprintf(t->text, sizeof(t->text), "%s", d->text);
         } else
                 t->n_delivered += d->n_messages;
         for (uint32_t i = 0; d->tags && i < d->n_messages; i++) {
                 if (t->fates)
                         t->fates[d->tags[i]] = d->error >= 0 ? FATE_DELIVERED
-                                               : strstr(d->text, "may be in the log")
+                                               : strstr(d->text, "may still have been written")
                                                        ? FATE_IN_DOUBT
                                                        : FATE_FAILED;
                 t->is_ordered = t->is_ordered && d->tags[i] >= *next;

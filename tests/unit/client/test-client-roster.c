@@ -559,7 +559,7 @@ TEST(circles_of_hints_are_not_run_round_in) {
         ASSERT_EQ(t.n_failed, 1);
         /* Some were left before they had refused it. */
         ASSERT_ERROR(t.error, ETIMEDOUT);
-        ASSERT_NOT_NULL(strstr(t.text, "may be in the log"));
+        ASSERT_NOT_NULL(strstr(t.text, "may still have been written"));
         io_timer_cancel(t.s.io, &timer);
         run_end(&t);
 }
@@ -605,7 +605,7 @@ TEST(what_the_last_leader_may_have_taken_is_not_said_to_want_a_leader) {
         ASSERT_EQ(t.n_failed, 1);
         ASSERT_ERROR(t.error, ETIMEDOUT);
         ASSERT_NOT_NULL(strstr(t.text, "shard 1 has no leader"));
-        ASSERT_NOT_NULL(strstr(t.text, "may be in the log"));
+        ASSERT_NOT_NULL(strstr(t.text, "may still have been written"));
         run_end(&t);
 }
 
@@ -1780,7 +1780,7 @@ TEST(reading_from_a_node_that_does_not_have_it_fails_in_time) {
         config.timeout_usec = 3 * USEC_PER_SEC;
         ASSERT_EQ(run_read(&t, &config), 1);
         ASSERT_ERROR(take(&t, 10 * USEC_PER_SEC), ENOTCONN);
-        ASSERT_NOT_NULL(strstr(t.text, "node 2 has no replica of it"));
+        ASSERT_NOT_NULL(strstr(t.text, "node 2 has no replica of this partition"));
         run_end(&t);
 }
 
@@ -1840,6 +1840,6 @@ TEST(one_node_that_is_read_from_and_stays_damaged_is_not_waited_for_for_ever) {
         config.read_node = 1;
         ASSERT_EQ(run_read(&t, &config), 1);
         ASSERT_ERROR(take(&t, 10 * USEC_PER_MINUTE), ETIMEDOUT);
-        ASSERT_NOT_NULL(strstr(t.text, "node 1 answers, but does not serve it"));
+        ASSERT_NOT_NULL(strstr(t.text, "node 1 responds but does not serve this partition"));
         run_end(&t);
 }

@@ -1053,7 +1053,7 @@ TEST(answers_without_sense_are_told_and_not_believed) {
                         r = sharer_take(t.sharer, 100);
                 }
                 ASSERT_ERROR(r, EPROTO);
-                ASSERT_NOT_NULL(strstr(sharer_error(t.sharer), "makes no sense"));
+                ASSERT_NOT_NULL(strstr(sharer_error(t.sharer), "invalid response"));
 
                 /* It goes on when the truth is told again. */
                 t.scene.node.lie = NULL;

@@ -350,7 +350,7 @@ TEST(a_deadline_that_passes_says_why) {
         scene_run(&s, 4 * USEC_PER_SEC);
         ASSERT_EQ(a.n_done, 1);
         ASSERT_ERROR(a.result, ETIMEDOUT);
-        ASSERT_STREQ(a.text, "no answer in time");
+        ASSERT_STREQ(a.text, "timed out waiting for a response");
 
         /* Not connected any more. */
         sim_port_unlisten(sim_process_port(s.node.process));
@@ -580,7 +580,7 @@ TEST(a_list_is_shuffled_and_goes_round) {
                 (void) bootstrap_next(&b);
                 bootstrap_result(&b, -EUNATCH, /* s= */ NULL);
                 ASSERT_ERROR(bootstrap_describe(&b, text, sizeof(text)), ENOTCONN);
-                ASSERT_NOT_NULL(strstr(text, "start the nodes that they wait for"));
+                ASSERT_NOT_NULL(strstr(text, "start the remaining nodes to bootstrap the cluster"));
                 ASSERT_ERROR(bootstrap_describe(&b, text, 10), ENOTCONN);
                 ASSERT_EQ(strlen(text), 9);
                 bootstrap_done(&b);

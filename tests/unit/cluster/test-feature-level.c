@@ -124,7 +124,7 @@ TEST(it_is_never_taken_back_and_who_offers_less_stops_and_says_why) {
         restart(&f, 2, 1);
         ASSERT_STREQ(f.verdict.checker, "running");
         ASSERT_NOT_NULL(strstr(f.verdict.text, "uses feature level 2"));
-        ASSERT_NOT_NULL(strstr(f.verdict.text, "offers 1"));
+        ASSERT_NOT_NULL(strstr(f.verdict.text, "offers only level 1"));
         ASSERT_EQ(level_at(&f, 0), 2);
         ASSERT_EQ(level_at(&f, 1), 2);
 

@@ -235,7 +235,7 @@ TEST(a_journal_that_hangs_stops_nobody) {
         log_info("Later");
         snprintf(missing,
                  sizeof(missing),
-                 "MESSAGE=The journal took no messages for a while: %u are missing here",
+                 "MESSAGE=Dropped %u log message(s) that the journal did not accept",
                  n_logged - n_received);
         n = receive(fd, entry, sizeof(entry), &is_file);
         ASSERT_TRUE(has_line(entry, n, missing));

@@ -299,7 +299,7 @@ TEST(foreign_files_are_refused_and_left_alone) {
         ASSERT_OK(io_mkdir(f.io, "node1"));
         put_file(&f, "node1/letter.txt");
         ASSERT_ERROR(open_dir(&f, 0), ENOTEMPTY);
-        ASSERT_STREQ(f.what, "node1 is not a node's directory: it holds \"letter.txt\"");
+        ASSERT_STREQ(f.what, "node1 is not a DRMQ data directory: it contains \"letter.txt\"");
         ASSERT_FALSE(exists(&f, "node1/lock"));
         ASSERT_TRUE(exists(&f, "node1/letter.txt"));
         fixture_done(&f);
@@ -339,7 +339,7 @@ TEST(one_damaged_copy_is_repaired_two_stop_the_node) {
                 ASSERT_OK(sim_disk_flip_bit(f.disk, "node1/node", 40, 3));
                 ASSERT_OK(sim_disk_flip_bit(f.disk, "node1/node", NODE_COPY_BYTES + 9, 3));
                 ASSERT_ERROR(open_dir(&f, 0), EBADMSG);
-                ASSERT_STREQ(f.what, "node1/node: both copies are damaged");
+                ASSERT_STREQ(f.what, "node1/node: both copies are corrupt");
                 ASSERT_TRUE(exists(&f, "node1/shard-0/hardstate"));
                 fixture_done(&f);
         }
@@ -451,7 +451,7 @@ TEST(a_newer_format_is_refused) {
                 ASSERT_OK(io_fdatasync(file));
         }
         ASSERT_ERROR(open_dir(&f, 0), EPROTONOSUPPORT);
-        ASSERT_STREQ(f.what, "node1/node is of a newer format");
+        ASSERT_STREQ(f.what, "node1/node was written in a newer format");
         fixture_done(&f);
 }
 

@@ -145,8 +145,9 @@ TEST(a_group_whose_header_sector_is_zero_is_cut) {
         ASSERT_EQ(f.report.cut_index, 9);
         ASSERT_EQ(f.report.n_damaged_regions, 0);
         ASSERT_FALSE(f.report.tail_is_damaged);
-        ASSERT_STREQ(f.said,
-                     "A write to shard 1 did not finish and was cut: the log ends before entry 9");
+        ASSERT_STREQ(
+                f.said,
+                "An incomplete write to shard 1 was truncated; the log now ends before entry 9");
         ASSERT_EQ(strncmp(f.fields,
                           DRMQ_MESSAGE_RECOVERY_CUT " DRMQ_SHARD=1 DRMQ_INDEX=9 DRMQ_FILE=",
                           32 + strlen(" DRMQ_SHARD=1 DRMQ_INDEX=9 DRMQ_FILE=")),
@@ -368,8 +369,8 @@ TEST(a_lost_tail_below_a_checkpoint_is_corruption) {
                 if (way == 0)
                         ASSERT_STREQ(
                                 f.said,
-                                "Entries 9 to 10 of shard 1 are damaged: they are missing, and something "
-                                "names them as durable");
+                                "Entries 9 to 10 of shard 1 are corrupt: the entries are missing, but "
+                                "were recorded as durable");
                 ASSERT_EQ(shard_log_last_index(f.log), way == 2 ? 12 : 8);
                 ASSERT_ERROR(log_fixture_append(&f, 1), EBADMSG);
                 assert_untouched(&f, FIRST_FILE, before, n);
@@ -616,7 +617,7 @@ TEST(a_missing_file_in_the_middle_is_corruption) {
         ASSERT_OK(log_fixture_open(&f));
         ASSERT_EQ(f.report.n_damaged_regions, 1);
         ASSERT_EQ(f.report.first_damaged_index, 11);
-        ASSERT_STREQ(f.said, "Entries 11 to 20 of shard 1 are damaged: a file is missing");
+        ASSERT_STREQ(f.said, "Entries 11 to 20 of shard 1 are corrupt: a segment file is missing");
         ASSERT_FALSE(f.report.tail_is_damaged);
         ASSERT_EQ(count_missing(&f, 33), 10);
         log_fixture_done(&f);
@@ -972,9 +973,10 @@ static void check_cut_at_fourth(struct log_fixture *f, const struct groups *g) {
         ASSERT_FALSE(f->report.tail_is_damaged);
         ASSERT_EQ(f->report.cut_index, 13);
         ASSERT_EQ(f->report.lost_index, 24);
-        ASSERT_STREQ(f->said,
-                     "Entries 13 to 24 of shard 1 were not synced yet and are lost: the log ends "
-                     "before them");
+        ASSERT_STREQ(
+                f->said,
+                "Entries 13 to 24 of shard 1 were lost because they had not been synced; the log now ends "
+                "before them");
         log_fixture_check(f, 1, 12, NULL);
         for (uint64_t pos = g->pos[3]; pos < g->pos[6]; pos += sizeof(p)) {
                 ASSERT_EQ(sim_disk_peek_durable(f->disk, FIRST_FILE, p, sizeof(p), pos),

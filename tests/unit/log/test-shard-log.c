@@ -609,7 +609,7 @@ TEST(without_space_appends_are_refused_and_go_on_when_there_is_some) {
                 }
                 ASSERT_ERROR(log_fixture_write(&f, 1), ENOSPC);
                 ASSERT_STREQ(f.said,
-                             "There is no space for shard 1 to grow, new entries are refused");
+                             "No disk space is left for shard 1; new log entries are rejected");
                 ASSERT_NOT_NULL(
                         strstr(f.fields, DRMQ_MESSAGE_DISK_FULL " DRMQ_SHARD=1 DRMQ_FILE="));
                 ASSERT_NOT_NULL(strstr(f.fields, " DRMQ_ERROR=ENOSPC"));

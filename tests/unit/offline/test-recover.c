@@ -208,7 +208,7 @@ TEST(a_damaged_end_is_accepted_on_the_way) {
                         disk, DIR "/shard-1/00000000000000000001.log", pos + i, i % 8));
 
         ASSERT_ERROR(recover_new(io, DIR, /* accepts_loss= */ NULL, &rec, &what), EBADMSG);
-        ASSERT_NOT_NULL(strstr(what, "is damaged"));
+        ASSERT_NOT_NULL(strstr(what, "is corrupt"));
         mem_free(what);
         ASSERT_ERROR(recover_new(io, DIR, refuses, &rec, &what), ECANCELED);
         ASSERT_ERROR(recover_new(io, DIR, /* accepts_loss= */ NULL, &rec, &what), EBADMSG);

@@ -129,11 +129,11 @@ TEST(what_cannot_be_read_is_no_more_than_what_is_bad) {
                 { SAMPLE_SHARD "/00000000000000000001.log",
                   7680,
                   SAMPLE_SHARD "/00000000000000000001.log@7680: entries 0..0, partition 0: the "
-                               "footer is missing or bad" },
+                               "footer is missing or invalid" },
                 { SAMPLE_SHARD "/00000000000000000001.idx",
                   0,
-                  SAMPLE_SHARD "/00000000000000000001.idx@0: entries 0..0, partition 0: it is "
-                               "damaged; it is made again when it is needed" },
+                  SAMPLE_SHARD "/00000000000000000001.idx@0: entries 0..0, partition 0: the "
+                               "index file is corrupt; it will be rebuilt when needed" },
         };
 
         for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
@@ -271,7 +271,9 @@ TEST(a_log_that_ends_before_its_newest_checkpoint_has_lost_a_file) {
         ASSERT_OK(sample_verify(sim_disk_io(disk), SAMPLE_NODE, &found));
         ASSERT_EQ(found.n_damaged, 1u);
         ASSERT_NOT_NULL(strstr(found.last, "entries 11.."));
-        ASSERT_NOT_NULL(strstr(found.last, "a checkpoint has them, and no file"));
+        ASSERT_NOT_NULL(
+                strstr(found.last,
+                       "a checkpoint covers these entries, but no segment file contains them"));
 
         sample_node_done(&n);
         sim_disk_free(disk);

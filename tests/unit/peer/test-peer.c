@@ -639,7 +639,7 @@ TEST(another_secret_is_refused) {
         c.nodes[1].config.secret = secret;
         c.nodes[1].config.secret_bytes = sizeof(secret) - 2;
         run_refused(&c);
-        has_said(c.nodes + 1, "another one");
+        has_said(c.nodes + 1, "secret differs");
         cluster_done(&c);
 }
 
@@ -873,7 +873,7 @@ TEST(another_node_than_was_expected_is_refused) {
         run(&c, 2 * USEC_PER_SEC);
         ASSERT_EQ(c.nodes[1].n_up[PEER_CONTROL] + c.nodes[1].n_up[PEER_BULK], 0);
         ASSERT_STREQ(status_of(c.nodes + 1, 1).error,
-                     "Node 1 was expected at n3:9092, and there is node 3");
+                     "Node 1 was expected at n3:9092, but node 3 is running there");
         cluster_done(&c);
 }
 
@@ -906,8 +906,8 @@ TEST(a_copy_of_a_directory_is_refused_while_the_node_is_up) {
         node_name(c.nodes + 2, &(struct peer_node){ .node_id = 1, .address = "n1:9092" }, 1);
         WAIT_FOR(&c, c.nodes[2].refused == DRMQ_ERROR_BUSY);
         ASSERT_NOT_NULL(
-                strstr(c.nodes[2].refused_text, "n3:9092 has a copy of the data directory"));
-        ASSERT_NOT_NULL(strstr(c.nodes[2].refused_text, "up at n2:9092"));
+                strstr(c.nodes[2].refused_text, "n3:9092 uses a copy of the data directory"));
+        ASSERT_NOT_NULL(strstr(c.nodes[2].refused_text, "running at n2:9092"));
         run(&c, 20 * USEC_PER_SEC);
         ASSERT_EQ(c.nodes[0].n_up[PEER_CONTROL], 1);
         ASSERT_EQ(c.nodes[0].n_up[PEER_BULK], 1);

@@ -139,13 +139,13 @@ TEST(values_out_of_form_name_option_and_range) {
         ASSERT_ERROR(options_uint(&o, value, 1, 10, &v), EINVAL);
         ASSERT_STREQ(logged, "Option --count: '0' is not a number from 1 to 10; see tool --help");
         ASSERT_ERROR(options_uint(&o, value, 1, UINT64_MAX, &v), EINVAL);
-        ASSERT_STREQ(logged, "Option --count: '0' is not a number from 1 on; see tool --help");
+        ASSERT_STREQ(logged, "Option --count: '0' is not a number of at least 1; see tool --help");
         ASSERT_ERROR(options_size(&o, value, 1024, 2048, &v), EINVAL);
         ASSERT_STREQ(logged, "Option --count: '0' is not a size from 1K to 2K; see tool --help");
         ASSERT_ERROR(options_duration(&o, "soon", &v), EINVAL);
         ASSERT_STREQ(
                 logged,
-                "Option --count: 'soon' is not a time such as 30s, 5min or 100ms; see tool --help");
+                "Option --count: 'soon' is not a duration such as 30s, 5min or 100ms; see tool --help");
         ASSERT_ERROR(options_choice(&o, "some", names, &which), EINVAL);
         ASSERT_STREQ(logged, "Option --count: 'some' is not one of all, none; see tool --help");
         ASSERT_EQ(v, 77);
@@ -165,7 +165,7 @@ TEST(exclusion_names_both) {
         while (options_next(&o, &value) > 0)
                 ;
         ASSERT_ERROR(options_exclude(&o, 'e', OPTION_LONG(0)), EINVAL);
-        ASSERT_STREQ(logged, "-e/--end and --count exclude each other; see tool --help");
+        ASSERT_STREQ(logged, "-e/--end and --count cannot be used together; see tool --help");
         ASSERT_OK(options_exclude(&o, 'e', 'b'));
 }
 
@@ -234,17 +234,17 @@ TEST(verbs_that_do_not_fit_are_refused) {
         struct options o;
 
         start(&o, nothing);
-        refuse(&o, "Say what to do; see tool --help");
+        refuse(&o, "No verb given; see tool --help");
         START(&o, "dance");
         refuse(&o, "Unknown verb 'dance'; see tool --help");
         START(&o, "thing");
         refuse(&o, "'thing' needs one of take, list; see tool --help");
         START(&o, "thing", "drop");
-        refuse(&o, "'thing' knows no 'drop', only take, list; see tool --help");
+        refuse(&o, "'thing' has no verb 'drop'; use one of take, list; see tool --help");
         START(&o, "thing", "take");
         refuse(&o, "'thing take' needs NAME; see tool --help");
         START(&o, "thing", "take", "a", "b");
-        refuse(&o, "'thing take': 'b' is too much; see tool --help");
+        refuse(&o, "'thing take': unexpected argument 'b'; see tool --help");
         START(&o, "status", "--force");
-        refuse(&o, "'status' takes no --force; see tool --help");
+        refuse(&o, "'status' does not accept --force; see tool --help");
 }

@@ -80,9 +80,10 @@ TEST(what_can_be_set_is_what_changes_while_it_runs_and_is_no_nodes_own) {
                        "\"7 moons\" is malformed for log.max_age: it takes a time from 1s to");
         expect_refused("topics.partitions", "0", "\"0\" is out of range for topics.partitions");
         expect_refused(
-                "log.segment_size", "4M", "of each node (drmq.conf(5)), and start the nodes");
+                "log.segment_size", "4M", "of each node (drmq.conf(5)), then restart the nodes");
         expect_refused("log.segment_size", "", "of each node");
-        expect_refused("node.log_level", "debug", "of each node (drmq.conf(5)), and reload it");
+        expect_refused(
+                "node.log_level", "debug", "of each node (drmq.conf(5)), then reload the node");
         expect_refused(
                 "log.max_aeg", "7d", "There is no key \"log.max_aeg\"; did you mean \"max_age\"");
         expect_refused("", "", "There is no key \"\"");

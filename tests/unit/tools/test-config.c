@@ -255,7 +255,7 @@ TEST(mistakes_are_told_with_file_and_line_and_the_rest_is_read) {
         expect_note(&r.notes, LOG_ERR, "file:4: ", "\"3X\" is malformed for log.segment_size");
         expect_note(&r.notes, LOG_ERR, "file:4: ", "a size from 1M to 1G (default 64M)");
         expect_note(&r.notes, LOG_ERR, "file:7: ", "\"10001\" is out of range");
-        expect_note(&r.notes, LOG_ERR, "file:8: ", "neither");
+        expect_note(&r.notes, LOG_ERR, "file:8: ", "expected [section] or key=value");
         expect_note(&r.notes, LOG_WARNING, "file:9: ", "did you mean [log]?");
         ASSERT_EQ(r.notes.n, 6);
         ASSERT_EQ(r.notes.n_errors, 3);
@@ -275,7 +275,7 @@ TEST(a_file_that_is_something_else_is_not_told_line_by_line) {
         read_text(&r, text);
         ASSERT_EQ(r.notes.n, CONFIG_NOTES_MAX + 1);
         ASSERT_EQ(r.notes.n_errors, N);
-        expect_note(&r.notes, LOG_ERR, "There is more", "");
+        expect_note(&r.notes, LOG_ERR, "Further configuration messages", "");
         ASSERT_OK(config_notes_add(&r.notes, LOG_WARNING, NULL, "Still told"));
         expect_note(&r.notes, LOG_WARNING, "Still told", "");
 }
@@ -309,11 +309,15 @@ TEST(slips_and_foreign_names_are_understood) {
         /* in another section */
         expect_suggestion("topics", "connections", "did you mean \"connections\" in [limits]?");
         /* Kafka, with its section, without, with other signs */
-        expect_suggestion(NULL, "log.segment.bytes", "here it is \"segment_size\" in [log]");
-        expect_suggestion("log", "segment.bytes", "here it is \"segment_size\" in [log]");
-        expect_suggestion("log", "Segment_Bytes", "here it is \"segment_size\" in [log]");
-        expect_suggestion("log", "flush.ms", "here it is \"sync\" in [log]");
-        expect_suggestion("topics", "num.partitions", "here it is \"partitions\" in [topics]");
+        expect_suggestion(
+                NULL, "log.segment.bytes", "the DRMQ equivalent is \"segment_size\" in [log]");
+        expect_suggestion(
+                "log", "segment.bytes", "the DRMQ equivalent is \"segment_size\" in [log]");
+        expect_suggestion(
+                "log", "Segment_Bytes", "the DRMQ equivalent is \"segment_size\" in [log]");
+        expect_suggestion("log", "flush.ms", "the DRMQ equivalent is \"sync\" in [log]");
+        expect_suggestion(
+                "topics", "num.partitions", "the DRMQ equivalent is \"partitions\" in [topics]");
         /* with words of its own around it */
         expect_suggestion("log", "wal_sync_interval", "did you mean \"sync\" in [log]?");
         expect_suggestion(NULL, "wal.sync.interval.ms", "did you mean \"sync\" in [log]?");
@@ -389,10 +393,10 @@ TEST(what_of_a_cluster_does_not_go_together_is_told) {
                   "[node]\nid=3\n[cluster]\npeers=2:a:1,3:b:1,2:c:1,4:a:1\njoin=d:1\n"
                   "election_timeout=200ms\nheartbeat=150ms\nfeature_level=99\n");
         ASSERT_OK(config_check(&r.config, &r.notes));
-        expect_note(&r.notes, LOG_ERR, "cluster.peers and cluster.join", "both");
-        expect_note(&r.notes, LOG_ERR, "cluster.peers has node 3,", "this node");
-        expect_note(&r.notes, LOG_ERR, "cluster.peers has node 2 twice", "");
-        expect_note(&r.notes, LOG_ERR, "cluster.peers has a:1 twice", "node 2 and node 4");
+        expect_note(&r.notes, LOG_ERR, "cluster.peers and cluster.join", "cannot be combined");
+        expect_note(&r.notes, LOG_ERR, "cluster.peers lists node 3,", "this node");
+        expect_note(&r.notes, LOG_ERR, "cluster.peers lists node 2 twice", "");
+        expect_note(&r.notes, LOG_ERR, "cluster.peers lists a:1 twice", "node 2 and node 4");
         expect_note(&r.notes, LOG_ERR, "cluster.election_timeout", "cluster.heartbeat");
         expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 99", "1 to 5");
         ASSERT_EQ(r.notes.n_errors, 6);
@@ -409,8 +413,8 @@ TEST(what_does_not_go_together_is_told) {
         ASSERT_OK(config_check(&r.config, &r.notes));
         expect_note(&r.notes, LOG_WARNING, "limits.request_bytes", "16M");
         expect_note(&r.notes, LOG_WARNING, "limits.fetch_bytes", "24M");
-        expect_note(&r.notes, LOG_ERR, "node.listen has /x twice", "");
-        expect_note(&r.notes, LOG_ERR, "node.listen has a twice", "");
+        expect_note(&r.notes, LOG_ERR, "node.listen lists /x twice", "");
+        expect_note(&r.notes, LOG_ERR, "node.listen lists a twice", "");
         expect_note(&r.notes, LOG_ERR, "node.advertise is c:0", "port 0");
         expect_note(&r.notes, LOG_WARNING, "log.checkpoint_size", "log.segment_size");
         expect_note(&r.notes, LOG_WARNING, "log.max_bytes", "log.segment_size");
@@ -632,7 +636,7 @@ TEST(a_reload_takes_what_it_can_and_names_the_rest) {
         expect_note(&next.notes,
                     LOG_WARNING,
                     "node.listen stays a:1 until a restart",
-                    "b:1 now (file:7)");
+                    "the new value is b:1 (file:7)");
         reading_done(&next);
 
         /* Back again: nothing is pending, what is gone from the file is the default. */

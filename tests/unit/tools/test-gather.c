@@ -235,8 +235,8 @@ TEST(of_who_lags_is_told_how_and_how_far) {
         } cases[] = {
                 { true, "replicate", 4 * USEC_PER_SEC, "" },
                 { true, "replicate", 6 * USEC_PER_SEC, "node 2 is 6s (2K) behind in shard 0" },
-                { true, "snapshot", 0, "node 2 catches up with shard 0" },
-                { false, "replicate", 0, "node 2 does not follow shard 0" },
+                { true, "snapshot", 0, "node 2 is catching up on shard 0" },
+                { false, "replicate", 0, "node 2 is not replicating shard 0" },
         };
 
         begin(2, 1);
@@ -284,13 +284,11 @@ TEST(what_another_node_has_no_room_for_or_has_damaged_is_told) {
 
         members[1].is_short_of_space = true;
         ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_DEGRADED);
-        ASSERT_STREQ(why, "node 2 takes no messages for want of disk space");
+        ASSERT_STREQ(why, "node 2 rejects messages because disk space is low");
         members[1].is_short_of_space = false;
         members[1].is_damaged = true;
         ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_DEGRADED);
-        ASSERT_STREQ(
-                why,
-                "node 2 has damaged regions in shard 0, node 2 has damaged regions in shard 1");
+        ASSERT_STREQ(why, "node 2 has corrupt data in shard 0, node 2 has corrupt data in shard 1");
         gathering_free(g);
 }
 
