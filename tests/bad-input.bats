@@ -24,21 +24,21 @@ drmqd_fails() { # STATUS OPTION...
         { seq 2 && head -c 8400000 /dev/zero | tr '\0' x && printf '\nafter\n'; } >"$BATS_TEST_TMPDIR/in"
         run_timeout drmq-send "$topic" <"$BATS_TEST_TMPDIR/in"
         expect 7
-        says 'Line 3: larger than a message may be, 8M'
-        says '^drmq-send: 2 messages that came before are in the log$'
+        says 'Line 3: exceeds the 8M limit for a message'
+        says '^drmq-send: 2 earlier messages are in the log$'
         all_of "$topic" | cmp - <(seq 2)
 }
 
 @test "a first line over the limit: nothing is in the log" {
         run_timeout bash -c "head -c 8400000 /dev/zero | tr '\\0' x | drmq-send $topic"
         expect 1
-        says 'Line 1: larger than a message may be'
+        says 'Line 1: exceeds the 8M limit for a message'
 }
 
 @test "a line that never ends is refused, not gathered" {
         run_timeout bash -c "tr '\\0' x </dev/zero | drmq-send $topic"
         expect 1
-        says 'Line 1: larger than a message may be'
+        says 'Line 1: exceeds the 8M limit for a message'
 }
 
 @test "a file over the limit is named" {
@@ -46,7 +46,7 @@ drmqd_fails() { # STATUS OPTION...
         echo small >"$BATS_TEST_TMPDIR/small"
         run_timeout drmq-send "$topic" --file "$BATS_TEST_TMPDIR"/{small,large}
         expect 7
-        says "$BATS_TEST_TMPDIR/large: larger than a message may be"
+        says "$BATS_TEST_TMPDIR/large: exceeds the 8M limit for a message"
         run_timeout drmq-send "$topic" --file "$BATS_TEST_TMPDIR/missing"
         expect 1
         says "Cannot read $BATS_TEST_TMPDIR/missing: No such file"
@@ -58,13 +58,13 @@ drmqd_fails() { # STATUS OPTION...
 @test "a length over the limit, and a stream that ends within a message" {
         run_timeout bash -c "printf '\\0\\0\\0\\1a\\377\\377\\377\\377' | drmq-send $topic --framed"
         expect 7
-        says 'Message 2: larger than a message may be'
+        says 'Message 2: exceeds the 8M limit for a message'
         run_timeout bash -c "printf '\\0\\0\\0\\5abc' | drmq-send $topic --framed"
         expect 1
-        says 'Message 1: the input ends within it'
+        says 'Message 1: the input ends in the middle of the message'
         run_timeout bash -c "printf '\\0\\0' | drmq-send $topic --framed"
         expect 1
-        says 'Message 1: the input ends within it'
+        says 'Message 1: the input ends in the middle of the message'
         [ "$(all_of "$topic")" = a ]
 }
 
@@ -389,17 +389,17 @@ is_kept_alive() { # PORT
         drmqctl topics create one
         run_timeout drmqctl topics create two --partitions 2
         expect 1
-        says 'Cannot create two: there are as many partitions as the node may have \(limits.partitions\)'
+        says 'Cannot create two: the node.s partition limit is reached \(limits.partitions\)'
         run_timeout drmqctl topics alter one --partitions 3
         expect 1
-        says 'topic "one" 3 partitions: there are as many partitions as the node may have \(limits.partitions\)'
+        says 'topic "one" 3 partitions: the node.s partition limit is reached \(limits.partitions\)'
         drmqctl topics create two
         run_timeout drmq-send three message
         expect 1
-        says 'topic "three": there are as many partitions as the node may have \(limits.partitions\)'
+        says 'topic "three": the node.s partition limit is reached \(limits.partitions\)'
         run_timeout bash -c "head -c 3000 /dev/zero | tr '\\0' x | drmq-send one"
         expect 1
-        says 'the batch is larger than the node takes \(limits.batch_size\)'
+        says 'the batch is larger than the node.s limit \(limits.batch_size\)'
         stop_drmqd small
 }
 

@@ -64,7 +64,7 @@ entries() {
 
         run_timeout drmqctl config set limits.idle 10s
         expect 0
-        says "^drmqctl: Node 2 does not follow: it has 20s by its own file \($file:2\)$"
+        says "^drmqctl: Node 2 overrides this key: it uses 20s from its own file \($file:2\)$"
         [ "$(wc -l <<<"$stderr")" = 1 ]
         cluster_until 10 shows 1 limits.idle 10s cluster
         cluster_until 10 shows 3 limits.idle 10s cluster
@@ -79,7 +79,7 @@ entries() {
         cluster_kill 3
         run_timeout drmqctl config set limits.idle 11s
         expect 0
-        says "Node 3 is not up: it is not known whether it follows"
+        says "Node 3 is down: cannot check whether it overrides this key"
         cluster_node_start 3
         cluster_wait_healthy
         cluster_until 10 all_show limits.idle 11s cluster
@@ -99,11 +99,11 @@ refuses() {
         refuses 1 'Cannot set log.max_age: "7 moons" is malformed for log.max_age: it takes a time from 1s to 36500d, or off \(default off\)' \
                 set log.max_age '7 moons'
         refuses 1 '"0" is out of range for topics.partitions: it takes a number from 1 to 10000' set topics.partitions 0
-        refuses 1 'log.segment_size is not set for the whole cluster: set it in the configuration of each node' set log.segment_size 4M
-        refuses 1 'node.log_level is not set for the whole cluster: .*, and reload it' set node.log_level debug
+        refuses 1 'log.segment_size cannot be set cluster-wide: set it in the configuration of each node' set log.segment_size 4M
+        refuses 1 'node.log_level cannot be set cluster-wide: .*, then reload the node' set node.log_level debug
         refuses 1 'There is no key "log.maxage"; did you mean "max_age" in \[log\]\?' set log.maxage 7d
         refuses 1 'There is no key "nothing"' unset nothing
-        refuses 2 'needs a value; drmqctl config unset takes it back' set log.max_age ''
+        refuses 2 "needs a value; to remove the setting, use 'drmqctl config unset'" set log.max_age ''
         refuses 2 'config set' set log.max_age
         # What is not set can be unset: it is so already.
         run_timeout drmqctl config unset log.max_age

@@ -54,8 +54,8 @@ free_address() { echo "127.0.0.1:$(cluster_ports 1)"; }
 @test "--join: who does not answer is named, and why" {
         nobody=$(free_address)
         start_lone --node-id 9 --join "$nobody,no.such.host.invalid:9092"
-        lone_says "cannot ask $nobody to let it in: Connection refused"
-        lone_says 'cannot ask no\.such\.host\.invalid:9092 to let it in: unknown host name'
+        lone_says "cannot contact $nobody to join the cluster: Connection refused"
+        lone_says 'cannot contact no\.such\.host\.invalid:9092 to join the cluster: unknown host name'
 }
 
 @test "--join with the number of a node that is up: it is not let in, and that one goes on" {
@@ -63,7 +63,7 @@ free_address() { echo "127.0.0.1:$(cluster_ports 1)"; }
         # Who decides is another one: with its own number it would not speak.
         drmqctl transfer-leader 0 --to 1 || [ "$(cluster_leader 0)" = 1 ]
         start_lone --node-id 3 --join "$(cluster_address 1),$(cluster_address 2)"
-        lone_says 'Node 3 is not let in: node 3 is up already, at '
+        lone_says 'Node 3 cannot join the cluster: node 3 is already running at '
         stop_lone
         cluster_wait_healthy
         [ "$(drmqctl nodes --json | jq -r 'select(.node == 3).incarnation')" = "$incarnation" ]
@@ -72,19 +72,19 @@ free_address() { echo "127.0.0.1:$(cluster_ports 1)"; }
 @test "--peers: who does not answer, who does not come, and an address that is one's own" {
         nobody=$(free_address)
         start_lone --node-id 5 --peers "1:$nobody,9:$(free_address)"
-        lone_says "cannot ask node 1 at $nobody: Connection refused"
-        lone_says 'Node 9 has not come to node 5 at 127\.0\.0\.1:'
+        lone_says "cannot contact node 1 at $nobody: Connection refused"
+        lone_says 'Node 9 has not connected to node 5 at 127\.0\.0\.1:'
 
         # Whoever asks for topics there is told, too.
         address=$(sed -n 's/.*Listening on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$BATS_TEST_TMPDIR/log")
         run_timeout drmqctl -b "$address" topics create "$topic" --timeout 1s
         expect 5
-        says 'belongs to no cluster'
+        says 'does not belong to a cluster'
         stop_lone
 
         own=$(free_address)
         start_lone --node-id 5 --listen "$own" --advertise "$own" --peers "1:$own"
-        lone_says "cannot ask node 1 at $own: .* it is that node itself"
+        lone_says "cannot contact node 1 at $own: .* the node connected to itself"
 }
 
 @test "transfer-leader to a node that cannot lead: at once, and why" {
@@ -97,7 +97,7 @@ free_address() { echo "127.0.0.1:$(cluster_ports 1)"; }
         drmqctl node drain "$follower"
         run_timeout drmqctl transfer-leader 1 --to "$follower" --timeout 5s
         expect 1
-        says "Node $follower is drained, and leads nothing: drmqctl node undrain $follower first"
+        says "Node $follower is drained and cannot be a leader. First run: drmqctl node undrain $follower"
         drmqctl node undrain "$follower"
 
         cluster_kill "$follower"
@@ -149,7 +149,7 @@ names_it_alone() { # ASKED DOWN
         says "Node $other has no replica of shard $shard"
         run_timeout drmq-snapshot restore "$BATS_TEST_TMPDIR/archive" --data-dir "$BATS_TEST_TMPDIR/restored"
         expect 0
-        says "[0-9]+ partition.s. are empty: their shards had no replica on node $other"
+        says "[0-9]+ partition.s. were restored empty because their shards had no replica on node $other"
         run_timeout drmqctl log salvage "$BATS_TEST_TMPDIR/restored" --to "$BATS_TEST_TMPDIR/salvaged"
         expect 0
 }
@@ -157,13 +157,13 @@ names_it_alone() { # ASKED DOWN
 @test "node add: an address that another node has" {
         run_timeout drmqctl node add 9 "$(cluster_address 2)"
         expect 1
-        says "$(cluster_address 2) is the address of node 2"
+        says "$(cluster_address 2) is already the address of node 2"
         # By whatever name: nodes on one machine call it by its number.
         local port
         port=$(cluster_address 2)
         run_timeout drmqctl node add 9 "localhost:${port##*:}"
         expect 1
-        says 'is the address of node 2'
+        says 'is already the address of node 2'
 }
 
 @test "node add: again, of a node that has come" {
@@ -180,7 +180,7 @@ names_it_alone() { # ASKED DOWN
         expect 0
         run_timeout drmqctl status --json
         expect 1
-        [[ $(jq -r .state <<<"$output") == 'degraded: node 9 has not come yet'* ]]
+        [[ $(jq -r .state <<<"$output") == 'degraded: node 9 has not joined yet'* ]]
         run_timeout drmqctl node remove 9 --yes
         expect 0
 }

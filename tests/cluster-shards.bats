@@ -65,7 +65,7 @@ consumed_of() { # NODE TOPIC
 @test "what the cluster is to look like stands in shard 0's log in words" {
         drmqctl log dump "$(cluster_data 1)" --shard 0 --json | jq -r '.what[]?' >"$BATS_TEST_TMPDIR/what"
         for shard in 0 1 2 3; do grep -qE "^shard $shard has 3 replica\(s\), on nodes [123] [123] [123]$" "$BATS_TEST_TMPDIR/what"; done
-        grep -qE '^shard 3 is to be made and has 3 replica\(s\), on nodes [123] [123] [123]$' "$BATS_TEST_TMPDIR/what"
+        grep -qE '^shard 3 is to be created and has 3 replica\(s\), on nodes [123] [123] [123]$' "$BATS_TEST_TMPDIR/what"
         grep -qE '^node 2 at [^ ]+ is active, incarnation [0-9a-f]{16}$' "$BATS_TEST_TMPDIR/what"
         run -1 grep unknown "$BATS_TEST_TMPDIR/what"
 }
@@ -274,7 +274,7 @@ lacks_topic() { ! has_topic "$1"; }
         drmqctl topics create "$topic" other
         seq 2 | drmq-send "$topic"
         timeout 30 drmq-recv "$topic" -g g --exec 'exit 100' -n 2
-        is_said() { grep -q "Dead letters of group g from $topic wait: " "$cluster/$(cluster_leader 1)/log"; }
+        is_said() { grep -q "Dead letters of group g from topic $topic are waiting: " "$cluster/$(cluster_leader 1)/log"; }
         wait_until is_said
         drmqctl groups describe g --json | jq -e '.dying == 2 and (.why_dying | test("limits.partitions"))'
         drmqctl topics delete other --yes
@@ -308,7 +308,7 @@ has_voters() { # SHARD N
         cluster_wait_healthy
         run_timeout drmqctl shards alter 1 --replicas 4
         expect 1
-        says 'Cannot alter shard 1: There are not 4 nodes that can have a replica, but 3'
+        says 'Cannot alter shard 1: Cannot place 4 replicas: only 3 node\(s\) can hold one'
 
         for node in 3 2; do
                 cluster_until 30 drmqctl node remove "$node" --yes
@@ -320,7 +320,7 @@ has_voters() { # SHARD N
         cluster_wait_healthy
         run_timeout drmqctl shards alter all --replicas 2
         expect 1
-        says 'There are not 2 nodes that can have a replica, but 1'
+        says 'Cannot place 2 replicas: only 1 node\(s\) can hold one'
         run_timeout drmqctl shards alter all --replicas 1
         expect 0
         cluster_wait_healthy
@@ -362,7 +362,7 @@ has_voters() { # SHARD N
         silent
         run_timeout drmq-snapshot create --to "$BATS_TEST_TMPDIR/some" -b "$(cluster_address "$without")"
         expect 7
-        says "Node $without has no replica of shard $shard: the messages there are not in the snapshot"
+        says "Node $without has no replica of shard $shard, so the snapshot omits that shard's messages"
         run_timeout drmq-snapshot create -b "$(cluster_address "$without")"
         expect 7
         says "has no replica of shard $shard"
@@ -379,9 +379,9 @@ has_voters() { # SHARD N
         cluster_kill 2
         run_timeout drmq-snapshot create --to "$BATS_TEST_TMPDIR/a" -b "$(cluster_address 3)" --timeout 8s
         expect 5
-        says 'with --dir its directory is backed up as it is'
+        says 'back up its data directory as it is with --dir'
         # It was asked again and again.
-        [ "$(grep 'was not made' "$cluster/3/log" | grep -c 'this node may not have all that was acknowledged')" -eq 1 ]
+        [ "$(grep 'was not created' "$cluster/3/log" | grep -c 'this node may be missing acknowledged data')" -eq 1 ]
 
         cluster_kill 3 TERM
         drmq-snapshot create --dir "$(cluster_data 3)" --to "$BATS_TEST_TMPDIR/b"

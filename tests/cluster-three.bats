@@ -179,7 +179,7 @@ has_no_quorum() { [ "$(cluster_status "$1")" -eq 5 ]; }
         code=0
         wait "$reader" || code=$?
         [ "$code" -eq 5 ]
-        grep -q 'Cannot commit the position of g: .*no leader that can be reached' "$BATS_TEST_TMPDIR/log"
+        grep -q 'Cannot commit the offsets of group g: .*no leader that can be reached' "$BATS_TEST_TMPDIR/log"
         for i in 2 3; do cluster_node_start "$i"; done
         cluster_wait_healthy
 }
@@ -223,11 +223,11 @@ has_no_quorum() { [ "$(cluster_status "$1")" -eq 5 ]; }
         for address in localhost localhost:0; do
                 run_timeout drmqctl node add 4 "$address"
                 expect 1
-                says 'is not the address of a node'
+                says 'is not a valid node address'
         done
         run_timeout drmqctl node add 2147483648 localhost:9092
         expect 1
-        says 'from 1 to 2147483647'
+        says 'between 1 and 2147483647'
         [ "$(drmqctl nodes --json | wc -l)" -eq 3 ]
 }
 

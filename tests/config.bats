@@ -70,10 +70,10 @@ log_has() {
         printf '[log]\nsegment.bytes=1\nflush.ms=1\nlog.retention.bytes=1\n[topics]\nnum_partitions=2\npreset=fast\n' >"$etc/node1.conf"
         check
         expect 0
-        says ':2: Unknown key "segment.bytes".*here it is "segment_size" in \[log\]'
-        says ':3: Unknown key "flush.ms".*here it is "sync" in \[log\]'
-        says ':4: Unknown key "log.retention.bytes".*here it is "max_bytes" in \[log\]'
-        says ':6: Unknown key "num_partitions".*here it is "partitions" in \[topics\]'
+        says ':2: Unknown key "segment.bytes".*the DRMQ equivalent is "segment_size" in \[log\]'
+        says ':3: Unknown key "flush.ms".*the DRMQ equivalent is "sync" in \[log\]'
+        says ':4: Unknown key "log.retention.bytes".*the DRMQ equivalent is "max_bytes" in \[log\]'
+        says ':6: Unknown key "num_partitions".*the DRMQ equivalent is "partitions" in \[topics\]'
         says ':7: Unknown key "preset".*throughput.conf and latency.conf'
 }
 
@@ -101,7 +101,7 @@ log_has() {
         printf '[log]\nsegment_size=\0001M\n' >"$etc/node1.conf"
         check
         expect 78
-        says "$etc/node1.conf:2: a NUL byte"
+        says "$etc/node1.conf:2: the line contains a NUL byte"
         head -c 2M /dev/zero >"$etc/node1.conf"
         check
         expect 78
@@ -112,8 +112,8 @@ log_has() {
         printf '[node]\nlisten=127.0.0.1:9000 127.0.0.1:9000\nadvertise=host:0\n[limits]\nrequest_bytes=17M\n' >"$etc/node1.conf"
         check
         expect 78
-        says 'node.listen has 127.0.0.1 twice'
-        says 'node.advertise is host:0: nobody can connect to port 0'
+        says 'node.listen lists 127.0.0.1 twice'
+        says 'node.advertise is host:0: clients cannot connect to port 0'
         says 'limits.request_bytes is less than two requests of the largest size'
 }
 
@@ -123,13 +123,13 @@ log_has() {
         silent
         check --node-id 2 --peers 2:localhost:9093
         expect 78
-        says "cluster.peers has node 2, which is this node"
+        says "cluster.peers lists node 2, which is this node"
         check --peers 2:localhost:9093,2:localhost:9094
         expect 78
-        says "cluster.peers has node 2 twice"
+        says "cluster.peers lists node 2 twice"
         check --peers 2:localhost:9093,3:localhost:9093
         expect 78
-        says "cluster.peers has localhost:9093 twice, for node 2 and node 3"
+        says "cluster.peers lists localhost:9093 twice, for node 2 and node 3"
         check --peers localhost:9093
         expect 64
         says "--peers: \"localhost:9093\" is malformed for cluster.peers: it takes NUMBER:HOST:PORT"
@@ -140,27 +140,27 @@ log_has() {
         stop_drmqd n
         XDG_RUNTIME_DIR=$(drmqd_dir n) run_timeout drmqd --data-dir "$(drmqd_dir n)/data" --port 0 --peers 1:localhost:1,2:localhost:2
         expect 78
-        says "it is node 2's, which cluster.peers has among the others"
+        says "it belongs to node 2, but cluster.peers lists that ID as another node"
 }
 
 @test "peers and join are one or the other" {
         check --peers 2:localhost:9093 --join localhost:9094
         expect 64
-        says "peers and --join are both given"
+        says "peers and --join cannot be combined"
         printf '[cluster]\njoin=localhost:9094\n' >"$etc/node1.conf"
         check --peers 2:localhost:9093
         expect 78
-        says "cluster.peers and cluster.join are both given"
+        says "cluster.peers and cluster.join cannot be combined"
 }
 
 # secret_is_refused WORDS — as a check sees it, and as a start does.
 secret_is_refused() {
         check --set "cluster.secret_file=$secret"
         expect 78
-        says "Cannot take the cluster secret from $secret: $1"
+        says "Cannot load the cluster secret from $secret: $1"
         XDG_RUNTIME_DIR=$run run_timeout drmqd --data-dir "$BATS_TEST_TMPDIR/data" --port 0 --set "cluster.secret_file=$secret"
         expect 78
-        says "Cannot take the cluster secret from $secret: $1"
+        says "Cannot load the cluster secret from $secret: $1"
 }
 
 @test "a secret is a file that nobody else can read, and long enough" {
@@ -173,12 +173,12 @@ secret_is_refused() {
         echo "a secret of the cluster" >"$secret"
         for mode in 0640 0604 0620 0611; do
                 chmod "$mode" "$secret"
-                secret_is_refused "others than its owner may use it \(chmod 600\)"
+                secret_is_refused "it is accessible to users other than its owner \(run chmod 600\)"
         done
         if [ "$(id -u)" = 0 ]; then
                 chmod 0600 "$secret"
                 chown 12345 "$secret"
-                secret_is_refused "it belongs to somebody else than root and the user that the node runs as"
+                secret_is_refused "it must be owned by root or by the user that the node runs as"
                 chown 0 "$secret"
         fi
         chmod 0400 "$secret"
@@ -199,14 +199,14 @@ secret_is_refused() {
                 for address in 0.0.0.0:0 '[::]:0' 10.1.2.3:9092 example.org:9092; do
                         check "$option" --listen "$address"
                         expect 78
-                        says "needs a secret: write one into a file of mode 0600.*cluster.secret_file"
+                        says "needs a secret: put the same secret in a file with mode 0600.*cluster.secret_file"
                 done
                 check "$option" --listen 127.1.2.3:9092 --listen '[::1]:9092' --listen unix:/run/x --listen localhost:9093
                 expect 0
                 silent
                 XDG_RUNTIME_DIR=$run run_timeout drmqd --data-dir "$BATS_TEST_TMPDIR/data" --listen 0.0.0.0:0 "$option"
                 expect 78
-                says "Listening on 0.0.0.0:[0-9]+, where other machines can reach it, a node of a cluster needs a secret"
+                says "Address 0.0.0.0:[0-9]+ is reachable from other machines, so this cluster node needs a secret"
                 [ ! -e "$BATS_TEST_TMPDIR/data" ]
         done
         check --listen 0.0.0.0:0
@@ -221,7 +221,7 @@ secret_is_refused() {
                 for option in --peers=2:localhost:9093 --join=localhost:9093; do
                         check "$option" --set "cluster.secret_file=$secret" --listen "$address:9092"
                         expect 78
-                        says "gives its own address by node.advertise"
+                        says "set node.advertise to an address that other nodes can connect to"
                         check "$option" --set "cluster.secret_file=$secret" --listen unix:/run/x --listen 10.1.2.3:9092 --listen "$address:9093"
                         expect 0
                         silent
@@ -231,12 +231,12 @@ secret_is_refused() {
                 silent
                 check --advertise "$address:9092"
                 expect 78
-                says "node.advertise is .*: nobody can connect to that"
+                says "node.advertise is .*: clients cannot connect to a wildcard address"
         done
         XDG_RUNTIME_DIR=$run run_timeout drmqd --data-dir "$BATS_TEST_TMPDIR/data" --listen 0.0.0.0:0 --join localhost:9093 \
                 --set "cluster.secret_file=$secret"
         expect 78
-        says "gives its own address by node.advertise"
+        says "set node.advertise to an address that other nodes can connect to"
         [ ! -e "$BATS_TEST_TMPDIR/data" ]
 }
 
@@ -251,10 +251,10 @@ secret_is_refused() {
         member=(drmqd --data-dir "$(drmqd_dir n)/data")
         XDG_RUNTIME_DIR=$run run_timeout "${member[@]}" --listen 0.0.0.0:0
         expect 78
-        says "a node of a cluster needs a secret"
+        says "this cluster node needs a secret"
         XDG_RUNTIME_DIR=$run run_timeout "${member[@]}" --listen 0.0.0.0:0 --set "cluster.secret_file=$secret"
         expect 78
-        says "gives its own address by node.advertise"
+        says "set node.advertise to an address that other nodes can connect to"
 }
 
 @test "who is nowhere to be found lets nobody in" {
@@ -270,7 +270,7 @@ secret_is_refused() {
         says "node.advertise"
         run_timeout drmqctl node add 2 0.0.0.0:9093
         expect 1
-        says "is not the address of a node"
+        says "is not a valid node address"
 }
 
 @test "what drmqd(8) shows of a node of a cluster under systemd is all that it needs" {
@@ -297,10 +297,10 @@ secret_is_refused() {
         echo "short" >"$CREDENTIALS_DIRECTORY/cluster-secret"
         check --peers 2:localhost:9093 --listen 10.1.2.3:9092
         expect 78
-        says "Cannot take the cluster secret from $CREDENTIALS_DIRECTORY/cluster-secret: it is shorter"
+        says "Cannot load the cluster secret from $CREDENTIALS_DIRECTORY/cluster-secret: it is shorter"
         check --set "cluster.secret_file=$BATS_TEST_TMPDIR/none"
         expect 78
-        says "Cannot take the cluster secret from $BATS_TEST_TMPDIR/none: No such file"
+        says "Cannot load the cluster secret from $BATS_TEST_TMPDIR/none: No such file"
 }
 
 @test "a file that is named must be there, and has drop-ins of its own" {
@@ -397,13 +397,13 @@ secret_is_refused() {
 
         printf '[topics]\npartitions=5\n[log]\nsegment_size=4M\nsync=1s\n[limits]\nidle=8s\nconnections=1\n[node]\nlog_level=debug\n' >"$etc/$name.conf"
         reload
-        wait_until log_has 'was read anew: 4 keys have another value now'
+        wait_until log_has 'Configuration reloaded: 4 keys have changed'
         shows topics.partitions 5 file "$etc/$name.conf:2"
         shows log.sync 1s file "$etc/$name.conf:5"
         shows log.segment_size 2M file "$etc/$name.conf:4"
         [ "$(drmqctl config show log.segment_size | cut -f 6)" = 4M ]
         shows limits.idle 7s 'command line' --set
-        log_has "log.segment_size stays 2M until a restart: it is 4M now \($etc/$name.conf:4\)"
+        log_has "log.segment_size stays 2M until a restart: the new value is 4M \($etc/$name.conf:4\)"
         [ "$(drmqctl status --json | jq -r .sync)" = 1s ]
         drmqctl topics create after
         [ "$(drmqctl topics describe after --json | jq '.partitions | length')" = 5 ]
@@ -413,7 +413,7 @@ secret_is_refused() {
         reader=$!
         is_refused() {
                 drmqctl --timeout 200ms status >/dev/null 2>&1 || true
-                log_has 'refused: there are 1 already'
+                log_has 'rejected: the limit of 1 is reached'
         }
         wait_until is_refused
         rm "$etc/$name.conf"
@@ -439,10 +439,10 @@ secret_is_refused() {
         take() {
                 local n
 
-                n=$(grep -c 'was read anew' "$(drmqd_dir n)/log" || true)
+                n=$(grep -c 'Configuration reloaded' "$(drmqd_dir n)/log" || true)
                 { echo "[$1]" && printf '%s\n' "${@:2}"; } >"$etc/$name.conf"
                 reload
-                is_taken() { [ "$(grep -c 'was read anew' "$(drmqd_dir n)/log")" -gt "$n" ]; }
+                is_taken() { [ "$(grep -c 'Configuration reloaded' "$(drmqd_dir n)/log")" -gt "$n" ]; }
                 wait_until is_taken
         }
         fill() { head -c "$1" /dev/urandom | base64 | drmq-send t --batch 64K; }
@@ -507,7 +507,7 @@ secret_is_refused() {
         exec {half}>&-
 
         take node log_level=debug
-        wait_until log_has 'node.log_level is debug now, not info'
+        wait_until log_has 'node.log_level is now debug \(was info\)'
         printf '[node]\nlog_level=warning\n' >"$etc/$name.conf"
         reload
         shows_it() { shows node.log_level warning file "$etc/$name.conf:2"; }
@@ -523,13 +523,13 @@ secret_is_refused() {
         start
         printf '[topics]\npartitions=3\n[limits]\nidle=soon\n' >"$etc/$name.conf"
         reload
-        wait_until log_has 'was not read anew, the old one stays'
+        wait_until log_has 'Reload failed, keeping the old configuration'
         log_has "$etc/$name.conf:4: \"soon\" is malformed for limits.idle"
         shows topics.partitions 2 file "$etc/$name.conf:2"
         # and the next that is right is
         printf '[topics]\npartitions=4\n' >"$etc/$name.conf"
         reload
-        wait_until log_has 'was read anew: 1 key has another value now'
+        wait_until log_has 'Configuration reloaded: 1 key has changed'
         shows topics.partitions 4 file "$etc/$name.conf:2"
 }
 

@@ -118,7 +118,7 @@ on_terminal() {
         printf '%s\n\nbad name\n' "$topic-x" >"$BATS_TEST_TMPDIR/names"
         run_timeout drmqctl topics create - <"$BATS_TEST_TMPDIR/names"
         expect 1
-        says "Line 3: 'bad name' is not a topic's name"
+        says "Line 3: 'bad name' is not a valid topic name"
 }
 
 @test "topics create -, nobody there: the time limit is the command's, and is told once" {
@@ -241,7 +241,7 @@ on_terminal() {
 @test "what changes a cluster checks what it is given" {
         run_timeout drmqctl node add x localhost:9095
         expect 2
-        says "'x' is not the number of a node"
+        says "'x' is not a node number"
         run_timeout drmqctl node add 4 :
         expect 2
         says "':' is not an address"
@@ -253,7 +253,7 @@ on_terminal() {
         done
         run_timeout drmqctl transfer-leader 1 --to me
         expect 2
-        says "Option --to: 'me' is not the number of a node"
+        says "Option --to: 'me' is not a node number"
         run_timeout drmqctl leader x
         expect 2
         run_timeout drmqctl leader 77

@@ -73,7 +73,7 @@ b|$topic 1 0 K 77 1"
         work '[ "$DRMQ_DELIVERY" = 2 ] || kill -9 $$; echo done'
         expect 0
         prints 'done'
-        says 'ended by signal 9'
+        says 'killed by signal 9'
 }
 
 @test "a command that cannot be run: said once, status 1, and no try is used up" {
@@ -250,7 +250,7 @@ b|$topic 1 0 K 77 1"
         drmq-send "$topic" x
         work 'yes' --to "$topic-out" --tries 2
         expect 0
-        says 'printed more than a message holds'
+        says 'printed more than the 8M limit for a message'
         [ "$(dead_letters)" = x ]
 }
 
@@ -267,7 +267,7 @@ b|$topic 1 0 K 77 1"
         seq 3 | drmq-send "$topic"
         work "touch '$BATS_TEST_TMPDIR/ran'; cat" --to "$topic-out" --tries 1
         expect 1
-        says "topic $topic-out is on shard 2, and that of $topic on shard 1"
+        says "topic $topic-out is on shard 2, but the same partition of $topic is on shard 1"
         says "drmqctl topics create TOPIC --partitions 1 --with $topic"
         [ ! -e "$BATS_TEST_TMPDIR/ran" ]
         run_timeout drmqctl groups describe g
@@ -277,7 +277,7 @@ b|$topic 1 0 K 77 1"
         echo b | drmq-send "$topic-b"
         run_timeout drmq-recv "$topic" "$topic-[b]" -g g --idle 500ms --exec cat --to "$topic-with" # which it makes where it has to be
         expect 0
-        says "topic $topic-with is on shard 1, and that of $topic-b on shard 2"
+        says "topic $topic-with is on shard 1, but the same partition of $topic-b is on shard 2"
         all_of "$topic-with" | cmp - <(seq 3)
         [ -z "$(dead_letters)" ]
 }
@@ -288,7 +288,7 @@ b|$topic 1 0 K 77 1"
         drmq-send "$topic" --partition 0 x
         work "touch '$BATS_TEST_TMPDIR/ran'; cat" --to "$topic-out" --tries 1
         expect 1
-        says "topic $topic has 2 partitions, and $topic-out only 1"
+        says "topic $topic has 2 partitions, but $topic-out has only 1"
         [ ! -e "$BATS_TEST_TMPDIR/ran" ]
 }
 

@@ -219,14 +219,14 @@ rest_of() {
         wait_until [ -e "$BATS_TEST_TMPDIR/began" ]
         drmqctl topics delete "$topic.a" --yes
         echo >"$BATS_TEST_TMPDIR/go" # what is said of it then is no failure
-        wait_until grep -q "The others go on: .*$topic.a.*deleted" "$BATS_TEST_TMPDIR/err"
+        wait_until grep -q "Continuing with the other topics: .*$topic.a.*deleted" "$BATS_TEST_TMPDIR/err"
         drmq-send "$topic.b" later
         drmq-send "$topic.a" anew
         wait_until has_lines "$BATS_TEST_TMPDIR/out" 4
         kill $!
         wait $!
         sort "$BATS_TEST_TMPDIR/out" | cmp - <(printf '%s\n' a anew b later)
-        [ "$(grep -c refused "$BATS_TEST_TMPDIR/err")" = 0 ]
+        [ "$(grep -cE 'refused|rejected' "$BATS_TEST_TMPDIR/err")" = 0 ]
 }
 
 @test "a topic that is still to come is waited for; with -n it is missed" {
@@ -321,7 +321,7 @@ peek() {
         says 'there is no group nobody'
         run_timeout drmq-recv "$topic" nowhere --peek -g g
         expect 1
-        says 'Group g has never had nowhere'
+        says 'Group g has never consumed from nowhere'
         for wrong in '' '-g g --exec true' '-g g --no-commit' '-g g --from 1' '-g g --take 1'; do
                 # shellcheck disable=SC2086
                 run_timeout drmq-recv "$topic" --peek $wrong
@@ -372,12 +372,12 @@ peek() {
         timeout 30 drmq-recv "$topic" -g shared -n 1
         run_timeout drmq-recv "$topic" --single -g shared -n 1
         expect 1
-        says 'Group shared shares this topic among its members: it is not read alone'
+        says 'Group shared reads this topic as a consumer group, so a standalone consumer cannot use that name'
         timeout 30 drmq-recv "$topic" --single -g alone -n 1
         run_timeout drmq-recv "$topic" -g alone -n 1
         expect 1
         says "Cannot receive from $topic"
-        says 'The group reads this topic alone, from a position of its own: it is not shared'
+        says 'A standalone consumer has committed offsets for this topic under this name, so a consumer group cannot use it'
 }
 
 @test "a group whose dead letters could have no name is refused before there is one" {
@@ -385,7 +385,7 @@ peek() {
         drmq-send "$long" x
         run_timeout drmq-recv "$long" -g "g$long" -n 1
         expect 1
-        says 'would be longer than 249: a shorter name for the group is needed'
+        says 'would be longer than 249 characters; use a shorter group name'
         run_timeout drmqctl groups describe "g$long"
         expect 1
         says 'there is no group'
@@ -409,5 +409,5 @@ peek() {
         done
         run_timeout drmq-recv 't*'
         expect 2
-        says 'patterns are for groups'
+        says "Topic pattern '.*' needs -g"
 }

@@ -87,10 +87,10 @@ give_up() {
         says 'has ended'
         run_timeout drmqctl groups ack "$partition-$((id + 1000))-$resets-$offset-$delivery"
         expect 1
-        says 'is of no group that there is'
+        says 'does not belong to an existing group'
         run_timeout drmqctl groups ack "${leases[2]}" "${leases[3]}"
         expect 7
-        says '1 of 2 messages were settled'
+        says '1 of 2 messages were acknowledged or nacked'
         run_timeout drmqctl groups ack 1-2-3
         expect 2
         says 'is not a lease'
@@ -151,7 +151,7 @@ give_up() {
         silent
         run_timeout drmqctl groups reset "$group" "$topic" --to 11
         expect 0
-        says "Offset 11 is behind the end of $topic/0: group $group goes on at the end, 10"
+        says "Offset 11 is past the end of $topic/0: group $group will resume at the end, offset 10"
         group_is ".lag == 0"
 
         run_timeout drmqctl groups reset "$group" "$topic"
@@ -195,7 +195,7 @@ give_up() {
         drmqctl groups nack "${leases[500]}"
         wait_until group_is '.dead == 501 and .paused == true'
         drmqctl groups describe "$group" --json | jq -e '.paused | test("more than half")'
-        [ "$(grep -c "Group $group is paused on $topic/0: more than half" "$(drmqd_dir)/log")" = 1 ]
+        [ "$(grep -c "Group $group was paused on $topic/0: more than half" "$(drmqd_dir)/log")" = 1 ]
         release
 
         drmq-send "$topic" late
@@ -227,7 +227,7 @@ give_up() {
         timeout 30 drmq-recv "$topic" -g "$group-2" -n 1
         run_timeout drmqctl groups commit "$group-2" "$topic" 7
         expect 1
-        says 'shares'
+        says 'reads this topic as a consumer group'
         run_timeout drmqctl groups commit "$group" "$topic" 11
         expect 1
 }
@@ -286,7 +286,7 @@ give_up() {
         for verb in pause resume; do
                 run_timeout drmqctl groups $verb "$group"
                 expect 1
-                says "it reads $topic alone, from a position of its own"
+                says "the group reads topic $topic as a standalone consumer"
         done
 
         run_timeout drmqctl groups delete "$group" "$topic-other" --yes
@@ -320,7 +320,7 @@ give_up() {
         drmqctl topics create "$topic" other
         seq 2 | drmq-send "$topic"
         timeout 30 drmq-recv "$topic" -g "$group" --exec 'exit 100' -n 2
-        is_said() { grep -q "Dead letters of group $group from $topic wait: .*limits.partitions.*dlq.$group.$topic cannot be made" "$(drmqd_dir small)/log"; }
+        is_said() { grep -q "Dead letters of group $group from topic $topic are waiting: .*dlq.$group.$topic cannot be created.*limits.partitions" "$(drmqd_dir small)/log"; }
         wait_until is_said
         describe() { drmqctl groups describe "$group" --json | jq -e "$1" >/dev/null; }
         describe '.dying == 2 and .dead == 0 and (.why_dying | test("limits.partitions"))'
@@ -344,7 +344,7 @@ give_up() {
                 # shellcheck disable=SC2086
                 run_timeout drmqctl dlq $verb "$group" nothing
                 expect 1
-                says "Group $group has never had nothing"
+                says "Group $group has never consumed topic nothing"
                 # shellcheck disable=SC2086
                 run_timeout drmqctl dlq $verb "$group" "$topic" # nothing died
                 expect 0

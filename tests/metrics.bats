@@ -336,7 +336,7 @@ raw() {
         run_timeout curl -sS -o "$BATS_TEST_TMPDIR/out" -w '%{http_code}' --unix-socket "${b#unix:}" http://node/health
         expect 0
         prints 503
-        [ "$(cat "$BATS_TEST_TMPDIR/out")" = 'shard 1 takes no messages: its end is damaged' ]
+        [ "$(cat "$BATS_TEST_TMPDIR/out")" = 'shard 1 rejects writes: the end of its log is corrupt' ]
         [ "$(metric '.name == "drmq_healthy"' -b "$b")" = 0 ]
         [ "$(metric '.name == "drmq_shard_writable" and .labels.shard == "1"' -b "$b")" = 0 ]
         stop_drmqd damaged

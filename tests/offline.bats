@@ -62,7 +62,7 @@ serve() {
         expect 3
         run_timeout drmq-recv --dir "$DATA" "$topic" --from 2000 -e
         expect 1
-        says 'has no offset 2000: it has 0 to 1000'
+        says 'has no offset 2000: valid start offsets are 0 to 1000'
 }
 
 @test "partitions: only these" {
@@ -102,7 +102,7 @@ serve() {
         code=0
         wait "$reader" || code=$?
         [ "$code" -eq 1 ]
-        grep -q 'Shard 1 has gone from data: the node has no replica of it any more' err
+        grep -q 'Shard 1 was removed from data: the node no longer has a replica of it' err
 }
 
 @test "readers beside a writer see all of it, in order, again and again" {
@@ -151,7 +151,7 @@ serve() {
                 # shellcheck disable=SC2086
                 run_timeout $tool empty
                 expect 1
-                says 'empty is not a node.s directory'
+                says 'empty is not a (DRMQ|node.s) data directory'
         done
         [ ! -e new ]
         [ ! -e new.part ]
@@ -196,7 +196,7 @@ serve() {
         mv "$(drmqd_dir "own-$BATS_TEST_NUMBER")/data" data
         run_timeout drmqctl log dump data
         expect 0
-        grep -qP '\tgroup\t\S+ \([0-9a-f]{16}\) joins copy at others/0, from 0 on, \d+ at a time' <<<"$output"
+        grep -qP '\tgroup\t\S+ \([0-9a-f]{16}\) joins copy at others/0, from offset 0, window \d+' <<<"$output"
         grep -qP '\tproduce\tcopied/0 0-\d+ \d+ bytes; group 1: 0(-\d+)? acknowledged, delivery 1' <<<"$output"
         drmqctl log dump data --json | jq -s 'map(select(.what != null and .slices != null).what) | flatten | length > 0' | grep -qx true
         drmqctl log verify data --json >/dev/null
@@ -213,7 +213,7 @@ serve() {
         run_timeout drmqctl log verify data
         expect 1
         grep -qF "damage	$log	" <<<"$output"
-        grep -q 'numbers/0 offset 0 on: the batch is damaged' <<<"$output"
+        grep -q 'numbers/0 offset 0 on: the batch is corrupt' <<<"$output"
         run_timeout drmqctl log verify data --json
         expect 1
         jq -e 'select(.damage) | .partition == "numbers/0"' <<<"$output"
@@ -221,7 +221,7 @@ serve() {
         run_timeout drmq-recv --dir data numbers others -e
         expect 1
         prints "$(seq 10)"
-        says "numbers/0: offset 0 is damaged, and what may follow it: $log, position "
+        says "numbers/0: offset 0 and possibly later offsets are corrupt: $log, position "
 
         run_timeout drmqctl log salvage data --to rescued
         expect 7
@@ -233,7 +233,7 @@ serve() {
         [ "$(jq -r 'select(.topic == "others") | .value' <<<"$output")" = "$(seq 10)" ]
         run_timeout drmqctl log salvage data --to rescued
         expect 1
-        says 'is there already'
+        says 'already exists'
 
         # Offsets go on where they were.
         mv data damaged
@@ -251,7 +251,7 @@ serve() {
         rm -r data/shard-0
         run_timeout drmqctl log salvage data --to rescued
         expect 7
-        says '2 partition.s. without a name'
+        says '2 partition.s. with a lost topic name'
         drmq-recv --dir rescued lost.1 -e | cmp - <(seq 10)
 }
 
@@ -298,10 +298,10 @@ serve() {
         rm data/shard-1/00000000000000000001.log
         run_timeout drmqctl log verify data
         expect 1
-        grep -q 'entries 1 to [0-9]*: a file is missing' <<<"$output"
+        grep -q 'entries 1 to [0-9]*: a segment file is missing' <<<"$output"
         run_timeout drmqctl log dump data
         expect 1
-        says 'entries 1 to [0-9]* of shard 1 are damaged or missing'
+        says 'entries 1 to [0-9]* of shard 1 are corrupt or missing'
         run_timeout drmq-recv --dir data numbers -e
         expect 1
         says 'Entries 1 to [0-9]* of shard 1 are missing'
@@ -481,7 +481,7 @@ serve() {
         drmq-recv --dir data others -e | cmp - <(seq 10)
         run_timeout drmqctl log verify data
         expect 1
-        grep -q 'the bytes are bad' <<<"$output"
+        grep -q 'the data is invalid' <<<"$output"
         run ! grep 'offsets' <<<"$output"
 }
 
@@ -493,7 +493,7 @@ serve() {
         ASAN_OPTIONS=detect_leaks=0 run_timeout strace -o trace -e trace=flock -e inject=flock:signal=INT \
                 drmqctl log accept-loss data --yes
         expect 1
-        says 'data is left as it is'
+        says 'data was not changed'
         grep -q SIGINT trace
         lost=$output
         run_timeout drmqctl log accept-loss data --yes
@@ -509,7 +509,7 @@ serve() {
         spoil data/shard-0/00000000000000000001.log $((pos + 64 + 24)) 16
         run_timeout drmqctl log accept-loss data --yes
         expect 0
-        grep -q '1 partition(s) without a name become topics lost.ID' <<<"$output"
+        grep -q 'topic names are lost; 1 partition(s) become topics named lost.ID' <<<"$output"
         serve
         drmq-recv lost.2 -e | cmp - <(seq 10)
         drmq-recv numbers -e | cmp - <(seq 10)
@@ -582,11 +582,11 @@ serve() {
         cp -r data before
         run_timeout drmqctl log accept-loss data --yes
         expect 0
-        grep -q 'others/0: what followed offset' <<<"$output"
-        says 'takes messages again'
+        grep -q 'others/0: any messages from offset' <<<"$output"
+        says 'can store messages again'
         run_timeout drmqctl log accept-loss data --yes
         expect 0
-        says 'Nothing of data is lost'
+        says 'data has no data loss'
 
         serve
         grep -q 'The loss of entries .* of shard 1 was accepted' "$(drmqd_dir "own-$BATS_TEST_NUMBER")/log"

@@ -100,7 +100,7 @@ each_tool() {
         usage "$topic" -k
         says 'Option -k/--key needs KEY'
         usage "$topic" -0 -D x
-        says 'exclude each other'
+        says 'cannot be used together'
         usage "$topic" --json --framed
         usage "$topic" -k a -K b
         usage "$topic" -0 message
@@ -133,9 +133,9 @@ each_tool() {
         usage "$topic" -f '%'
         usage "$topic" -f '\q'
         usage "$topic" --json -0
-        says 'exclude each other'
+        says 'cannot be used together'
         usage "$topic" -g me -e
-        says 'has no meaning for one of many members'
+        says 'cannot be used by a group member'
         usage "$topic" --single -g a.b
         usage "$topic" --commit-interval 1s
 
@@ -163,7 +163,7 @@ each_tool() {
         usage topics create 'a b'
         usage topics create x --partitions 0
         usage topics list --partitions 3
-        says "'topics list' takes no --partitions"
+        says "'topics list' does not accept --partitions"
         usage status --yes
         usage leader 1 2
 }

@@ -288,16 +288,16 @@ follow() {
 
         run_timeout drmq-recv "$topic" --single -g g -n 1
         expect 1
-        says "$topic/0: the group's position 3 is gone, the first is $(first) and the next to come 8010"
-        says "name a place: --from beginning"
+        says "$topic/0: the group's committed offset 3 is no longer available; the first offset is $(first) and the end offset is 8010"
+        says "still available, use --from beginning"
         [ -z "$output" ]
 
         run_timeout drmq-recv "$topic" --from 100 -n 1
         expect 1
-        says "offset 100 is gone, the first is $(first) and"
+        says "offset 100 is no longer available; the first offset is $(first) and"
         run_timeout drmq-recv "$topic" --from 8011 -n 1
         expect 1
-        says "offset 8011 is not there yet"
+        says "offset 8011 does not exist yet"
 
         # What is there is read, and the group goes on.
         first=$(first)
@@ -311,7 +311,7 @@ $((first + 1))"
 
         run_timeout drmqctl groups reset g "$topic" --to 3
         expect 0
-        says "Offset 3 of $topic/0 is gone: group g goes on at the first that there is, $first"
+        says "Offset 3 of $topic/0 no longer exists: group g will resume at the first available offset, $first"
         [ "$(drmq-recv "$topic" --single -g g -n 1 -f %o)" = "$first" ]
         stop_drmqd "$topic"
 }

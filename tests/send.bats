@@ -298,7 +298,7 @@ teardown_file() { stop_drmqd; }
         run_timeout bash -c "seq 10 | drmq-send $topic --offsets >/dev/full"
         expect 7
         says 'Cannot write to stdout'
-        says '10 messages that came before are in the log'
+        says '10 earlier messages are in the log'
         all_of "$topic" | cmp - <(seq 10)
 }
 

@@ -43,7 +43,7 @@ has_no_leases() { [[ $(left_to_do "$1") == *' 0' ]]; }
 @test "what fails is told, and the shell goes on" {
         on_terminal 'type bogus\r' "see Unknown command 'bogus'" 'see drmq> ' \
                 "type subscribe $topic-none\\r" 'see there is no such topic' 'see drmq> ' \
-                'type poll\r' 'see Nothing is subscribed to' 'see drmq> ' 'type \x04' 'end 0'
+                'type poll\r' 'see Not subscribed to any topic' 'see drmq> ' 'type \x04' 'end 0'
 }
 
 @test "TAB completes commands, topics and groups" {
@@ -73,11 +73,11 @@ has_no_leases() { [[ $(left_to_do "$1") == *' 0' ]]; }
 
 @test "without XDG_STATE_HOME it is in ~/.local/state; where it cannot be kept that is said once" {
         unset XDG_STATE_HOME
-        on_terminal 'type help\r' 'see quit +leave' 'type quit\r' 'end 0'
+        on_terminal 'type help\r' 'see quit +exit the shell' 'type quit\r' 'end 0'
         [ -s ~/.local/state/drmq/history ]
         rm -r ~/.local
         touch ~/.local
-        on_terminal 'type help quit\r' 'see history is not kept' 'see drmq> ' 'type quit\r' 'end 0'
+        on_terminal 'type help quit\r' 'see Cannot save the history' 'see drmq> ' 'type quit\r' 'end 0'
 }
 
 @test "Ctrl-C ends a stream, a poll and a line, not the shell" {
@@ -143,10 +143,10 @@ END
         script "send $topic 1" bogus "send $topic 2"
         expect 2
         says "Unknown command 'bogus'"
-        says 'ends with line 2'
+        says 'stopped at line 2'
         script "-subscribe $topic-none" "subscribe $topic-none" "send $topic 3"
         expect 1
-        says 'ends with line 2'
+        says 'stopped at line 2'
         [ "$(all_of "$topic")" = 1 ]
 }
 
@@ -157,14 +157,14 @@ END
                 says "$2"
         }
         wrong "send $topic" "'send' needs TOPIC MESSAGE"
-        wrong 'send a/b x' "'a/b' is not a topic's name"
+        wrong 'send a/b x' "'a/b' is not a valid topic name"
         wrong 'subscribe' "'subscribe' needs TOPIC"
-        wrong "subscribe $topic in a.b" "'a.b' is not a group's name"
-        wrong 'poll x' "'x' is neither a number"
-        wrong 'poll 5s 5' "is neither a number"
-        wrong 'seek x 1 2' "'2' is too much"
-        wrong 'seek x soon' "'soon' is none of beginning"
-        wrong 'seek x/y 1' "'y' is not a partition's number"
+        wrong "subscribe $topic in a.b" "'a.b' is not a valid group name"
+        wrong 'poll x' "Unexpected argument 'x': poll takes a message count"
+        wrong 'poll 5s 5' "poll takes a message count"
+        wrong 'seek x 1 2' "unexpected argument '2'"
+        wrong 'seek x soon' "'soon' is not one of: beginning"
+        wrong 'seek x/y 1' "'y' is not a partition number"
         wrong 'mode both' 'neither group nor single'
         wrong 'autocommit maybe' 'neither on nor off'
         wrong 'help bogus' "no command 'bogus'"
@@ -181,7 +181,7 @@ END
         says 'Cannot send'
         run_timeout bash -c "tr '\\0' x </dev/zero | drmqctl shell"
         expect 1
-        says 'Line 1 is longer than a message may be'
+        says 'Line 1 exceeds the maximum message size'
 }
 
 @test "nobody there: 5; stdin is closed: 1; who reads has gone: 0" {
@@ -212,7 +212,7 @@ END
         script "subscribe $topic in $group" 'autocommit off' 'poll 5' 'ack 1 3' "nack $topic/0 0 10ms" 'ack 7'
         expect 1
         prints "$(seq 5)"
-        says 'No message of offset 7 is held'
+        says 'No held message has offset 7'
         wait_until has_left "$group" '4 0'
         script "subscribe $topic in $group" 'autocommit off' 'poll 4' ack
         expect 0

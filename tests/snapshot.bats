@@ -114,7 +114,7 @@ nothing_left() {
         seq 50000 | drmq-send -b "unix:$dir/socket" "$topic"
         run_timeout drmq-snapshot create --dir "$dir/data" --to a
         expect 1
-        says 'A node runs in'
+        says 'A running node is using'
         [ ! -e a ]
         [ ! -e a.partial ]
 
@@ -137,7 +137,7 @@ nothing_left() {
 
         run_timeout drmq-snapshot create --dir "$dir/nothing" --to b
         expect 1
-        says 'not a node'
+        says 'not a DRMQ data directory'
         [ ! -e "$dir/nothing" ]
         run_timeout drmq-snapshot create --dir "$dir/data"
         expect 2
@@ -204,7 +204,7 @@ nothing_left() {
         echo precious >a
         run_timeout drmq-snapshot create --to a
         expect 1
-        says 'there already'
+        says 'already exists'
         [ "$(cat a)" = precious ]
         [ -z "$(drmq-snapshot list)" ]
 
@@ -239,7 +239,7 @@ nothing_left() {
         echo precious >d.partial/file
         run_timeout drmq-snapshot restore b --data-dir d
         expect 1
-        says 'in the way'
+        says 'already exists and cannot be reused'
         [ "$(ls d.partial)" = file ]
 }
 
@@ -257,7 +257,7 @@ nothing_left() {
         # What was begun for another user does not take its place.
         run_timeout drmq-snapshot restore a --data-dir other
         expect 1
-        says 'in the way'
+        says 'already exists and cannot be reused'
 }
 
 @test "what is damaged anywhere is refused by all, and says where" {
@@ -353,12 +353,12 @@ nothing_left() {
         printf '\xff\xfe\xfd' | dd of="$first" bs=1 seek=100000 conv=notrunc status=none
         run_timeout drmq-snapshot create --dir "$dir/data" --to a
         expect 1
-        says 'shard-1/00000000000000000001.log is damaged at byte'
+        says 'shard-1/00000000000000000001.log is corrupt at byte'
         says 'cannot be restored'
         drmq-snapshot inspect a >/dev/null
         run_timeout drmq-snapshot verify a
         expect 1
-        says 'shard-1/00000000000000000001.log is damaged at byte'
+        says 'shard-1/00000000000000000001.log is corrupt at byte'
         run_timeout drmq-snapshot restore a --data-dir r
         expect 1
         [ ! -e r ]
@@ -398,7 +398,7 @@ nothing_left() {
         rm "$(find "$dir/data/shard-1" -name '*.log' | sort | head -n 1)"
         run_timeout drmq-snapshot create --dir "$dir/data" --to c
         expect 1
-        says 'a file is missing before it'
+        says 'but should begin with entry [0-9]+: a segment file is missing'
         start_drmqd_as short "${options[@]}"
         run_timeout drmq-snapshot -b "unix:$dir/socket" create --to d
         expect 1
@@ -517,7 +517,7 @@ nothing_left() {
         kill -STOP "$node"
         exec 5<&-
         wait_until is_gone
-        grep -q 'Interrupted; the node deletes snapshot .* by itself' err
+        grep -q 'Interrupted; the node will delete snapshot .* automatically' err
 
         for verb in list 'delete mine' create; do
                 # shellcheck disable=SC2086

@@ -151,7 +151,7 @@ instance_units() {
         manage -- --port=0 --node-id 1 --peers 2:127.0.0.1:1
         tell start
         wait_said '.notify == ["READY=1"]'
-        wait_said '.notify[0] // "" | startswith("STATUS=Waits for other nodes")'
+        wait_said '.notify[0] // "" | startswith("STATUS=Waiting for other nodes")'
         tell signal 15
         wait_said '.exited == 0'
 }
@@ -235,8 +235,8 @@ instance_units() {
         echo message | drmq-send "$topic"
         kill $pid
         wait $pid
-        grep -q "Listening on unix:$socket, as it was passed" "$dir/log"
-        grep -q "Listening on 127.0.0.1:$port, as it was passed" "$dir/log"
+        grep -q "Listening on unix:$socket (passed by the service manager)" "$dir/log"
+        grep -q "Listening on 127.0.0.1:$port (passed by the service manager)" "$dir/log"
         [ "$(grep -c 'drmqd: Listening' "$dir/log")" = 2 ]
         [ -S "$socket" ] # it belongs to who made it
 }
@@ -250,7 +250,7 @@ instance_units() {
         echo 2 | drmq-send -b "unix:$dir/other.sock" "$topic"
         kill $pid
         wait $pid
-        grep -q "Listening on unix:$socket, as it was passed" "$dir/log"
+        grep -q "Listening on unix:$socket (passed by the service manager)" "$dir/log"
         grep -qx "drmqd: Listening on unix:$dir/other.sock" "$dir/log"
         grep -qE 'Listening on 127.0.0.1:[1-9][0-9]*$' "$dir/log"
         [ ! -e "$dir/other.sock" ]
@@ -265,7 +265,7 @@ instance_units() {
         echo 1 | drmq-send "$topic"
         kill $pid
         wait $pid
-        grep -q 'Descriptor 3 (strange) was passed and is closed: it is not a stream socket that listens' "$dir/log"
+        grep -q 'Closing passed file descriptor 3 (strange): it is not a listening stream socket' "$dir/log"
 }
 
 # As a manager starts drmqd, with /dev/null as the only descriptor: passed COUNT NAMES OPTION...
@@ -277,7 +277,7 @@ passed() {
 @test "descriptors that are said to be passed, and are not, are not confused with the daemon's own" {
         for n in 2 3 6; do
                 run --separate-stderr -71 passed $n "a$(printf ':a%.0s' $(seq 2 $n))" --node "$topic" --data-dir "$data" --port 0
-                [ "$stderr" = "drmqd: Cannot take the sockets that were passed: Bad file descriptor" ]
+                [ "$stderr" = "drmqd: Cannot use the sockets passed by the service manager: Bad file descriptor" ]
         done
 }
 
@@ -286,10 +286,10 @@ passed() {
                 : >"$dir/log" # what the one before said
                 passed 1 "$name" --node "$topic" --data-dir "$data" --listen "unix:$socket" --port 0 2>"$dir/log" &
                 pid=$!
-                wait_until grep -q 'serves 0 topics' "$dir/log"
+                wait_until grep -q 'is serving 0 topics' "$dir/log"
                 kill $pid
                 wait $pid
-                grep -q 'Descriptor 3 (drmqd-tcp-.* was passed and is closed: it is no socket' "$dir/log"
+                grep -q 'Closing passed file descriptor 3 (drmqd-tcp-.*: it is not a socket' "$dir/log"
         done
 }
 
@@ -304,7 +304,7 @@ passed() {
                 [ "$(daemon_address)" = "$address" ]
                 echo "$signal" | drmq-send -b "$address" "$topic"
         done
-        [ "$(grep -c "Listening on $address as before" "$managed/stderr")" = 2 ]
+        [ "$(grep -c "Listening on $address (kept from the previous run)" "$managed/stderr")" = 2 ]
         said '.killed == 9 and .stored == 1'
 }
 
@@ -328,7 +328,7 @@ passed() {
         wait $tcp
         wait $unix
         grep -q . "$dir/tcp"
-        grep -q "Listening on unix:$socket, as it was passed" "$managed/stderr"
+        grep -q "Listening on unix:$socket (passed by the service manager)" "$managed/stderr"
         run compgen -G "$managed/drmq/*.sock"
         [ "$status" -eq 1 ]
 }
@@ -360,7 +360,7 @@ passed() {
         said ".notify == [\"FDSTORE=1\", \"FDNAME=drmqd-tcp-0.0.0.0-${address##*:}\"]"
         drmqctl -b "$address" status
         restart 15
-        grep -q "Listening on 0.0.0.0:${address##*:} as before" "$managed/stderr"
+        grep -q "Listening on 0.0.0.0:${address##*:} (kept from the previous run)" "$managed/stderr"
         said '.exited == 0 and .stored == 1' 2
 }
 
@@ -379,10 +379,10 @@ passed() {
         NOTIFY_SOCKET=$dir/notify WATCHDOG_USEC=100000 drmqd --node "$topic" --data-dir "$data" --listen "unix:$socket" --port 0 \
                 2>"$dir/log" 3>&- &
         pid=$!
-        wait_until grep -q 'serves 0 topics' "$dir/log"
+        wait_until grep -q 'is serving 0 topics' "$dir/log"
         echo 1 | drmq-send "$topic" --timeout 20s
         kill -HUP $pid
-        wait_until grep -q 'read anew' "$dir/log"
+        wait_until grep -q 'Configuration reloaded' "$dir/log"
         kill $pid
         wait $pid
         kill $full
@@ -394,7 +394,7 @@ passed() {
         manage --journal -- --listen "unix:$socket" --port 0
         tell start
         wait_said '.notify == ["READY=1"]'
-        journal STARTED ".DRMQ_NODE == \"$topic\" and .PRIORITY == \"6\" and .SYSLOG_IDENTIFIER == \"drmqd\" and (.MESSAGE | startswith(\"Node $topic serves 0 topics\"))"
+        journal STARTED ".DRMQ_NODE == \"$topic\" and .PRIORITY == \"6\" and .SYSLOG_IDENTIFIER == \"drmqd\" and (.MESSAGE | startswith(\"Node $topic is serving 0 topics\"))"
         for shard in 0 1; do
                 journal LEADER_ELECTED ".DRMQ_SHARD == \"$shard\" and .DRMQ_TERM == \"2\" and .PRIORITY == \"5\" and .MESSAGE == \"Node 1 leads shard $shard in term 2\""
         done
@@ -406,7 +406,7 @@ passed() {
         wait_journal TOPIC_DELETED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was deleted\""
         tell signal 15
         wait_said '.exited == 0'
-        journal STOPPING ".DRMQ_NODE == \"$topic\" and .MESSAGE == \"Node $topic stops\""
+        journal STOPPING ".DRMQ_NODE == \"$topic\" and .MESSAGE == \"Node $topic is stopping\""
         # Nothing on stderr, and the node in every entry.
         [ ! -s "$managed/stderr" ]
         jq -e -s '[.[] | select(.journal)] | length > 8 and all(.journal.DRMQ_NODE != null and .journal.MESSAGE != null)' "$managed/said"
@@ -425,7 +425,7 @@ passed() {
         wait_said '.notify == ["READY=1"]'
         seq -f "$topic-%g" 15 | drmqctl topics create -
         wait_journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic-10\""
-        wait_journal TOPIC_CREATED '.MESSAGE == "The same happened to 5 more topics by one request" and .DRMQ_TOPIC == null'
+        wait_journal TOPIC_CREATED '.MESSAGE == "The same request applied this change to 5 more topics" and .DRMQ_TOPIC == null'
         run journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic-11\""
         [ "$status" -eq 1 ]
 }

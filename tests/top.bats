@@ -104,18 +104,18 @@ is_about() { # N RATE
         drmqctl topics create "$topic-a" "$topic-b"
         seq 5 | drmq-send "$topic-a"
         seq 5 | drmq-send "$topic-b"
-        on_terminal 'see State: healthy' 'see NODE +ADDRESS' 'see SHARD +NODE' 'see TOPIC +IN/S' 'see q quits' \
+        on_terminal 'see State: healthy' 'see NODE +ADDRESS' 'see SHARD +NODE' 'see TOPIC +IN/S' 'see q: quit' \
                 'see TOPIC +IN/S' "see $topic-a +0 " 'type s' 'see TOPIC +IN/S' 'type q' 'end 0'
-        on_terminal 'see q quits' 'type \x03' 'end 0'
-        on_terminal 'see q quits' 'type \x1c' 'see TOPIC +IN/S' 'type q' 'end 0'
-        on_terminal 'see q quits' 'signal TERM' 'end 0'
+        on_terminal 'see q: quit' 'type \x03' 'end 0'
+        on_terminal 'see q: quit' 'type \x1c' 'see TOPIC +IN/S' 'type q' 'end 0'
+        on_terminal 'see q: quit' 'signal TERM' 'end 0'
 }
 
 @test "live: the terminal is as it was, after q and while it is stopped" {
         PS1='$ ' timeout 60 "$BATS_TEST_DIRNAME/lib/terminal.pl" bash --norc -i <<'END'
                 see \$ $
                 type drmqctl top\r
-                see q quits
+                see q: quit
                 type \x1a
                 see Stopped
                 see \$ $
@@ -123,7 +123,7 @@ is_about() { # N RATE
                 see \n1\n
                 see \$ $
                 type fg\r
-                see q quits
+                see q: quit
                 type q
                 see \$ $
                 type stty -a | grep -c ' icanon'\r
