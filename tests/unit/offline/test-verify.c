@@ -206,7 +206,8 @@ TEST(a_log_begins_where_its_newest_checkpoint_says) {
         sample_checkpoint(sim_disk_io(disk), SAMPLE_SHARD, 1, n.state);
         ASSERT_OK(sample_verify(sim_disk_io(disk), SAMPLE_NODE, &found));
         ASSERT_EQ(found.n_damaged, 1u);
-        ASSERT_STREQ(found.last, SAMPLE_SHARD "@0: entries 1..8, partition 0: a file is missing");
+        ASSERT_STREQ(found.last,
+                     SAMPLE_SHARD "@0: entries 1..8, partition 0: a segment file is missing");
 
         n.state->log_start_index = SAMPLE_CLOSED;
         sample_checkpoint(sim_disk_io(disk), SAMPLE_SHARD, 1, n.state);

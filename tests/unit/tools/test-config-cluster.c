@@ -154,8 +154,8 @@ TEST(what_this_version_cannot_follow_is_told_and_ignored) {
         set(&f, "limits.idle", "10s");
         ASSERT_EQ(follow(&f), 1);
         ASSERT_EQ(f.notes.n_errors, 0);
-        expect_warning(&f, "later.key to \"1\"");
-        expect_warning(&f, "log.segment_size to \"1M\"");
+        expect_warning(&f, "later.key=\"1\"");
+        expect_warning(&f, "log.segment_size=\"1M\"");
         expect_warning(&f, "\"a later word\" is malformed for log.max_age");
         expect(&f.config, "log.segment_size", "64M", "default");
         expect(&f.config, "log.max_age", "off", "default");
