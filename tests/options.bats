@@ -41,7 +41,7 @@ each_tool() {
                         expect 0
                         silent
                         [[ $output = "Usage: $tool "* ]]
-                        ! grep -E '^.{81,}' <<<"$output"
+                        [ -z "$(grep -E '^.{81,}' <<<"$output")" ]
                 done
         done
 }

@@ -26,7 +26,7 @@
  *
  * Readers that hold files of before go on reading them.
  *
- * All of it blocks: for start-up and for jobs. Source: lib/README.md, "Catching up"; thesis, 5.3.
+ * All of it blocks: for start-up and for jobs. Source: drmq-log(5), RECOVERY; thesis, 5.3.
  */
 
 #include "base/macro.h"

@@ -42,7 +42,7 @@
  * A file that was closed last (a crash between its footer and the next header) gets its successor
  * here.
  *
- * Source: lib/README.md, "Recovery" and "Truncation"; tests/FAULTS.md.
+ * Source: drmq-log(5), RECOVERY; tests/FAULTS.md.
  */
 
 #include "base/macro.h"

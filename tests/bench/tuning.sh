@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# What drmq.conf(5), TUNING, says: the samples against the defaults, and keys one at a time, on one disk and in turns. Each
+# What docs/performance.md says: the samples against the defaults, and keys one at a time, on one disk and in turns. Each
 # node is measured with one message at a time (median and p99 until it is acknowledged), with four senders at a time, with
 # one reader of what they sent, and for how long it needs to start after a kill. -n is shared by the four senders.
 # $VARIANTS, names with blanks between them, asks for some of them only; "batch" is for drmq-send's --batch.

@@ -39,7 +39,8 @@ struct request;
 /* How many bytes of a new connection decide its protocol. */
 #define CONN_MAGIC_BYTES 4u
 
-/* A wire protocol. It reads conn.in, creates requests (request.h), and writes to conn.out. */
+/* A wire protocol. It reads conn.in, creates requests (request.h), and writes to conn.out. It sets
+ * conn.is_greeted after its handshake; until then an idle connection is closed. */
 struct conn_protocol {
         /* Whether a connection that starts with these bytes speaks the protocol. NULL: any does. */
         bool (*matches)(const uint8_t p[static CONN_MAGIC_BYTES]);
