@@ -10,5 +10,5 @@ load ../lib/drmq
                 { tail -n 30 "$BATS_TEST_TMPDIR/out" && false; }
         grep -q 'kill -9 [0-9]' "$BATS_TEST_TMPDIR/out"
         [ "$(grep -c "$(seq 1000000 | sha256sum)" "$BATS_TEST_TMPDIR/out")" -eq 2 ]
-        tail -n 1 "$BATS_TEST_TMPDIR/out" | grep -q 'Nothing was lost, doubled or out of order'
+        tail -n 1 "$BATS_TEST_TMPDIR/out" | grep -q 'No message was lost, duplicated or reordered'
 }

@@ -7,13 +7,13 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-n=${1:?says how many nodes}
+n=${1:?usage: run-cluster.sh NODES}
 export PATH=${DRMQ_BUILD:-$PWD/build}/bin:$PATH
 run=build/run/cluster
 messages=1000000
 
 [[ $n =~ ^[3-9]$ ]] || {
-        echo "NODES is 3 to 9" >&2
+        echo "NODES must be between 3 and 9" >&2
         exit 2
 }
 rm -rf "$run"
@@ -65,7 +65,7 @@ until_() {
         shift
 
         until "$@" >/dev/null 2>&1; do
-                [ "$SECONDS" -lt "$deadline" ] || fail "In vain: $*"
+                [ "$SECONDS" -lt "$deadline" ] || fail "Timed out waiting for: $*"
                 read -r -t 0.1 _ <>"$run/pause" || true
         done
 }
@@ -84,7 +84,7 @@ for ((i = 0; i < n; i++)); do
 done
 export DRMQ_BROKERS=$brokers
 
-echo "$n nodes are born, data in $run:"
+echo "Starting $n nodes with their data in $run."
 for ((i = 1; i <= n; i++)); do
         start "$i"
 done
@@ -99,13 +99,13 @@ show "seq $messages | drmq-send numbers -b $brokers"
 seq "$messages" | drmq-send numbers --rate 200000 --timeout 60s &
 sender=$!
 until_ 30 drmqctl offsets numbers
-timeout 60 drmq-recv numbers -n $((messages / 3)) >/dev/null || fail "Too little arrives"
-echo "Node $leader leads what they are written to: kill -9 ${pids[leader]}"
+timeout 60 drmq-recv numbers -n $((messages / 3)) >/dev/null || fail "The messages did not arrive in time"
+echo "Killing the leader, node $leader: kill -9 ${pids[leader]}"
 kill -KILL "${pids[leader]}"
 wait "${pids[leader]}" 2>/dev/null || true
-wait "$sender" || fail "drmq-send has failed"
+wait "$sender" || fail "drmq-send failed"
 sender=
-echo "drmq-send has ended with 0: all $messages are on a majority of disks."
+echo "drmq-send exited with 0: all $messages messages are on a majority of the disks."
 show drmqctl status
 drmqctl status --timeout 5s || true
 
@@ -119,7 +119,7 @@ for ((i = 1; i <= n; i++)); do
 done
 
 echo
-echo "Node $leader is started again, with the same command, and follows:"
+echo "Restarting node $leader with the same command. It rejoins as a follower."
 start "$leader"
 until_ 30 is_healthy
 show drmqctl shards
@@ -127,4 +127,4 @@ drmqctl shards
 have=$(drmq-recv numbers -e -b "localhost:${ports[leader - 1]}" | sha256sum)
 [ "$have" = "$want" ] || fail "Not what was acknowledged: node $leader does not have each number once, in order"
 echo
-echo "Nothing was lost, doubled or out of order: each of $n nodes has every number once."
+echo "No message was lost, duplicated or reordered: each of the $n nodes has every number once."

@@ -27,7 +27,7 @@ stop() {
         pid=$(running_pid) || return 0
         kill "$pid"
         timeout 60 tail -s 0.1 --pid="$pid" -f /dev/null || {
-                echo "Node $pid does not stop; see $run/drmqd.log" >&2
+                echo "The node (pid $pid) did not stop; see $run/drmqd.log" >&2
                 exit 1
         }
         rm -f "$run/drmqd.pid"
@@ -57,30 +57,30 @@ echo "$pid" >"$run/drmqd.pid"
 deadline=$((SECONDS + 30))
 until "$bin/drmqctl" status --timeout 1s >/dev/null 2>&1; do
         if [ ! -e "/proc/$pid" ] || [ "$SECONDS" -ge "$deadline" ]; then
-                echo "The node does not come up. Its log, $run/drmqd.log:" >&2
+                echo "The node did not start. Its log is $run/drmqd.log:" >&2
                 cat "$run/drmqd.log" >&2
                 exit 1
         fi
 done
 
 n=$(grep -c '' "$file")
-echo "A node runs (pid $pid), data in $run/data, on unix:$socket and 127.0.0.1:$port."
+echo "A node is running on 127.0.0.1:$port and unix:$socket (pid $pid). Its data is in $run/data."
 echo
 echo "\$ drmq-send demo < $file"
 "$bin/drmq-send" demo <"$file"
 echo "\$ drmq-recv demo --from -$n -e | diff - $file"
 "$bin/drmq-recv" demo --from "-$n" -e | diff - "$file"
-echo "The same $n lines came back, from a log that was synced before drmq-send returned."
+echo "The same $n lines came back. They were synced to disk before drmq-send exited."
 echo
 "$bin/drmqctl" status
 
 cat <<TXT
 
-Go on by hand:
+Try it yourself:
     export PATH="\$PWD/${bin#"$PWD"/}:\$PATH" DRMQ_BROKERS=127.0.0.1:$port
     seq 1000000 | drmq-send numbers --progress
     drmq-recv numbers -e | sha256sum
     drmqctl topics list
 
-make run starts it anew with the same data, make stop stops it.
+"make stop" stops the node. "make run" restarts it with the same data.
 TXT
