@@ -293,12 +293,16 @@ struct wanted {
 
 static int is_wanted(const drmq_message *m, void *userdata) {
         struct wanted *w = userdata;
-        uint64_t partition, offset;
+        uint64_t partition, offset, last;
 
         if (!header_number(m, DEAD_HEADER_PARTITION, &partition) || partition != w->partition)
                 return 0;
         w->n++;
-        return header_number(m, DEAD_HEADER_OFFSET, &offset) && offset == w->offset;
+        if (!header_number(m, DEAD_HEADER_OFFSET, &offset))
+                return 0;
+        if (!header_number(m, DEAD_HEADER_LAST_OFFSET, &last))
+                last = offset;
+        return w->offset >= offset && w->offset <= last;
 }
 
 int dead_letters_find(drmq_client *c,
@@ -475,6 +479,7 @@ struct redrive {
         size_t n_names_allocated;
         usec_t begun_usec;
         uint64_t n_sent;
+        uint64_t n_kept; /* undecodable batches */
         struct progress progress;
 };
 
@@ -483,8 +488,9 @@ static bool says_how_it_died(const char *name, size_t n) {
                memcmp(name, DEAD_HEADER_PREFIX, strlen(DEAD_HEADER_PREFIX)) == 0;
 }
 
-/* Its headers, but for those that say how it died. */
-static int copy_headers(struct redrive *d, const drmq_message *m, struct drmq_outgoing *out) {
+/* Its headers, but for those that say how it died, unless @is_kept. */
+static int
+copy_headers(struct redrive *d, const drmq_message *m, bool is_kept, struct drmq_outgoing *out) {
         size_t n_bytes = 0, n_name, n_value;
         const void *value;
         const char *name;
@@ -498,7 +504,7 @@ static int copy_headers(struct redrive *d, const drmq_message *m, struct drmq_ou
 
         at = d->names;
         for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++) {
-                if (says_how_it_died(name, n_name))
+                if (!is_kept && says_how_it_died(name, n_name))
                         continue;
                 d->headers[out->n_headers++] = (struct drmq_header){
                         .name = memcpy(at, name, n_name),
@@ -512,21 +518,25 @@ static int copy_headers(struct redrive *d, const drmq_message *m, struct drmq_ou
         return 0;
 }
 
-/* Both are in one entry: the copy, and that it was made. */
+/* Both are in one entry: the copy, and that it was made. An undecodable batch is not a message that a worker
+ * could process. It is copied to the end of the dead-letter topic instead, where it stays visible. */
 static int send_back(struct redrive *d, const drmq_message *m, const struct drmq_lease *lease) {
+        _cleanup_(mem_freep) char *why = header_text(m, DEAD_HEADER_WHY);
+        const bool is_kept = why && streq(why, DEAD_WHY_UNDECODABLE);
         struct drmq_outgoing out = {
-                .topic = d->letters->topic,
+                .topic = is_kept ? d->letters->name : d->letters->topic,
                 .partition = drmq_message_partition(m),
                 .timestamp_ms = drmq_message_timestamp_ms(m),
         };
         uint64_t partition;
         int r;
 
-        if (header_number(m, DEAD_HEADER_PARTITION, &partition) && partition < UINT32_MAX)
+        if (!is_kept && header_number(m, DEAD_HEADER_PARTITION, &partition) &&
+            partition < UINT32_MAX)
                 out.partition = (uint32_t) partition;
         out.key = drmq_message_key(m, &out.key_size);
         out.value = drmq_message_value(m, &out.value_size);
-        r = copy_headers(d, m, &out);
+        r = copy_headers(d, m, is_kept, &out);
         if (r < 0)
                 return log_oom();
         r = drmq_member_ack_with(d->member, lease, &out, 1);
@@ -540,8 +550,9 @@ static int send_back(struct redrive *d, const drmq_message *m, const struct drmq
                                                "Cannot send offset %" PRIu64 " of %s back to %s",
                                                drmq_message_offset(m),
                                                d->letters->name,
-                                               d->letters->topic);
-        d->n_sent++;
+                                               out.topic);
+        d->n_kept += is_kept;
+        d->n_sent += !is_kept;
         progress_update(&d->progress,
                         &(struct progress_state){ .n = d->n_sent, .done = d->n_sent });
         return 0;
@@ -728,7 +739,15 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
         mem_free(d.names);
         if (r < 0)
                 return r;
-        if (interrupt_count() == 0)
+        if (d.n_kept > 0)
+                log_warning("%" PRIu64
+                            " undecodable %s cannot be redriven. Get the raw bytes with: "
+                            "drmqctl dlq show %s %s --json",
+                            d.n_kept,
+                            d.n_kept == 1 ? "batch" : "batches",
+                            t.group,
+                            t.topic);
+        if (interrupt_count() == 0 && d.n_kept == 0)
                 return EXIT_DONE;
         log_error("%" PRIu64 " messages were redriven; the rest remain in the "
                   "dead-letter topic",

@@ -11,11 +11,16 @@
 #define DEAD_HEADER_PREFIX "drmq-dead-"
 
 /* Text. They do not count against the limit of a message. */
-#define DEAD_HEADER_WHY "drmq-dead-why" /* "failed", "rejected" */
+#define DEAD_HEADER_WHY "drmq-dead-why" /* "failed", "rejected", DEAD_WHY_UNDECODABLE */
 #define DEAD_HEADER_GROUP "drmq-dead-group"
 #define DEAD_HEADER_TOPIC "drmq-dead-topic"
 #define DEAD_HEADER_PARTITION "drmq-dead-partition"
 #define DEAD_HEADER_OFFSET "drmq-dead-offset"
+#define DEAD_HEADER_LAST_OFFSET "drmq-dead-last-offset" /* only with DEAD_WHY_UNDECODABLE */
 #define DEAD_HEADER_DELIVERIES "drmq-dead-deliveries"
 #define DEAD_HEADER_FAILURES "drmq-dead-failures"
 #define DEAD_HEADER_TIME "drmq-dead-time-ms"
+
+/* The value is a raw batch that cannot be decoded. The letter stands for all messages from DEAD_HEADER_OFFSET
+ * to DEAD_HEADER_LAST_OFFSET. */
+#define DEAD_WHY_UNDECODABLE "undecodable"

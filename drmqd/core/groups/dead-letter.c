@@ -5,6 +5,8 @@
  *  I2  Only what is damaged on every replica is given up, and counted as lost.
  *  I3  A batch is unpacked once, by a job, for all messages of it that are dying in a row: it may be
  *      large, and the loop has other things to do.
+ *  I4  An intact batch that cannot be decoded becomes a dead letter with its raw bytes. One letter covers
+ *      all offsets of the batch that are dying in a row.
  */
 #include "drmqd/core/groups/dead-letter.h"
 
@@ -24,7 +26,7 @@
 /* Where something is in the way (no topic yet, a full disk) it is tried again after this. */
 #define RETRY_USEC (100 * USEC_PER_MSEC)
 #define CALL_USEC (5 * USEC_PER_SEC)
-#define HEADERS_MAX 8u
+#define HEADERS_MAX 9u
 /* Of those that it had: nobody sends so many, and a letter is made at once. */
 #define KEPT_HEADERS_MAX 10000u
 /* A message may be as long as a batch that is unpacked; what is added has room beside it. */
@@ -41,6 +43,8 @@ struct dead_letters {
         uint64_t group_id;
         uint32_t n_resets;
         uint64_t offset;
+        uint64_t last_offset; /* that the letter covers: the same as offset, unless is_raw */
+        bool is_raw;          /* I4 */
         struct io_job job;
         /* What was read last, and goes on being read (I3). The job's as long as it runs. */
         struct log_read *read; /* NULL: nothing */
@@ -251,7 +255,9 @@ static void letter_fill(struct letter *l,
         const struct topic_partition *source =
                 state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
         const struct waiting *w = group_waiting(g, d->offset);
-        const char *why = w->n_failures >= g->settings.tries ? "failed" : "rejected";
+        const char *why = d->is_raw                            ? DEAD_WHY_UNDECODABLE
+                          : w->n_failures >= g->settings.tries ? "failed"
+                                                               : "rejected";
         struct header_iterator it;
 
         header_iterator_init(&it, record);
@@ -262,7 +268,10 @@ static void letter_fill(struct letter *l,
         letter_add(l, DEAD_HEADER_GROUP, g->name, strlen(g->name));
         letter_add(l, DEAD_HEADER_TOPIC, source->topic->name, strlen(source->topic->name));
         letter_add_number(l, DEAD_HEADER_PARTITION, source->number);
-        letter_add_number(l, DEAD_HEADER_OFFSET, d->offset);
+        letter_add_number(l, DEAD_HEADER_OFFSET, (uint64_t) record->offset);
+        if (d->is_raw)
+                letter_add_number(
+                        l, DEAD_HEADER_LAST_OFFSET, (uint64_t) batch_last_offset(&d->view));
         letter_add_number(l, DEAD_HEADER_DELIVERIES, w->n_deliveries);
         letter_add_number(l, DEAD_HEADER_FAILURES, w->n_failures);
         letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) shard_append_time_ms(d->shard));
@@ -302,18 +311,34 @@ static int pack_letter(const struct dead_letters *d,
         return r;
 }
 
+/* I4. Return: as pack_letter(). */
+static int make_raw_letter(struct dead_letters *d, const struct group *g, struct slice *ret) {
+        const struct record record = {
+                .offset = MAX(d->view.base_offset, (int64_t) d->next_offset),
+                .timestamp_ms = shard_append_time_ms(d->shard),
+                .value = d->view.data,
+                .value_size = d->view.size,
+        };
+
+        d->is_raw = true;
+        d->last_offset =
+                MIN(group_waiting(g, d->offset)->last, (uint64_t) batch_last_offset(&d->view));
+        return pack_letter(d, g, &record, ret);
+}
+
 /* What was read, as a batch of its own. Return: as pack_letter(). */
 static int make_letter(struct dead_letters *d, const struct group *g, struct slice *ret) {
         struct record record;
+        int r = -EBADMSG;
 
-        while (batch_iterator_next(&d->records, &record) > 0) {
+        while (d->is_unpacked && (r = batch_iterator_next(&d->records, &record)) > 0) {
                 d->next_offset = (uint64_t) record.offset + 1;
                 if ((uint64_t) record.offset >= d->offset)
                         return (uint64_t) record.offset == d->offset
                                        ? pack_letter(d, g, &record, ret)
                                        : -EBADMSG;
         }
-        return -EBADMSG;
+        return r < 0 ? make_raw_letter(d, g, ret) : -EBADMSG;
 }
 
 /* ---- Reading ---- */
@@ -323,7 +348,8 @@ static bool has_message(const struct dead_letters *d, uint64_t partition_id) {
                d->offset <= (uint64_t) batch_last_offset(&d->view);
 }
 
-/* Return: 0 the batch is unpacked; -ENOMEM; -EBADMSG it is not to be read, or not there. */
+/* Return: 0 the batch was read, and is_unpacked says whether it could be decompressed; -ENOMEM; -EBADMSG it is
+ * not to be read, or not there. */
 static int read_job_run(struct io_job *job) {
         struct dead_letters *d = CONTAINER_OF(job, struct dead_letters, job);
         const struct log_read_slice *slices;
@@ -334,12 +360,14 @@ static int read_job_run(struct io_job *job) {
         if (r <= 0)
                 return r == -ENOMEM ? r : -EBADMSG;
         slices = log_read_slices(d->read, &n);
-        if (n == 0 || batch_view_init(slices->batch.data, slices->batch.size, &d->view) < 0)
+        if (n == 0 || batch_view_init(slices->batch.data, slices->batch.size, &d->view) < 0 ||
+            d->offset < (uint64_t) d->view.base_offset ||
+            d->offset > (uint64_t) batch_last_offset(&d->view))
                 return -EBADMSG;
         r = batch_iterator_init(
                 &d->records, &d->view, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
         d->is_unpacked = r >= 0;
-        return r < 0 && r != -ENOMEM ? -EBADMSG : r;
+        return r == -ENOMEM ? r : 0;
 }
 
 /* ---- Both in one entry ---- */
@@ -363,7 +391,7 @@ static struct group_settle outcome(const struct dead_letters *d, enum group_outc
                 .group_id = d->group_id,
                 .n_resets = d->n_resets,
                 .first = d->offset,
-                .last = d->offset,
+                .last = d->last_offset,
         };
 }
 
@@ -464,6 +492,8 @@ void dead_letters_go_on(struct dead_letters *d) {
         d->group_id = g->id;
         d->n_resets = g->n_resets;
         d->offset = offsets_next_gap(&g->done, MAX(w->first, g->first_offset));
+        d->last_offset = d->offset;
+        d->is_raw = false;
         if (find_target(d, g) == 0) {
                 try_again(d);
                 return;
