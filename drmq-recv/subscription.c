@@ -24,6 +24,8 @@
 
 struct subscribed {
         struct map_node by_name;
+        struct list in_started;
+        bool is_named; /* on the command line, not matched by a pattern */
         char name[];
 };
 
@@ -60,6 +62,7 @@ void subscription_init(struct subscription *s,
 
         *s = (struct subscription){ .config = config, .client = c, .member = m };
         map_init(&s->by_name, compare);
+        list_init(&s->started);
 }
 
 static bool has_patterns(const struct subscription *s) {
@@ -70,18 +73,21 @@ static bool has_patterns(const struct subscription *s) {
 }
 
 bool subscription_goes_on(struct subscription *s) {
-        if (!has_patterns(s))
-                return false;
-        subscription_done(s); /* nobody says which it was: -EEXIST tells the others */
-        s->due_usec = 0;
-        return true;
+        /* The next look finds out which topic it was. Looking at once would list all topics for each
+         * deleted one. */
+        s->is_stale = s->is_stale || has_patterns(s);
+        return s->is_stale;
+}
+
+static void forget(struct subscription *s, struct subscribed *t) {
+        map_remove(&s->by_name, &t->by_name);
+        list_remove(&t->in_started);
+        mem_free(t);
 }
 
 void subscription_done(struct subscription *s) {
-        MAP_FOREACH(&s->by_name, n) {
-                map_remove(&s->by_name, n);
-                mem_free(CONTAINER_OF(n, struct subscribed, by_name));
-        }
+        MAP_FOREACH(&s->by_name, n)
+                forget(s, CONTAINER_OF(n, struct subscribed, by_name));
 }
 
 /* Returns @r. A signal that ended a call is no failure. */
@@ -91,15 +97,18 @@ static int failed(const struct subscription *s, int r, const char *what, const c
         return connect_error(s->client, r, "Cannot %s %s", what, name);
 }
 
-static int remember(struct subscription *s, const char *name) {
+/* Returns the new entry, or NULL if there is no memory. */
+static struct subscribed *remember(struct subscription *s, const char *name) {
         size_t n = strlen(name) + 1;
         struct subscribed *t;
 
         t = mem_alloc0(sizeof(*t) + n);
         if (!t)
-                return log_oom();
+                return NULL;
         memcpy(t->name, name, n);
-        return map_insert(&s->by_name, t->name, &t->by_name, NULL);
+        list_init(&t->in_started);
+        (void) map_insert(&s->by_name, t->name, &t->by_name, NULL); /* the callers have checked */
+        return t;
 }
 
 /* On the shards of @source, partition by partition. */
@@ -204,10 +213,12 @@ static int prepare_target(struct subscription *s, const char *source) {
         return r < 0 ? r : 1;
 }
 
-/* Return: 1 done; 0 there is no such topic; negative errno, logged. */
-static int subscribe(struct subscription *s, const char *name) {
+/* Starts a subscription, which finish_started() completes. Return: 1 started, or subscribed already; 0 there
+ * is no such topic; negative errno, logged. */
+static int subscribe(struct subscription *s, const char *name, bool is_named) {
         /* What comes later is new as a whole. */
         bool is_new = s->has_looked && s->config->from != DRMQ_FROM_TIME;
+        struct subscribed *t;
         int r;
 
         if (s->config->to) {
@@ -226,17 +237,20 @@ static int subscribe(struct subscription *s, const char *name) {
                                 name,
                                 info->n_partitions);
         }
-        r = drmq_member_subscribe(s->member,
-                                  name,
-                                  is_new ? DRMQ_FROM_BEGINNING : s->config->from,
-                                  is_new ? 0 : s->config->from_value);
-        if (r == -ENOENT)
-                return 0;
+        r = drmq_member_subscribe_start(s->member,
+                                        name,
+                                        is_new ? DRMQ_FROM_BEGINNING : s->config->from,
+                                        is_new ? 0 : s->config->from_value);
         if (r < 0 && r != -EEXIST)
                 return failed(s, r, "receive from", name);
 
-        r = remember(s, name);
-        return r < 0 ? r : 1;
+        t = remember(s, name);
+        if (!t)
+                return log_oom();
+        t->is_named = is_named;
+        if (r != -EEXIST)
+                list_append(&s->started, &t->in_started);
+        return 1;
 }
 
 /* What is still to come is not looked for as long as a call may take: what is subscribed to goes on.
@@ -268,18 +282,12 @@ static int subscribe_late(struct subscription *s, const char *name) {
                 return 0;
         if (r < 0)
                 return failed(s, r, "look up topic", name);
-        r = subscribe(s, name);
+        r = subscribe(s, name, /* is_named= */ true);
         return put_off(s, r) ? 0 : r;
 }
 
-static int look_for_name(struct subscription *s, const char *name) {
-        int r;
-
-        if (map_find(&s->by_name, name))
-                return 0;
-        r = s->has_looked ? subscribe_late(s, name) : subscribe(s, name);
-        if (r != 0)
-                return r < 0 ? r : 0;
+/* A named topic could not be subscribed to, because it does not exist or the cluster did not respond. */
+static int on_missing(struct subscription *s, const char *name) {
         if (!s->config->waits)
                 return log_error_errno(-ENOENT, "Topic %s does not exist", name);
         if (!s->has_looked)
@@ -288,12 +296,46 @@ static int look_for_name(struct subscription *s, const char *name) {
         return 0;
 }
 
-static bool is_wanted(const struct subscription *s, const char *name) {
+static int look_for_name(struct subscription *s, const char *name) {
+        int r;
+
+        if (map_find(&s->by_name, name))
+                return 0;
+        r = s->has_looked ? subscribe_late(s, name) : subscribe(s, name, /* is_named= */ true);
+        return r == 0 ? on_missing(s, name) : MIN(r, 0);
+}
+
+/* Waits for the subscriptions that this look has started. They proceed in parallel, so they share round
+ * trips, log writes and timeouts. Return: 0; negative errno, logged. */
+static int finish_started(struct subscription *s) {
+        struct subscribed *t;
+
+        while ((t = list_pop(&s->started, struct subscribed, in_started))) {
+                int r = drmq_member_subscribe_finish(s->member, t->name);
+
+                if (r >= 0)
+                        continue;
+                if (r != -ENOENT)
+                        (void) failed(s, r, "receive from", t->name);
+                if (r == -EBUSY && !t->is_named)
+                        continue; /* remembered, so that it is reported only once */
+                if (r == -ENOENT || put_off(s, r))
+                        r = t->is_named ? on_missing(s, t->name) : 0;
+                forget(s, t);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
+static bool is_wanted(const struct subscription *s,
+                      const char *const *patterns,
+                      size_t n_patterns,
+                      const char *name) {
         if (map_find(&s->by_name, name) || (s->config->to && streq(name, s->config->to)))
                 return false;
-        for (size_t i = 0; i < s->config->n_topics; i++)
-                if (topic_is_pattern(s->config->topics[i]) &&
-                    topic_matches(s->config->topics[i], name))
+        for (size_t i = 0; i < n_patterns; i++)
+                if (topic_matches(patterns[i], name))
                         return true;
         return false;
 }
@@ -305,15 +347,20 @@ static char *new_names(const struct subscription *s,
                        size_t n,
                        size_t *ret_n) {
 
+        _cleanup_(mem_freep) const char **patterns = new (const char *, s->config->n_topics);
         char *names = NULL;
-        size_t n_allocated = 0, n_bytes = 0;
+        size_t n_allocated = 0, n_bytes = 0, n_patterns = 0;
 
-        if (!grow(names, n_allocated, 1))
+        if (!patterns || !grow(names, n_allocated, 1))
                 return NULL;
+        for (size_t i = 0; i < s->config->n_topics; i++)
+                if (topic_is_pattern(s->config->topics[i]))
+                        patterns[n_patterns++] = s->config->topics[i];
         for (size_t i = 0; i < n; i++) {
                 size_t k = strlen(topics[i].name) + 1;
 
-                if (strcmp(topics[i].name, s->stuck) <= 0 || !is_wanted(s, topics[i].name))
+                if (strcmp(topics[i].name, s->stuck) <= 0 ||
+                    !is_wanted(s, patterns, n_patterns, topics[i].name))
                         continue;
                 if (!grow(names, n_allocated, n_bytes + k)) {
                         mem_free(names);
@@ -348,15 +395,15 @@ static int look_for_patterns(struct subscription *s) {
                 return log_oom();
 
         for (const char *name = names; name < names + n; name += strlen(name) + 1) {
-                r = subscribe(s, name);
+                r = subscribe(s, name, /* is_named= */ false);
                 if (put_off(s, r)) { /* the next look goes on behind it, as with names */
                         (void) snprintf(s->stuck, sizeof(s->stuck), "%s", name);
                         return 0;
                 }
-                if (r < 0 && r != -EBUSY && r != -EXDEV)
+                if (r < 0 && r != -EXDEV)
                         return r;
-                if (r < 0 && remember(s, name) < 0) /* which was said; the others go on */
-                        return -ENOMEM;
+                if (r < 0 && !remember(s, name)) /* which was said; the others go on */
+                        return log_oom();
         }
         s->stuck[0] = '\0';
         return 0;
@@ -379,6 +426,9 @@ int subscription_look(struct subscription *s) {
 
         s->due_usec = has_patterns(s) ? 0 : USEC_INFINITY;
         s->was_put_off = false;
+        if (s->is_stale)
+                subscription_done(s); /* -EEXIST identifies the topics that are still subscribed */
+        s->is_stale = false;
         /* What is received waits for one that gets no answer, not for each of them: the next look goes on
          * behind it. */
         for (size_t i = 0; i < n && !s->was_put_off; i++) {
@@ -387,6 +437,9 @@ int subscription_look(struct subscription *s) {
                         return r;
                 s->next = (s->next + 1) % n;
         }
+        r = finish_started(s);
+        if (r < 0)
+                return r;
 
         if (!s->has_looked && has_patterns(s) && s->by_name.n_nodes == 0) {
                 if (!s->config->waits)

@@ -7,6 +7,7 @@
  * matches.
  */
 
+#include "base/list.h"
 #include "base/map.h"
 #include "base/parse.h"
 #include "base/time.h"
@@ -26,10 +27,12 @@ struct subscription {
         const struct subscription_config *config;
         drmq_client *client;
         drmq_member *member;
-        struct map by_name; /* what was subscribed, or cannot be */
-        usec_t due_usec;    /* to look again; USEC_INFINITY: there is nothing to look for */
-        usec_t list_usec;   /* what the last list of topics took */
+        struct map by_name;  /* what was subscribed, or cannot be */
+        struct list started; /* the entries of by_name whose subscription is in progress */
+        usec_t due_usec;     /* to look again; USEC_INFINITY: there is nothing to look for */
+        usec_t list_usec;    /* what the last list of topics took */
         bool has_looked;
+        bool is_stale;    /* a topic in by_name was deleted */
         bool was_put_off; /* the last look got no answer */
         size_t next;      /* topic that the next look begins with; n_topics: the patterns */
         /* Of what they match, the one that got no answer: the next look goes on behind it. Empty: none. */

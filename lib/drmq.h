@@ -460,6 +460,14 @@ int drmq_member_set_ready_callback(drmq_member *m, drmq_ready_callback callback,
  * subscribed; -ENAMETOOLONG the dead-letter topic's name would be too long.
  */
 int drmq_member_subscribe(drmq_member *m, const char *topic, enum drmq_from from, int64_t value);
+/* drmq_member_subscribe() in two steps, for many topics: start them all, then finish each one that started.
+ * Starting does not wait, and fails with -EINVAL, -EEXIST or -ENOMEM. Finishing waits, also on a non-blocking
+ * client, and returns the topic's result. */
+int drmq_member_subscribe_start(drmq_member *m,
+                                const char *topic,
+                                enum drmq_from from,
+                                int64_t value);
+int drmq_member_subscribe_finish(drmq_member *m, const char *topic);
 /* Gives back what of it was not settled; messages that were handed out stay until the next poll. -ENOENT
  * not subscribed. */
 int drmq_member_unsubscribe(drmq_member *m, const char *topic);

@@ -265,7 +265,7 @@ static int member_begin(drmq_member *m) {
 }
 
 _public_ int
-drmq_member_subscribe(drmq_member *m, const char *topic, enum drmq_from from, int64_t value) {
+drmq_member_subscribe_start(drmq_member *m, const char *topic, enum drmq_from from, int64_t value) {
         int r;
 
         assert_return(m, -EINVAL);
@@ -278,13 +278,22 @@ drmq_member_subscribe(drmq_member *m, const char *topic, enum drmq_from from, in
         if (r < 0)
                 return r;
         r = sharer_subscribe(m->sharer, topic, (enum consumer_from) from, value);
-        if (r < 0)
-                return member_fail(m, r);
+        return r < 0 ? member_fail(m, r) : 0;
+}
 
-        if (m->client->is_nonblocking) {
-                sharer_subscription_tell(m->sharer, topic);
-                return 0;
+_public_ int drmq_member_subscribe_finish(drmq_member *m, const char *topic) {
+        int r;
+
+        assert_return(m, -EINVAL);
+        assert_return(topic, -EINVAL);
+
+        if (!m->sharer) {
+                client_say(m->client, "topic \"%.249s\" is not subscribed to", topic);
+                return -ENOENT;
         }
+        r = client_check_idle(m->client);
+        if (r < 0)
+                return r;
         /* What it asks for has deadlines. */
         while ((r = sharer_subscription_result(m->sharer, topic)) == -EINPROGRESS) {
                 r = client_run(m->client, USEC_INFINITY);
@@ -294,6 +303,18 @@ drmq_member_subscribe(drmq_member *m, const char *topic, enum drmq_from from, in
                 }
         }
         return r < 0 ? member_fail(m, r) : 0;
+}
+
+_public_ int
+drmq_member_subscribe(drmq_member *m, const char *topic, enum drmq_from from, int64_t value) {
+        int r = drmq_member_subscribe_start(m, topic, from, value);
+
+        if (r < 0)
+                return r;
+        if (!m->client->is_nonblocking)
+                return drmq_member_subscribe_finish(m, topic);
+        sharer_subscription_tell(m->sharer, topic);
+        return 0;
 }
 
 _public_ int drmq_member_unsubscribe(drmq_member *m, const char *topic) {

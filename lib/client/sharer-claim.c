@@ -26,6 +26,7 @@ void claim_free(struct claim *c) {
         claim_drop_shares(c);
         if (c->state == CLAIM_FAILED && c->is_told)
                 s->n_failed--;
+        s->n_awaited -= c->is_awaited;
         if (!list_is_empty(&c->link))
                 map_remove(&s->topics, &c->by_topic);
         list_remove(&c->link);
@@ -63,6 +64,8 @@ static void claim_fail(struct claim *c, int error, const char *text) {
         c->error = error;
         c->is_told = c->is_told || c->was_ready;
         s->n_failed += c->is_told;
+        list_remove(&c->link); /* sharer_take() searches for failed claims from the front */
+        list_prepend(&s->claims, &c->link);
 }
 
 /* What was asked for later partitions, or for a late topic, has failed, and is asked again in a while; at
@@ -148,7 +151,7 @@ static void claim_join(struct claim *c) {
         claim_wait(c, c->was_ready ? CONSUMER_METADATA_USEC : c->sharer->config.timeout_usec);
         LIST_FOREACH(&c->sharer->seats, t, struct seat, link)
                 if (t->needs_join)
-                        seat_join(t);
+                        seat_join_new(t);
 }
 
 void claim_on_joined(struct claim *c, int error, const char *text) {
@@ -475,6 +478,8 @@ int claim_new(struct sharer *s, const char *topic, enum consumer_from from, int6
         c->sharer = s;
         c->from = from;
         c->value = value;
+        c->is_awaited = true;
+        s->n_awaited++;
         list_init(&c->shares);
         list_init(&c->in_paused);
         call_init(&c->call, on_claim_call, c);

@@ -384,7 +384,10 @@ void seat_fetch(struct seat *t) {
         if (!t->is_joined || t->is_leaving || s->is_stopped || t->n_fetches >= SHARER_FETCHES_MAX ||
             heap_node_is_linked(&t->retry_timer.node))
                 return;
-        t->is_held = s->buffered_bytes >= s->config.buffer_bytes;
+        /* Subscriptions in progress share one more fetch when they are done. If the first few took a fetch each,
+         * the others would have to wait until one of those long polls ends. */
+        t->is_held = s->buffered_bytes >= s->config.buffer_bytes ||
+                     (s->n_awaited > 0 && t->n_fetches > 0);
         if (t->is_held)
                 return;
         LIST_FOREACH(&t->shares, sh, struct share, of_seat)

@@ -73,6 +73,7 @@ struct share {
         struct map_node by_id;
         struct list of_claim, of_seat;
         struct list in_ready;
+        struct list in_unjoined; /* seat->unjoined, until is_joined is set */
         struct claim *claim;
         struct seat *seat;
         uint32_t number;
@@ -102,10 +103,13 @@ struct seat {
         struct sharer *sharer;
         uint64_t shard;
         struct list shares;
+        struct list unjoined; /* the shares that have never joined */
         uint32_t window;
         struct call call; /* JOIN, then LEAVE */
         bool is_joined;
-        bool needs_join; /* after the one that is under way */
+        bool needs_join;      /* after the one that is under way */
+        bool needs_full_join; /* the next JOIN names all shares, not only the unjoined ones */
+        bool is_full_join;    /* the last JOIN did */
         bool is_leaving, has_left;
         struct session *session; /* I1 */
         uint64_t connection;
@@ -141,9 +145,10 @@ struct claim {
         enum claim_state state;
         bool was_ready; /* what comes now are later partitions */
         bool has_begun; /* the group was there before: what it does not have yet are later partitions, too */
-        bool is_late; /* was not there: it is waited for, whatever becomes of single calls */
-        bool is_sure; /* of its partitions: roster_is_sure() */
-        bool is_told; /* its result was asked for, and was not an error */
+        bool is_late;    /* was not there: it is waited for, whatever becomes of single calls */
+        bool is_sure;    /* of its partitions: roster_is_sure() */
+        bool is_told;    /* its result was asked for, and was not an error */
+        bool is_awaited; /* the caller has yet to collect the result of subscribing */
         struct list in_paused; /* sharer->paused */
         size_t n_paused;       /* partitions on which the group is */
         char *why_paused;      /* as of the last one that was; NULL: of none */
@@ -194,7 +199,8 @@ struct sharer {
         bool has_released;
         int error; /* to be told */
         char error_text[CALL_TEXT_MAX];
-        size_t n_failed; /* claims whose failure is to be told by sharer_take() */
+        size_t n_awaited; /* claims with is_awaited */
+        size_t n_failed;  /* claims whose failure is to be told by sharer_take() */
         char text[CALL_TEXT_MAX];
 };
 
@@ -249,6 +255,9 @@ struct seat *seat_get(struct sharer *s, uint64_t shard);
 void seat_free(struct seat *t);
 /* Joins (anew), with all its shares. */
 void seat_join(struct seat *t);
+/* Like seat_join(), but names only the shares that have never joined, unless a full JOIN is due anyway. The
+ * node logs an operation for each partition of a JOIN. */
+void seat_join_new(struct seat *t);
 /* Its connection is gone, or its leader is another one. Not from within a request's on_done() that
  * tells of a broken connection, where @is_broken: then those that are under way end by themselves. */
 void seat_lose(struct seat *t, bool is_broken);

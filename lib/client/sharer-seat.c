@@ -50,7 +50,7 @@ static void on_retry(struct io_timer *timer, void *userdata) {
         if (list_is_empty(&t->shares))
                 seat_join_without(t);
         else if (!t->is_joined || t->needs_join)
-                seat_join(t);
+                seat_join_new(t);
         seat_push(t, /* is_all= */ false);
         seat_fetch(t);
         if (t->is_leaving)
@@ -159,9 +159,14 @@ static int seat_joined(const struct seat *t, const struct claim *c, uint64_t **r
         ids = new (uint64_t, t->sharer->shares.n_nodes + 1);
         if (!ids)
                 return -ENOMEM;
-        LIST_FOREACH((struct list *) &t->shares, sh, struct share, of_seat)
-                if (sh->is_joined && (!c || sh->claim == c))
-                        ids[n++] = sh->id;
+        if (c) {
+                LIST_FOREACH((struct list *) &c->shares, sh, struct share, of_claim)
+                        if (sh->is_joined && sh->seat == t)
+                                ids[n++] = sh->id;
+        } else
+                LIST_FOREACH((struct list *) &t->shares, sh, struct share, of_seat)
+                        if (sh->is_joined)
+                                ids[n++] = sh->id;
         *ret = ids;
         return (int) n;
 }
@@ -264,7 +269,33 @@ void seat_say_goodbye(struct seat *t, const struct claim *c) {
 
 /* ---- Joining ---- */
 
-static void seat_pack_join(const struct seat *t,
+/* Counts the share if it may join, and names it in @partitions unless that is NULL. */
+static void
+share_name_in_join(const struct share *sh, Drmq__Proto__GroupJoinPartition *partitions, size_t *n) {
+        if (!share_may_join(sh))
+                return;
+        if (partitions) {
+                drmq__proto__group_join_partition__init(&partitions[*n]);
+                partitions[*n].partition_id = sh->id;
+                partitions[*n].offset = sh->first_offset;
+        }
+        (*n)++;
+}
+
+/* Returns the number of partitions in the next JOIN, and stores them in @partitions unless that is NULL. */
+static size_t seat_name_in_join(struct seat *t, Drmq__Proto__GroupJoinPartition *partitions) {
+        size_t n = 0;
+
+        if (t->needs_full_join) {
+                LIST_FOREACH(&t->shares, sh, struct share, of_seat)
+                        share_name_in_join(sh, partitions, &n);
+        } else
+                LIST_FOREACH(&t->unjoined, sh, struct share, in_unjoined)
+                        share_name_in_join(sh, partitions, &n);
+        return n;
+}
+
+static void seat_pack_join(struct seat *t,
                            Drmq__Proto__GroupJoinRequest *m,
                            Drmq__Proto__GroupSettings *settings,
                            Drmq__Proto__GroupJoinPartition *partitions,
@@ -283,32 +314,32 @@ static void seat_pack_join(const struct seat *t,
         m->window = t->window;
         m->settings = settings;
         m->partition = pointers;
-        LIST_FOREACH((struct list *) &t->shares, sh, struct share, of_seat)
-                if (share_may_join(sh)) {
-                        Drmq__Proto__GroupJoinPartition *p = &partitions[m->n_partition];
-
-                        drmq__proto__group_join_partition__init(p);
-                        p->partition_id = sh->id;
-                        p->offset = sh->first_offset;
-                        pointers[m->n_partition++] = p;
-                }
+        m->n_partition = seat_name_in_join(t, partitions);
+        for (size_t i = 0; i < m->n_partition; i++)
+                pointers[i] = &partitions[i];
 }
 
 void seat_join(struct seat *t) {
+        t->needs_full_join = true;
+        seat_join_new(t);
+}
+
+void seat_join_new(struct seat *t) {
         Drmq__Proto__GroupJoinRequest m;
         Drmq__Proto__GroupSettings settings;
         _cleanup_(mem_freep) Drmq__Proto__GroupJoinPartition *partitions = NULL;
         _cleanup_(mem_freep) Drmq__Proto__GroupJoinPartition **pointers = NULL;
-        size_t n = 0;
+        size_t n;
 
         t->needs_join = true;
         if (call_is_pending(&t->call) || t->has_left)
                 return;
 
-        LIST_FOREACH(&t->shares, sh, struct share, of_seat)
-                n += share_may_join(sh);
+        if (!t->is_joined)
+                t->needs_full_join = true;
+        n = seat_name_in_join(t, /* partitions= */ NULL);
         if (n == 0) {
-                if (!list_is_empty(&t->settlings))
+                if (t->needs_full_join && !list_is_empty(&t->settlings))
                         seat_retry_later(t);
                 return;
         }
@@ -323,7 +354,8 @@ void seat_join(struct seat *t) {
                                &m,
                                &drmq__proto__group_join_response__descriptor,
                                USEC_INFINITY) >= 0) {
-                        t->needs_join = false;
+                        t->is_full_join = t->needs_full_join;
+                        t->needs_join = t->needs_full_join = false;
                         return;
                 }
         }
@@ -338,6 +370,7 @@ static void share_on_joined(struct share *sh, const Drmq__Proto__GroupJoined *p)
         if (code == DRMQ_ERROR_UNKNOWN_PARTITION || drmq_error_is_retriable(code)) {
                 seat_retry_later(sh->seat);
                 sh->seat->needs_join = true;
+                sh->seat->needs_full_join = sh->seat->needs_full_join || sh->is_joined;
                 if (code == DRMQ_ERROR_UNKNOWN_PARTITION) /* was the topic deleted? */
                         /* Last: without memory it fails, and its partitions are gone. */
                         claim_ask_metadata(sh->claim, ROSTER_SHARD_METADATA);
@@ -356,6 +389,7 @@ static void share_on_joined(struct share *sh, const Drmq__Proto__GroupJoined *p)
         sh->group_id = p->group_id;
         sh->n_resets = p->n_resets;
         sh->is_joined = true;
+        list_remove(&sh->in_unjoined);
         sh->first_offset = sh->anew_offset;
         share_on_pause(sh, p->why_paused);
         if (p->lease_ms > 0)
@@ -366,11 +400,15 @@ static void share_on_joined(struct share *sh, const Drmq__Proto__GroupJoined *p)
 static void seat_on_joined(struct seat *t, const Drmq__Proto__GroupJoinResponse *m) {
         struct sharer *s = t->sharer;
         uint64_t connection = session_n_connections(t->call.session);
+        const bool has_moved = t->session != t->call.session || t->connection != connection;
 
-        if (t->is_joined && (t->session != t->call.session || t->connection != connection)) {
+        if (t->is_joined && has_moved) {
                 seat_drop_fetches(t);
                 seat_return_settlings(t);
         }
+        /* The partitions that the JOIN did not name are still bound to the old connection. */
+        if (!t->is_full_join && (has_moved || !t->is_joined))
+                t->needs_join = t->needs_full_join = true;
         t->session = t->call.session; /* I1 */
         t->connection = connection;
         t->is_joined = true;
@@ -405,6 +443,7 @@ static void seat_on_refused(struct seat *t, int r, const char *text) {
                 sharer_fail(s, r, "group \"%s\": %s", s->group, text);
         if (!list_is_empty(&t->shares)) {
                 t->needs_join = true;
+                t->needs_full_join = t->needs_full_join || t->is_full_join;
                 seat_retry_later(t);
         }
 }
@@ -431,7 +470,7 @@ static void on_seat_call(
         /* Others may have waited for that: share_may_join(). */
         LIST_FOREACH(&t->sharer->seats, other, struct seat, link)
                 if (other->needs_join && !heap_node_is_linked(&other->retry_timer.node))
-                        seat_join(other);
+                        seat_join_new(other);
         seat_push(t, /* is_all= */ false);
         seat_fetch(t);
         if (t->is_leaving)
@@ -482,6 +521,7 @@ struct seat *seat_get(struct sharer *s, uint64_t shard) {
         t->window = s->is_stopped ? 0 : s->config.window ?: SHARER_WINDOW_MIN;
         t->is_leaving = t->has_left = s->is_leaving; /* too late */
         list_init(&t->shares);
+        list_init(&t->unjoined);
         list_init(&t->fetches);
         list_init(&t->settlings);
         call_init(&t->call, on_seat_call, t);

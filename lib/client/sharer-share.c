@@ -48,6 +48,7 @@ int share_new(struct claim *c, const Drmq__Proto__Partition *p, struct share **r
         holdings_init(&sh->holdings);
         list_append(&c->shares, &sh->of_claim);
         list_append(&sh->seat->shares, &sh->of_seat);
+        list_append(&sh->seat->unjoined, &sh->in_unjoined);
         *ret = sh;
         return 0;
 }
@@ -109,6 +110,7 @@ void share_free(struct share *sh) {
         map_remove(&s->shares, &sh->by_id);
         list_remove(&sh->of_claim);
         list_remove(&sh->of_seat);
+        list_remove(&sh->in_unjoined);
         mem_free(sh);
 }
 

@@ -200,6 +200,21 @@ int sharer_subscribe(struct sharer *s, const char *topic, enum consumer_from fro
         return claim_new(s, topic, from, value);
 }
 
+static void sharer_fetch_held(struct sharer *s) {
+        LIST_FOREACH(&s->seats, t, struct seat, link)
+                if (t->is_held)
+                        seat_fetch(t);
+}
+
+static void claim_end_await(struct claim *c) {
+        struct sharer *s = c->sharer;
+
+        s->n_awaited -= c->is_awaited;
+        c->is_awaited = false;
+        if (s->n_awaited == 0)
+                sharer_fetch_held(s);
+}
+
 int sharer_subscription_result(struct sharer *s, const char *topic) {
         struct claim *c = claim_find(s, topic);
         int r;
@@ -208,22 +223,26 @@ int sharer_subscription_result(struct sharer *s, const char *topic) {
                 sharer_say(s, "topic \"%.249s\" is not subscribed to", topic);
                 return -ENOENT;
         }
+        if (c->state == CLAIM_WAITING)
+                c->is_told = true;
+        if (c->state != CLAIM_FAILED && !c->was_ready && !c->is_told)
+                return -EINPROGRESS;
+
+        claim_end_await(c);
         if (c->state == CLAIM_FAILED) {
                 sharer_say(s, "%s", c->text);
                 r = c->error;
                 claim_free(c);
                 return r;
         }
-        if (c->was_ready)
-                return 1;
-        if (c->state == CLAIM_WAITING)
-                c->is_told = true;
-        return c->is_told ? 0 : -EINPROGRESS;
+        return c->was_ready;
 }
 
 void sharer_subscription_tell(struct sharer *s, const char *topic) {
         struct claim *c = claim_find(s, topic);
 
+        if (c)
+                claim_end_await(c);
         if (c && !c->is_told) {
                 c->is_told = true;
                 s->n_failed += c->state == CLAIM_FAILED;
@@ -352,9 +371,7 @@ int sharer_take(struct sharer *s, size_t n_max) {
                 }
         }
 
-        LIST_FOREACH(&s->seats, t, struct seat, link)
-                if (t->is_held)
-                        seat_fetch(t);
+        sharer_fetch_held(s);
         if (s->n_messages > 0)
                 return (int) MIN(s->n_messages, (size_t) INT32_MAX);
         if (s->n_failed > 0 && !list_is_empty(&s->ready))

@@ -17,7 +17,7 @@ while [[ ${1:-} == -* ]]; do
         shift 2
 done
 names=("$@")
-[ ${#names[@]} -gt 0 ] || names=(throughput latency crowd syncs idle restart topics tuning volume snapshot
+[ ${#names[@]} -gt 0 ] || names=(throughput latency crowd syncs idle restart topics pattern tuning volume snapshot
         cluster quorum wide delivery start failover cut slow-peers catch-up behind steady sim groups)
 
 printf '%-58s %12s %12s %-7s %6s\n' figure asked measured '' ratio

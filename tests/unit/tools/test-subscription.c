@@ -23,8 +23,9 @@ static struct cluster {
         int result;        /* of asking for a topic, or for all */
         usec_t takes_usec; /* whole seconds */
         usec_t timeout_usec;
-        const char *there; /* the one topic that there is */
-        const char *stuck; /* what the names begin with whose shard has no leader */
+        usec_t deadline_usec; /* of the subscriptions in progress */
+        const char *there;    /* the one topic that there is */
+        const char *stuck;    /* what the names begin with whose shard has no leader */
         unsigned n_asked;
 } cluster;
 
@@ -99,13 +100,23 @@ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t 
         return ask();
 }
 
-int drmq_member_subscribe(drmq_member *m, const char *topic, enum drmq_from from, int64_t value) {
+int drmq_member_subscribe_start(drmq_member *m,
+                                const char *topic,
+                                enum drmq_from from,
+                                int64_t value) {
         (void) m;
+        (void) topic;
         (void) from;
         (void) value;
+        cluster.deadline_usec = passed_usec + cluster.timeout_usec;
+        return 0;
+}
+
+int drmq_member_subscribe_finish(drmq_member *m, const char *topic) {
+        (void) m;
         if (!is_stuck(topic))
                 return is_there(topic) ? 0 : -ENOENT;
-        passed_usec += cluster.timeout_usec;
+        passed_usec = MAX(passed_usec, cluster.deadline_usec);
         return -EAGAIN;
 }
 
@@ -158,9 +169,13 @@ TEST(a_list_that_takes_longer_than_a_look_may_is_waited_for) {
                 look_again(&s, 5 * USEC_PER_SEC);
         ASSERT_EQ(s.by_name.n_nodes, 1);
 
-        /* Nothing is received until there is one. */
+        /* A deleted topic causes no extra listing, and the others stay subscribed. */
+        cluster.n_asked = 0;
         ASSERT_TRUE(subscription_goes_on(&s));
-        look_again(&s, 0);
+        ASSERT_OK(subscription_look(&s));
+        ASSERT_EQ(cluster.n_asked, 0);
+        ASSERT_EQ(s.by_name.n_nodes, 1);
+        look_again(&s, 5 * USEC_PER_SEC);
         ASSERT_EQ(s.by_name.n_nodes, 1);
         subscription_done(&s);
 }
