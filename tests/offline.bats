@@ -599,3 +599,15 @@ serve() {
         says 'stop its daemon first'
         stop_drmqd "own-$BATS_TEST_NUMBER"
 }
+
+@test "accept-loss: nothing is accepted if the report cannot be written" {
+        make_node 10 KILL
+        pos=$(drmqctl log dump data --groups --shard 0 | awk '$2 == "group" { split($5, i, "-"); if (i[2] >= i[1]) p = $3 } END { print p }')
+        spoil data/shard-0/00000000000000000001.log $((pos + 64 + 24)) 16
+        run_timeout sh -c 'drmqctl log accept-loss data --yes >/dev/full'
+        expect 1
+        says 'Cannot write to stdout: No space left on device; nothing was changed'
+        run_timeout drmqctl log accept-loss data --yes
+        expect 0
+        says 'The loss is accepted'
+}
