@@ -138,6 +138,8 @@ help:
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
+	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
+	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
 	@echo 'make check-long           the crash tests, the simulator and the fuzzers at full volume'
 	@echo 'make check-threads        the library in several threads, under the thread sanitizer'
 	@echo 'make check-valgrind       the unit tests under valgrind'
@@ -154,7 +156,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format stop install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -321,6 +323,16 @@ release: deps-more
 	$(quiet)tests/upgrade/build-release.sh $(RELEASE) build/release
 check-upgrade: all release
 	$(call run_tests,$(sort $(wildcard tests/upgrade/*.bats)),DRMQ_RELEASE='$(abspath build/release)')
+
+# Each suite runs in its own container; see tests/systemd/README.md.
+DRMQ_INSTALL ?= deb
+from_build := $(filter make,$(DRMQ_INSTALL))
+systemd_suites := $(filter-out $(if $(from_build),%/packages.bats),$(sort $(wildcard tests/systemd/*.bats)))
+.PHONY: check-systemd deps-systemd
+deps-systemd: deps-check
+	@tests/lib/deps.sh systemd
+check-systemd: deps-systemd $(if $(from_build),all,deb)
+	$(call run_tests,$(systemd_suites),DRMQ_INSTALL='$(DRMQ_INSTALL)')
 
 # CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
 check-long: deps-more all

@@ -21,6 +21,7 @@ read -ra wrapper <<<"${DRMQ_TEST_WRAPPER:-}"
 
 case $name in
 *.bats)
+        [[ $test != *tests/systemd/* ]] || exec tests/systemd/container.sh bats --tap "tests/systemd/$name" </dev/null
         exec bats --tap "$test"
         ;;
 *.sh)
