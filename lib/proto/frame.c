@@ -117,9 +117,10 @@ void frame_reader_done(struct frame_reader *r) {
 }
 
 size_t frame_reader_wanted_bytes(const struct frame_reader *r) {
-        return r->plain_bytes == 0 && r->end - r->begin >= sizeof(le32_t)
-                       ? le32_load(r->buf->data + r->begin)
-                       : 0;
+        if (r->plain_bytes > 0 || r->end - r->begin < sizeof(le32_t))
+                return 0;
+        return r->length_of ? r->length_of(r->buf->data + r->begin)
+                            : le32_load(r->buf->data + r->begin);
 }
 
 size_t frame_reader_held_bytes(const struct frame_reader *r) {
@@ -307,6 +308,31 @@ int frame_reader_next(struct frame_reader *r, struct frame *ret) {
         if (rest > n_header + n_table)
                 ret->body = slice_of(r->buf, p + n_header + n_table, rest - n_header - n_table);
 
+        reader_advance(r, length);
+        return 1;
+}
+
+void frame_reader_set_framing(struct frame_reader *r,
+                              size_t (*length_of)(const uint8_t p[static 4])) {
+        r->length_of = length_of;
+        r->plain_bytes = 0;
+}
+
+int frame_reader_next_message(struct frame_reader *r, struct slice *ret) {
+        const size_t n_unread = r->end - r->begin, length = frame_reader_wanted_bytes(r);
+
+        assert(r->length_of);
+
+        if (n_unread < sizeof(le32_t))
+                return 0;
+        if (length > r->max_bytes)
+                return -EMSGSIZE;
+        if (length < sizeof(le32_t))
+                return -EPROTO;
+        if (n_unread < length)
+                return 0;
+
+        *ret = slice_of(r->buf, r->buf->data + r->begin, length);
         reader_advance(r, length);
         return 1;
 }

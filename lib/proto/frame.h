@@ -136,6 +136,8 @@ struct frame_reader {
         size_t plain_bytes; /* what comes next is no frame: for frame_reader_take() */
         size_t max_bytes;   /* longest frame that is let in */
         size_t chunk_bytes; /* size of a fresh buffer */
+        size_t (*length_of)(
+                const uint8_t p[static 4]); /* frame_reader_set_framing(); NULL: frames */
 };
 
 void frame_reader_init(struct frame_reader *r, size_t max_bytes, size_t chunk_bytes);
@@ -157,6 +159,13 @@ void frame_reader_skip(struct frame_reader *r, size_t n);
 /* Return: 1 a frame (frame_done() it); 0 not whole yet; -EPROTO breaks the rules; -EMSGSIZE over
  * max_bytes; -EBADMSG its checksum is wrong; -ENOMEM. After an error the connection is closed. */
 int frame_reader_next(struct frame_reader *r, struct frame *ret);
+/* From now on the input consists of the messages of another protocol. @length_of decodes the first
+ * four bytes of one into its total length. Buffers and budgets then treat them like frames. */
+void frame_reader_set_framing(struct frame_reader *r,
+                              size_t (*length_of)(const uint8_t p[static 4]));
+/* Takes one such message, including its length. @ret shares the receive buffer; slice_done() it.
+ * Return: 1; 0 it is incomplete; -EMSGSIZE over max_bytes; -EPROTO shorter than four bytes. */
+int frame_reader_next_message(struct frame_reader *r, struct slice *ret);
 /* Memory of the buffer at hand: what the bytes that are not a whole frame yet hold, and what waits
  * for more. 0 after frame_reader_trim() of a reader without unread bytes. */
 size_t frame_reader_held_bytes(const struct frame_reader *r);

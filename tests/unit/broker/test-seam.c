@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests the request seam (conn/request.h) with a second protocol. A client of that protocol sends
- * "TOY!" to produce the batches that the test has prepared, and receives "ok" or "no". */
+/* Tests the request seam (conn/request.h) with a second protocol. Its request is a big-endian length
+ * followed by a body that contains batches, and its response is "ok" or "no". */
 
 #include "base/alloc.h"
 #include "drmqd/core/front/dispatch.h"
@@ -11,6 +11,7 @@
 
 #define N_BATCHES 2u
 #define GAP_BYTES 13u
+#define REQUEST_BYTES (UINT32_C(1) << 20)
 
 static struct toy {
         struct broker_fixture fixture;
@@ -21,9 +22,9 @@ static struct toy {
         Drmq__Proto__ProduceRequest message;
         struct produce_slice rows[N_BATCHES];
         uint32_t offsets[N_BATCHES];
-        struct buf *received;
+        uint8_t bytes[REQUEST_BYTES];
 
-        unsigned n_refs_in_flight; /* of the receive buffer, right after the dispatch */
+        unsigned n_refs_added; /* to the receive buffer, by the dispatch */
         unsigned n_freed;
         enum drmq_error error;
         struct produce_result results[N_BATCHES];
@@ -64,24 +65,36 @@ static void toy_on_free(struct request *r) {
 }
 
 static bool toy_matches(const uint8_t p[static CONN_MAGIC_BYTES]) {
-        return memcmp(p, "TOY!", CONN_MAGIC_BYTES) == 0;
+        return p[0] == 0;
+}
+
+static size_t toy_length(const uint8_t p[static 4]) {
+        return (size_t) p[0] << 24 | (size_t) p[1] << 16 | (size_t) p[2] << 8 | p[3];
 }
 
 static int toy_next(struct conn *c) {
-        uint8_t magic[CONN_MAGIC_BYTES];
         struct byte_writer w;
+        struct slice received;
         struct request *r;
         struct frame f;
+        unsigned n_refs;
+        int k;
 
-        if (frame_reader_take(&c->in, magic, sizeof(magic)) == 0)
-                return 0;
+        if (!c->is_greeted) {
+                frame_reader_set_framing(&c->in, toy_length);
+                c->is_greeted = true;
+        }
+        k = frame_reader_next_message(&c->in, &received);
+        if (k <= 0)
+                return k;
+        ASSERT_TRUE(received.buf == c->in.buf);
 
         byte_writer_init(&w, 0);
         ASSERT_OK(message_pack(&toy.message, &w));
         f = (struct frame){
                 .header = copy_of(w.data, w.size),
                 .table = copy_of(toy.rows, sizeof(toy.rows)),
-                .body = slice_of(toy.received, toy.received->data, toy.received->capacity),
+                .body = received,
         };
         byte_writer_done(&w);
 
@@ -91,8 +104,9 @@ static int toy_next(struct conn *c) {
         r->batch_offsets = new (uint32_t, N_BATCHES);
         ASSERT_NOT_NULL(r->batch_offsets);
         memcpy(r->batch_offsets, toy.offsets, sizeof(toy.offsets));
+        n_refs = c->in.buf->n_refs;
         request_dispatch(r);
-        toy.n_refs_in_flight = toy.received->n_refs;
+        toy.n_refs_added = c->in.buf->n_refs - n_refs;
         return 1;
 }
 
@@ -105,22 +119,22 @@ static void toy_begin(void) {
         static const struct conn_protocol *const protocols[] = { &protocol, &native_protocol };
         size_t pos;
 
-        toy = (struct toy){ .message = DRMQ__PROTO__PRODUCE_REQUEST__INIT };
+        memset(&toy, 0, sizeof(toy));
+        drmq__proto__produce_request__init(&toy.message);
         broker_fixture_init(&toy.fixture, 1);
         broker_fixture_start(&toy.fixture);
         toy.fixture.broker->protocols = protocols;
         broker_client_connect(&toy.native, &toy.fixture);
         toy.partition_id = broker_client_topic(&toy.native, "t", N_BATCHES);
 
-        toy.received = buf_new(4096);
-        ASSERT_NOT_NULL(toy.received);
-        memset(toy.received->data, 0xee, toy.received->capacity);
-        pos = toy.received->capacity;
+        memset(toy.bytes, 0xee, sizeof(toy.bytes));
+        memcpy(toy.bytes, (uint8_t[]){ 0, REQUEST_BYTES >> 16, 0, 0 }, 4);
+        pos = sizeof(toy.bytes);
         for (unsigned i = 0; i < N_BATCHES; i++) {
                 struct slice batch = broker_batch(-1, 0, 0, 3 + i, 20);
 
                 pos -= batch.size + GAP_BYTES;
-                memcpy(toy.received->data + pos, batch.data, batch.size);
+                memcpy(toy.bytes + pos, batch.data, batch.size);
                 toy.offsets[i] = (uint32_t) pos;
                 toy.rows[i].partition_id = le64_of(toy.partition_id + i);
                 toy.rows[i].batch_bytes = le32_of((uint32_t) batch.size);
@@ -132,14 +146,20 @@ static void toy_begin(void) {
 static void toy_call(const char *expected) {
         broker_client_dial(&toy.client, &toy.fixture);
         toy.client.is_raw = true;
-        broker_client_bytes(&toy.client, "TOY!", CONN_MAGIC_BYTES);
+        broker_client_bytes(&toy.client, toy.bytes, sizeof(toy.bytes));
+
+        /* The request is charged while it is still arriving. */
+        broker_client_hold(&toy.client, sizeof(toy.bytes) / 2);
+        broker_fixture_run(&toy.fixture, USEC_PER_SEC);
+        ASSERT_EQ(toy.fixture.broker->requests.used_bytes, sizeof(toy.bytes));
+        broker_client_release(&toy.client);
         broker_fixture_run(&toy.fixture, USEC_PER_SEC);
 
         ASSERT_EQ(toy.client.n_raw, strlen(expected));
         if (toy.client.n_raw > 0)
                 ASSERT_MEM(toy.client.raw, expected, toy.client.n_raw);
         ASSERT_EQ(toy.n_freed, 1);
-        ASSERT_EQ(toy.fixture.broker->small_requests.used_bytes, 0);
+        ASSERT_EQ(toy.fixture.broker->requests.used_bytes, 0);
 }
 
 static uint64_t n_stored(unsigned partition) {
@@ -150,8 +170,6 @@ static void toy_end(void) {
         broker_client_end(&toy.client);
         broker_client_end(&toy.native);
         broker_fixture_done(&toy.fixture);
-        ASSERT_EQ(toy.received->n_refs, 1);
-        buf_unref(toy.received);
 }
 
 TEST(scattered_batches_are_stored_without_a_copy) {
@@ -160,8 +178,8 @@ TEST(scattered_batches_are_stored_without_a_copy) {
         toy_begin();
         toy_call("ok");
 
-        /* The test, the request and the proposal share one buffer. */
-        ASSERT_GE(toy.n_refs_in_flight, 3);
+        /* The proposal refers to the receive buffer. */
+        ASSERT_GE(toy.n_refs_added, 1);
         for (unsigned i = 0; i < N_BATCHES; i++) {
                 ASSERT_EQ(le32_get(toy.results[i].error), DRMQ_ERROR_NONE);
                 ASSERT_EQ(n_stored(i), 3 + i);
@@ -173,7 +191,7 @@ TEST(scattered_batches_are_stored_without_a_copy) {
 }
 
 TEST(batch_outside_the_body_is_rejected) {
-        static const uint32_t offsets[] = { 4090, 4097, UINT32_MAX };
+        static const uint32_t offsets[] = { REQUEST_BYTES - 6, REQUEST_BYTES + 1, UINT32_MAX };
 
         for (size_t i = 0; i < ELEMENTSOF(offsets); i++) {
                 toy_begin();
