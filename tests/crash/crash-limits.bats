@@ -85,7 +85,7 @@ memory_is_back() { # MIB
 
 @test "idle connections" {
         crowd_comes $((crowd - 10)) idle
-        node_works 150
+        node_works "$(volume 45 150)"
         crowd_goes $((crowd - 10))
         memory_is_back 40
 }
@@ -95,7 +95,7 @@ memory_is_back() { # MIB
         id=$(drmqctl topics describe quiet --json | jq '[.. | objects | .id? // empty] | first')
         crowd_comes $((crowd - 10)) polls "$id"
         [ "$(metric drmq_polls_used_bytes)" -gt 100000 ]
-        node_works 200
+        node_works "$(volume 60 200)"
         crowd_goes $((crowd - 10))
         [ "$(metric drmq_polls_used_bytes)" = 0 ]
         memory_is_back 40
@@ -108,7 +108,7 @@ memory_is_back() { # MIB
         drmqctl groups list --json | jq -e ".group == \"crowd\" and .members == $((crowd - 10))"
         seq $((crowd + 10)) | drmq-send shared
         drmqctl groups list --json | jq -e ".leased == $((crowd - 10)) and .lag == $((crowd + 10))"
-        node_works 200
+        node_works "$(volume 60 200)"
         timeout 60 drmq-recv shared -g crowd -n 20 | cmp - <(seq $((crowd - 9)) $((crowd + 10)))
 
         crowd_goes $((crowd - 10))
@@ -120,7 +120,7 @@ memory_is_back() { # MIB
 
 @test "half frames, until their time is up" {
         crowd_comes $((crowd - 10)) halves
-        node_works 200
+        node_works "$(volume 60 200)"
         is_alone # limits.idle
         [ "$(metric drmq_partial_requests_used_bytes)" -le 65536 ] # of the one that asks
         memory_is_back 40

@@ -54,10 +54,11 @@ teardown() {
 @test "power cuts while an archive is written and brought back: there and whole, or not there" {
         drmq-send topic --file part-*
         drmq-snapshot create --to good
-        for ((i = 0; i < ${CUTS:-$(volume 4 12)}; i++)); do
+        cuts=${CUTS:-$(volume 6 12)}
+        for ((i = 0; i < cuts; i++)); do
                 drmq-snapshot create --to "$mnt/a" >/dev/null 2>&1 3>&- &
                 tool=$!
-                wait_until has_written $((i * 2800000)) "$mnt/a" "$mnt/a.partial"
+                wait_until has_written $((i * 30800000 / (cuts - 1))) "$mnt/a" "$mnt/a.partial"
                 disk_cut "$mnt"
                 wait $tool && status=0 || status=$?
                 disk_again disk.img "$mnt"
@@ -67,10 +68,10 @@ teardown() {
                 rm -f "$mnt"/a*
                 drmq-snapshot list | cut -f 1 | xargs -r drmq-snapshot delete
         done
-        for ((i = 0; i < ${CUTS:-$(volume 4 12)}; i++)); do
+        for ((i = 0; i < cuts; i++)); do
                 drmq-snapshot restore good --data-dir "$mnt/r" >/dev/null 2>&1 3>&- &
                 tool=$!
-                wait_until has_written $((i * 2800000)) "$mnt/r" "$mnt/r.partial"
+                wait_until has_written $((i * 30800000 / (cuts - 1))) "$mnt/r" "$mnt/r.partial"
                 disk_cut "$mnt"
                 wait $tool && status=0 || status=$?
                 disk_again disk.img "$mnt"

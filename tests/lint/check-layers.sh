@@ -42,6 +42,7 @@ files 'lib/*.[ch]' 'drmq*/*.[ch]' | while read -r file; do
                 '<systemd/'*)
                         [[ $allowed = *' libsystemd '* ]] || echo "$file:$line: $folder may not include $include"
                         ;;
+                '<drmq'*/*) echo "$file:$line: $include needs quotes" ;;
                 '"'*)
                         used=$(folder_of "${include//\"/}")
                         case $used in

@@ -8,17 +8,19 @@ need clang-tidy
 exempt=tests/lint/tidy-exempt.txt
 eval "flags=(${LINT_CFLAGS:?is set by make lint})"
 
-names() {
-        sed '/^#/d; s|.*/||' | sort
+# The path that a file had in the first release, which had no subfolders in these two places.
+released_paths() {
+        sed -E '/^#/d; s#^(drmqd/core|tests/unit)/[^/]+/#\1/#' | sort
 }
 
 grep -v '^#' "$exempt" | grep -vxFf <(files '*.[ch]') | sed 's/$/ is exempt but does not exist/' |
         rule "each exempt file exists"
 
-# Files may move, so names are compared, and each may be listed as often as the release had it.
 if git cat-file -e f0783d1 2>/dev/null; then
-        comm -23 <(names <"$exempt") <(git ls-tree -r --name-only f0783d1 | grep '\.[ch]$' | names) |
+        comm -23 <(released_paths <"$exempt") <(git ls-tree -r --name-only f0783d1 | grep '\.[ch]$' | sort) |
                 sed 's/$/ is exempt but is not a file of the first release/' | rule "the exemption list has not grown"
+else
+        echo "# Commit f0783d1 is not here, so the exemption list is not compared with it."
 fi
 
 files '*.[ch]' | grep -vxFf "$exempt" | while read -r file; do

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 commit=${1:?usage: build-release.sh COMMIT DIR}
 dir=${2:?usage: build-release.sh COMMIT DIR}
 
-[ ! -e "$dir/built" ] || exit 0
+[ ! -e "$dir/built-$commit" ] || exit 0
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
         echo "The upgrade tests need commit $commit. Run them in a full clone (git fetch --unshallow)." >&2
         exit 1
@@ -21,4 +21,4 @@ git archive "$commit" | tar -x -C "$dir"
 # The caller's make variables describe the current build. Optimization would only take time.
 env -u MAKEFLAGS -u SANITIZE -u COVERAGE -u PROFILE -u DEVELOPER make -s -C "$dir" -j"$(nproc)" CFLAGS='-O0 -g0' \
         build/bin/{drmqd,drmqctl,drmq-send,drmq-recv,drmq-snapshot} build/lib/libdrmq.so >/dev/null
-touch "$dir/built"
+touch "$dir/built-$commit"

@@ -22,6 +22,7 @@ write_with_release() { # [OPTION]...
         old start_drmqd_as "$node" --set log.segment_size=1M "$@"
         old fill
         old contents >expected
+        old group_states >states
         [ "$(wc -l <expected)" -gt 5000 ]
 }
 
@@ -29,6 +30,7 @@ opens_with_current() {
         drmqctl log verify "$data"
         start_drmqd_as "$node"
         contents | cmp - expected
+        group_states | diff - states
         contents --dir "$data" | cmp - expected
         continues
         stop_drmqd "$node"
@@ -78,17 +80,17 @@ checkpoint_version() {
         done
 }
 
-# When a new format is added, the released tools may fail here instead, but they must never succeed with a part.
-@test "the released tools read a current directory completely, or fail" {
+# If a new format is added, the released tools must fail clearly here instead. They must never succeed with a part.
+@test "the released tools read a current directory completely" {
         start_drmqd_as "$node"
         fill
         contents >expected
+        group_states >states
         stop_drmqd "$node"
 
-        if old contents --dir "$data" >found; then cmp found expected; fi
-        if old drmq-snapshot create --dir "$data" --to old.tar.zst; then
-                rm -r "$data"
-                drmq-snapshot restore old.tar.zst --data-dir "$data"
-                opens_with_current
-        fi
+        old contents --dir "$data" | cmp - expected
+        old drmq-snapshot create --dir "$data" --to old.tar.zst
+        rm -r "$data"
+        drmq-snapshot restore old.tar.zst --data-dir "$data"
+        opens_with_current
 }

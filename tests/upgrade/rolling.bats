@@ -22,6 +22,15 @@ runs_from() { # NODE BUILD
         [ "/proc/$(cluster_pid "$1")/exe" -ef "$2/bin/drmqd" ]
 }
 
+lead_from() { # NODE
+        local shard
+
+        for shard in 0 1; do
+                cluster_until 20 drmqctl transfer-leader "$shard" --to "$1"
+        done
+        cluster_wait_acked 2000
+}
+
 has_consumed() { # N
         [ "$(sort -nu consumed | head -n "$1" | tail -n 1)" = "$1" ]
 }
@@ -34,19 +43,17 @@ has_consumed() { # N
         worker=$!
 
         for node in 1 2 3; do
-                cluster_wait_acked 2000
+                # Each node is stopped as a leader, so that the release hands over to the current build.
+                lead_from "$node"
                 runs_from "$node" "$DRMQ_RELEASE/build"
                 cluster_kill "$node" TERM
                 cluster_node_start "$node"
                 cluster_wait_healthy 60
                 runs_from "$node" "$DRMQ_BUILD"
 
-                # The upgraded node also leads the nodes that still run the release.
-                for shard in 0 1; do
-                        cluster_until 20 drmqctl transfer-leader "$shard" --to "$node"
-                done
+                # Both versions lead the mixed cluster in turn: this node now, and a released one in the next round.
+                lead_from "$node"
         done
-        cluster_wait_acked 2000
 
         # The sender exits with 0 only if every message was acknowledged.
         cluster_load_stop

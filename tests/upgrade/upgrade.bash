@@ -8,10 +8,11 @@ old() {
         PATH=${DRMQ_RELEASE:?is set by make check-upgrade}/build/bin:$PATH "$@"
 }
 
-# Writes every kind of message and state that the release can store.
+# Writes messages of each codec and kind, on two data shards, and the state of consumers and groups.
 fill() {
         local codec
 
+        drmqctl shards add >/dev/null
         drmqctl topics create wide --partitions 3
         drmqctl topics create gone
         drmq-send gone deleted
@@ -30,6 +31,14 @@ fill() {
         drmq-send jobs good poison
         # shellcheck disable=SC2016 # expanded by the worker's shell
         drmq-recv jobs -g billing -n 2 --exec '[ "$(cat)" = good ] || exit 100' 2>/dev/null
+        drmq-send later --delay 1d delayed
+        drmq-send later --ttl 1d expiring
+        drmq-send later failing
+        # shellcheck disable=SC2016
+        drmq-recv later -g retrying -n 2 --backoff 1h:1h --exec '[ "$(cat)" = expiring ]' 2>/dev/null
+        drmq-recv later -g leasing -n 1 --no-commit --lease 1h >/dev/null
+        drmq-recv numbers -g paused -n 1 >/dev/null
+        drmqctl groups pause paused >/dev/null
         wait_until drmq-recv dlq.billing.jobs -e --fail-if-empty >/dev/null
 }
 
@@ -37,11 +46,23 @@ fill() {
 contents() {
         local topic
 
-        for topic in wide numbers codec.{none,gzip,snappy,lz4,zstd} special bulk jobs dlq.billing.jobs; do
+        for topic in wide numbers codec.{none,gzip,snappy,lz4,zstd} special bulk later jobs dlq.billing.jobs; do
                 drmq-recv "$topic" -e --json "$@" >"$BATS_TEST_TMPDIR/topic.json" || return
                 jq -c '{topic, partition, offset, timestamp, key, key_base64, value, value_base64, headers}' \
                         "$BATS_TEST_TMPDIR/topic.json" | sort
         done
+}
+
+# What each group knows about the messages that are not done.
+group_states() {
+        local group offset
+
+        for group in retrying leasing; do
+                for offset in 0 1 2; do
+                        drmqctl groups why "$group" later "$offset" --json | jq -r .state
+                done
+        done
+        drmqctl groups list --json | jq -c '{group, topic, lag, state, paused}'
 }
 
 # The groups continue where fill() left them, and the log accepts new messages.
