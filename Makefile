@@ -18,6 +18,7 @@ FISHCOMPLETIONDIR ?= $(PREFIX)/share/fish/vendor_completions.d
 EXAMPLEDIR ?= $(PREFIX)/share/doc/drmq/examples
 # systemd looks below /usr/lib and /usr/local/lib.
 SYSTEMDDIR ?= $(PREFIX)/lib/systemd
+UNITDIR ?= $(SYSTEMDDIR)/system
 SYSUSERSDIR ?= $(PREFIX)/lib/sysusers.d
 TMPFILESDIR ?= $(PREFIX)/lib/tmpfiles.d
 
@@ -31,7 +32,8 @@ B := build$(addprefix /,$(VARIANT))
 LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libcrypto
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
-PROTOC_C ?= protoc-c
+# protoc-c is deprecated. Without it, protoc finds the same generator as its plugin protoc-gen-c.
+PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
 PROVE ?= prove
@@ -124,11 +126,14 @@ PKG_LIBS_bench-rabbitmq := -lrabbitmq
 
 # ---- Goals ----
 
-.PHONY: all help clean
+.PHONY: all product help clean
 .DELETE_ON_ERROR:
 .SECONDARY:
 
-all: $(programs) $(private_lib) $(core_lib) $(shared_lib) $(completions)
+all: product $(programs) $(private_lib) $(core_lib)
+
+# Everything that is installed, which excludes the simulator.
+product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
@@ -149,6 +154,7 @@ help:
 	@echo 'make COVERAGE=1 coverage  all tests, then what they reach of each file'
 	@echo 'make lint, make format    rules of the house; formatting applied'
 	@echo 'make bench                what tests/bench holds, to build/bench'
+	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
 	@echo 'make install              DESTDIR= PREFIX=$(PREFIX)'
 	@echo 'V=1 shows commands; DEVELOPER=1 adds -Werror; SANITIZE=address,undefined and COVERAGE=1 build below build/'
 
@@ -157,7 +163,7 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format stop install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help format stop deb install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -404,11 +410,11 @@ format:
 # ---- Install and run ----
 
 .PHONY: install install-built install-systemd run stop
-install: all install-built install-systemd
+install: product install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
 
 # What is built, without a look at whether it is: what the tests install.
-install-built: $(if $(filter install,$(MAKECMDGOALS)),all)
+install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
 	install -d $(DESTDIR)$(BINDIR) $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(INCLUDEDIR)
 	$(if $(tools),install $(addprefix $(B)/bin/,$(tools)) $(DESTDIR)$(BINDIR)/)
 	install -m 644 $(B)/lib/libdrmq.so.0 $(filter %.a,$(shared_lib)) $(DESTDIR)$(LIBDIR)/
@@ -427,10 +433,10 @@ install-built: $(if $(filter install,$(MAKECMDGOALS)),all)
 	  done; done
 
 # Units, user, folders, catalog: nothing of it is built.
-install-systemd:
-	install -d $(DESTDIR)$(SYSTEMDDIR)/system
-	sed 's|@BINDIR@|$(BINDIR)|' systemd/drmqd@.service > $(DESTDIR)$(SYSTEMDDIR)/system/drmqd@.service
-	install -m 644 systemd/drmqd@.socket $(DESTDIR)$(SYSTEMDDIR)/system/
+install-systemd: $(completions)
+	install -d $(DESTDIR)$(UNITDIR)
+	sed 's|@BINDIR@|$(BINDIR)|' systemd/drmqd@.service > $(DESTDIR)$(UNITDIR)/drmqd@.service
+	install -m 644 systemd/drmqd@.socket $(DESTDIR)$(UNITDIR)/
 	install -d $(DESTDIR)$(BASHCOMPLETIONDIR) $(DESTDIR)$(ZSHCOMPLETIONDIR) $(DESTDIR)$(FISHCOMPLETIONDIR)
 	install -m 644 $(tools:%=$(C)/bash/%) $(DESTDIR)$(BASHCOMPLETIONDIR)/
 	install -m 644 $(tools:%=$(C)/zsh/_%) $(DESTDIR)$(ZSHCOMPLETIONDIR)/
@@ -447,5 +453,12 @@ run: $(addprefix $(B)/bin/,$(tools))
 
 stop:
 	$(quiet)tests/lib/run-demo.sh --stop
+
+# ---- Packages ----
+
+.PHONY: deb
+deb:
+	$(quiet)tests/lib/deps.sh build deb
+	$(quiet)debian/build.sh
 
 -include $(shell find $(B)/obj $(P)/obj $(F)/obj -name '*.d' 2>/dev/null)

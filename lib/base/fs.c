@@ -271,7 +271,7 @@ int fs_open_at(int dir_fd, const char *path, int flags, unsigned mode) {
                 return -errno;
         /* Where the file system knows no owners it stays as it is. */
         if (st.st_uid != 0 || st.st_gid != 0)
-                (void) fchown(fd, st.st_uid, st.st_gid);
+                (void) !fchown(fd, st.st_uid, st.st_gid);
         return fd;
 }
 

@@ -4,12 +4,14 @@
 # deps.sh [--only-check] SET... — installs the Debian packages of the sets that are missing; says nothing where all are there.
 #   build   what compiles the tree        check   what `make check` runs        more   fuzzing, lint, valgrind, crash tests
 #   systemd   what `make check-systemd` needs in addition to check
+#   deb     tools for `make deb`
 set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev)
 check=(bats curl iproute2 jq perl systemd strace)
-more=(git clang libclang-rt-14-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
+deb=(build-essential debhelper)
+more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
         nftables user-mode-linux)
 systemd=(systemd-container dbus libnss-systemd procps sudo)
 
@@ -20,10 +22,11 @@ for arg in "$@"; do
         --only-check) only_check=1 ;;
         build) packages+=("${build[@]}") ;;
         check) packages+=("${check[@]}") ;;
+        deb) packages+=("${deb[@]}") ;;
         more) packages+=("${more[@]}") ;;
         systemd) packages+=("${systemd[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|more|systemd..." >&2
+                echo "usage: deps.sh [--only-check] build|check|deb|more|systemd..." >&2
                 exit 2
                 ;;
         esac
