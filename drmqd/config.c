@@ -4,6 +4,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <strings.h>
 #include <syslog.h>
 
 #include "base/alloc.h"
@@ -462,7 +463,7 @@ static int set_number(const struct config_key *k, uint64_t *member, const char *
         int r;
 
         for (size_t i = 0; i < CONFIG_WORDS_MAX && k->words[i].text; i++)
-                if (streq(value, k->words[i].text)) {
+                if (strcasecmp(value, k->words[i].text) == 0) {
                         *member = k->words[i].value;
                         return 0;
                 }

@@ -30,7 +30,7 @@ says_only() {
 @test "a key can be written with its full name" {
         check --config "$cases/dotted-key.conf"
         says_only "Read configuration $cases/dotted-key.conf"
-        { cat "$cases/dotted-key.conf" && printf '[log]\nlog.reserve=1M\ntopics.partitions=3\nsync=never\n'; } >c.conf
+        { cat "$cases/dotted-key.conf" && printf '[log]\nlog.reserve=1M\ntopics.partitions=3\nsync=NEVER\n'; } >c.conf
         start_drmqd_as n --config c.conf
         shows log.max_age 7d file c.conf:1
         shows log.reserve 1M

@@ -14,6 +14,7 @@
 struct ini_reader {
         const char *text; /* what is unread */
         size_t n;
+        char line_end; /* CR if the text has no LF */
         unsigned number;
         char *copy; /* where the next line goes */
 };
@@ -37,7 +38,7 @@ static void cut_blanks(char *s, size_t n) {
 
 /* Moves past one line of the text, which is returned without blanks around it. */
 static const char *next_physical_line(struct ini_reader *r, size_t *ret_n) {
-        const char *line = r->text, *newline = memchr(line, '\n', r->n);
+        const char *line = r->text, *newline = memchr(line, r->line_end, r->n);
         size_t n = newline ? (size_t) (newline - line) : r->n;
 
         r->text += n + (newline != NULL);
@@ -156,6 +157,7 @@ int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdat
         if (n >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0))
                 return MIN(callback(userdata, &utf16), 0);
 
+        reader.line_end = n > 0 && memchr(text, '\n', n) ? '\n' : '\r';
         copy = reader.copy = mem_alloc(n + 1);
         if (!copy)
                 return -ENOMEM;

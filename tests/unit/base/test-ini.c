@@ -70,6 +70,7 @@ TEST(the_last_line_needs_no_newline) {
 
 TEST(windows_line_ends_and_a_byte_order_mark) {
         EXPECT("\xef\xbb\xbf[s]\r\na=b\r\n", "1 [s]\n2 s: 'a' 'b'\n");
+        EXPECT("# CR only\r[s]\ra=b\r", "2 [s]\n3 s: 'a' 'b'\n");
 }
 
 TEST(empty_values_are_values) {
