@@ -17,7 +17,7 @@ _drmq_recv() {
                 return
                 ;;
         --from)
-                _drmq_offer beginning end
+                _drmq_offer beginning end today yesterday
                 return
                 ;;
         --read-from)
