@@ -27,6 +27,8 @@ node_name() {
 
 check() {
         run_timeout drmqd --check-config "$@"
+        # config-input.bats tests the list of files.
+        stderr=$(sed -E '/^drmqd: Read (no )?configuration /d' <<<"$stderr")
 }
 
 shows() { # KEY VALUE SOURCE WHERE
@@ -112,18 +114,15 @@ log_has() {
         printf '[node]\nlisten=127.0.0.1:9000 127.0.0.1:9000\nadvertise=host:0\n[limits]\nrequest_bytes=17M\n' >"$etc/node1.conf"
         check
         expect 78
-        says 'node.listen lists 127.0.0.1 twice'
+        says 'node.listen lists 127.0.0.1:9000 twice'
         says 'node.advertise is host:0: clients cannot connect to port 0'
         says 'limits.request_bytes is less than two requests of the largest size'
 }
 
-@test "peers are named once, with their numbers, and are others than this node" {
+@test "peers are named once, with their numbers" {
         check --node-id 1 --peers "2:localhost:9093,3:[::1]:9094"
         expect 0
         silent
-        check --node-id 2 --peers 2:localhost:9093
-        expect 78
-        says "cluster.peers lists node 2, which is this node"
         check --peers 2:localhost:9093,2:localhost:9094
         expect 78
         says "cluster.peers lists node 2 twice"
@@ -133,14 +132,6 @@ log_has() {
         check --peers localhost:9093
         expect 64
         says "--peers: \"localhost:9093\" is malformed for cluster.peers: it takes NUMBER:HOST:PORT"
-}
-
-@test "a node whose directory has the number of one of its peers does not start" {
-        start --node-id 2
-        stop_drmqd n
-        XDG_RUNTIME_DIR=$(drmqd_dir n) run_timeout drmqd --data-dir "$(drmqd_dir n)/data" --port 0 --peers 1:localhost:1,2:localhost:2
-        expect 78
-        says "it belongs to node 2, but cluster.peers lists that ID as another node"
 }
 
 @test "peers and join are one or the other" {

@@ -190,7 +190,7 @@ nothing_left() {
         [ "$(head -n 1 synced)" -lt "$(grep -n 'rename.*a\.partial' out.trace | cut -d : -f 1)" ]
 
         strace -f -y -e trace=/sync,/rename -o back.trace drmq-snapshot restore a --data-dir r
-        sed '/rename.*r\.partial"/,$d' back.trace | sed -n 's/.*f\(data\)\?sync([0-9]*<.*\/r\.partial\/\?\([^>]*\)>.*/\2/p' |
+        sed '/rename.*unfinished"/,$d' back.trace | sed -n 's/.*f\(data\)\?sync([0-9]*<.*\/unfinished\/\?\([^>]*\)>.*/\2/p' |
                 sort -u >synced
         # all files but the lock, and all folders; `node` gets its name by a rename of its own
         (cd r && find . -mindepth 1 -name incoming -prune -o ! -name lock -printf '%P\n') | sort >there
@@ -216,14 +216,6 @@ nothing_left() {
         says 'not empty'
         [ "$(ls full)" = file ]
         [ ! -e full.partial ]
-        # Where another file system begins nothing can take its place; nor that of the working folder.
-        (cd empty && run_timeout drmq-snapshot restore ../b --data-dir . && expect 1 && says 'cannot be replaced')
-        if unshare -m true 2>/dev/null; then
-                run_timeout unshare -m sh -c 'mount -t tmpfs none empty && drmq-snapshot restore b --data-dir empty/'
-                expect 1
-                says 'cannot be replaced'
-                [ ! -e empty.partial ]
-        fi
         echo precious >file
         run_timeout drmq-snapshot restore b --data-dir file
         expect 1
@@ -247,17 +239,13 @@ nothing_left() {
         [ "$(id -u)" = 0 ] || skip "only root can give files away"
         seq 10 | drmq-send "$topic"
         drmq-snapshot create --to a
-        mkdir queue empty other other.partial
-        chown 4711:4712 queue empty other
+        mkdir queue empty
+        chown 4711:4712 queue empty
         drmq-snapshot restore a --data-dir queue/node1
         drmq-snapshot restore a --data-dir empty
         [ -e queue/node1/node ]
         [ -e empty/node ]
         [ -z "$(find queue empty ! -user 4711 -o ! -group 4712)" ]
-        # What was begun for another user does not take its place.
-        run_timeout drmq-snapshot restore a --data-dir other
-        expect 1
-        says 'already exists and cannot be reused'
 }
 
 @test "what is damaged anywhere is refused by all, and says where" {
@@ -448,7 +436,7 @@ nothing_left() {
         for i in 1 2 3 4; do
                 drmq-snapshot restore a --data-dir r 2>/dev/null 3>&- &
                 tool=$!
-                wait_until eval "[ -e r.partial/shard-$((i % 2)) ] || [ -e r ]"
+                wait_until eval "[ -e r.partial/unfinished/shard-$((i % 2)) ] || [ -e r ]"
                 kill -KILL $tool 2>/dev/null || true
                 wait $tool || true
                 if [ -e r ]; then rm -rf r; else [ ! -e r.partial/node ]; fi

@@ -129,7 +129,7 @@ TEST(sizes) {
         refuse_size("1.5B", EINVAL);
         refuse_size("1.K", EINVAL);
         refuse_size(".5K", EINVAL);
-        refuse_size("1 K", EINVAL);
+        refuse_size("1 ", EINVAL);
         refuse_size("1KK", EINVAL);
         refuse_size("1Bi", EINVAL);
         refuse_size("-1K", EINVAL);
@@ -239,7 +239,7 @@ TEST(times) {
         refuse_time("@1x", EINVAL);
         refuse_time("@-1", EINVAL);
         refuse_time("@9223372036854776", ERANGE);
-        refuse_time("yesterday", EINVAL);
+        refuse_time("someday", EINVAL);
 }
 
 TEST(time_without_zone_is_local) {
@@ -334,7 +334,7 @@ TEST(address_lists) {
 
         n = 77;
         ASSERT_ERROR(parse_address_list("", 9092, &a, &n), EINVAL);
-        ASSERT_ERROR(parse_address_list("one,", 9092, &a, &n), EINVAL);
+        ASSERT_ERROR(parse_address_list("one,,", 9092, &a, &n), EINVAL);
         ASSERT_ERROR(parse_address_list(",one", 9092, &a, &n), EINVAL);
         ASSERT_ERROR(parse_address_list("one,,two", 9092, &a, &n), EINVAL);
         ASSERT_ERROR(parse_address_list("one,two:99999", 9092, &a, &n), ERANGE);

@@ -630,6 +630,25 @@ TEST(the_same_secret_lets_in) {
         cluster_done(&c);
 }
 
+/* A rolling upgrade of a cluster whose secret files all end in CRLF. */
+TEST(a_node_that_does_not_trim_its_secret_still_links) {
+        static const char with_cr[] = "a secret of the cluster\r";
+
+        for (unsigned older = 0; older < 2; older++) {
+                struct cluster c;
+
+                cluster_init(&c, 12);
+                for (unsigned i = 0; i < 2; i++) {
+                        c.nodes[i].config.secret = with_cr;
+                        c.nodes[i].config.secret_bytes = strlen(with_cr);
+                }
+                begin_two(&c);
+                c.nodes[older].peers->trimmed_bytes = strlen(with_cr);
+                WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
+                cluster_done(&c);
+        }
+}
+
 TEST(another_secret_is_refused) {
         struct cluster c;
 

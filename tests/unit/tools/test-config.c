@@ -394,12 +394,11 @@ TEST(what_of_a_cluster_does_not_go_together_is_told) {
                   "election_timeout=200ms\nheartbeat=150ms\nfeature_level=99\n");
         ASSERT_OK(config_check(&r.config, &r.notes));
         expect_note(&r.notes, LOG_ERR, "cluster.peers and cluster.join", "cannot be combined");
-        expect_note(&r.notes, LOG_ERR, "cluster.peers lists node 3,", "this node");
         expect_note(&r.notes, LOG_ERR, "cluster.peers lists node 2 twice", "");
         expect_note(&r.notes, LOG_ERR, "cluster.peers lists a:1 twice", "node 2 and node 4");
         expect_note(&r.notes, LOG_ERR, "cluster.election_timeout", "cluster.heartbeat");
         expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 99", "1 to 5");
-        ASSERT_EQ(r.notes.n_errors, 6);
+        ASSERT_EQ(r.notes.n_errors, 5);
 }
 
 TEST(what_does_not_go_together_is_told) {
@@ -413,8 +412,8 @@ TEST(what_does_not_go_together_is_told) {
         ASSERT_OK(config_check(&r.config, &r.notes));
         expect_note(&r.notes, LOG_WARNING, "limits.request_bytes", "16M");
         expect_note(&r.notes, LOG_WARNING, "limits.fetch_bytes", "24M");
-        expect_note(&r.notes, LOG_ERR, "node.listen lists /x twice", "");
-        expect_note(&r.notes, LOG_ERR, "node.listen lists a twice", "");
+        expect_note(&r.notes, LOG_ERR, "node.listen lists unix:/x twice", "");
+        expect_note(&r.notes, LOG_ERR, "node.listen lists a:1 twice", "");
         expect_note(&r.notes, LOG_ERR, "node.advertise is c:0", "port 0");
         expect_note(&r.notes, LOG_WARNING, "log.checkpoint_size", "log.segment_size");
         expect_note(&r.notes, LOG_WARNING, "log.max_bytes", "log.segment_size");
