@@ -348,6 +348,9 @@ static const struct output_column letter_columns[] = {
         { "VALUE", "value", OUTPUT_TEXT },
         { NULL, "key_base64", OUTPUT_TEXT },
         { NULL, "value_base64", OUTPUT_TEXT },
+        { "EXIT", "exit_status", OUTPUT_NUMBER },
+        { "STDERR", "stderr", OUTPUT_TEXT },
+        { NULL, "stderr_base64", OUTPUT_TEXT },
 };
 
 struct show {
@@ -404,6 +407,41 @@ static bool put_base64(struct output *o, const void *p, size_t n) {
         return is_complete;
 }
 
+/* Makes any bytes printable on one line. The output layer already replaces the C0 control characters. */
+static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
+        const bool is_valid = is_text(p, n);
+        _cleanup_(mem_freep) uint8_t *text = NULL;
+
+        while (n > 0 && p[n - 1] == '\n')
+                n--;
+        text = n > 0 ? mem_alloc0(n + 1) : NULL;
+        for (size_t i = 0; text && i < n; i++) {
+                text[i] = !is_valid && (p[i] == 0 || p[i] >= 0x80) ? '?' : p[i];
+                if (i > 0 && text[i - 1] == 0xc2 && text[i] < 0xa0) /* a C1 control character */
+                        text[i - 1] = text[i] = ' ';
+        }
+        output_text(o, (const char *) text);
+        return text || n == 0;
+}
+
+static bool put_stderr(const struct show *s, const drmq_message *m) {
+        const void *text = NULL, *value;
+        size_t n_text = 0, n_name, n_value;
+        const char *name;
+
+        for (size_t i = 0;
+             !text && drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0;
+             i++)
+                if (n_name == strlen(DEAD_HEADER_STDERR) &&
+                    memcmp(name, DEAD_HEADER_STDERR, n_name) == 0) {
+                        text = value;
+                        n_text = n_value;
+                }
+        return (s->view->form == OUTPUT_JSON ? put_bytes(s->output, text, n_text)
+                                             : put_printable(s->output, text, n_text)) &&
+               put_base64(s->output, text, n_text);
+}
+
 static int show_letter(const drmq_message *m, void *userdata) {
         _cleanup_(mem_freep) char *why = header_text(m, DEAD_HEADER_WHY);
         struct show *s = userdata;
@@ -431,6 +469,9 @@ static int show_letter(const drmq_message *m, void *userdata) {
         put_number(o, m, DEAD_HEADER_FAILURES);
         if (!put_bytes(o, key, n_key) || !put_bytes(o, value, n_value) ||
             !put_base64(o, key, n_key) || !put_base64(o, value, n_value))
+                return log_oom();
+        put_number(o, m, DEAD_HEADER_EXIT_STATUS);
+        if (!put_stderr(s, m))
                 return log_oom();
         return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
 }

@@ -491,6 +491,10 @@ int drmq_member_next_pause(drmq_member *m, const char **ret_topic, const char **
  * settled. For who is about to leave, and has something to finish first, or is busy with something else:
  * drmq_member_set_window() lets it go on. Before the first subscription: it joins, and takes nothing. */
 int drmq_member_stop(drmq_member *m);
+/* Declares that the caller is too busy to poll. The member takes no more messages until a poll leaves no
+ * prefetched message behind. If another member is idle meanwhile, the prefetched messages are released to
+ * it; keep calling drmq_client_dispatch(). Never waits. Return: 0; -EAGAIN try again later. */
+int drmq_member_yield(drmq_member *m);
 const drmq_message *drmq_member_message(const drmq_member *m, size_t i);
 /* Its token, to settle it by, at any time and in any order. */
 void drmq_member_lease(const drmq_member *m, size_t i, struct drmq_lease *ret);
@@ -511,6 +515,15 @@ int drmq_member_nack(drmq_member *m,
 int drmq_member_release(drmq_member *m, const struct drmq_lease *leases, size_t n);
 /* To the dead-letter topic at once. */
 int drmq_member_reject(drmq_member *m, const struct drmq_lease *leases, size_t n);
+#define DRMQ_FAILURE_TEXT_MAX 1024u
+/* Nacks one message, or rejects it if @reject. If it becomes a dead letter now, the letter records
+ * @exit_status and the last DRMQ_FAILURE_TEXT_MAX bytes of @text. */
+int drmq_member_fail(drmq_member *m,
+                     const struct drmq_lease *lease,
+                     bool reject,
+                     int exit_status,
+                     const void *text,
+                     size_t text_size);
 /**
  * drmq_member_ack_with() - acknowledge, and send messages, both or neither
  * @messages: @n_messages of them, to topics on the shards of the one that is acknowledged (drmqctl
@@ -877,6 +890,9 @@ int drmq_groups(drmq_client *c,
                 bool with_members,
                 const struct drmq_group_info **ret,
                 size_t *ret_n);
+/* Like drmq_groups(), but for the partitions that @m is subscribed to, and listing no member except @m.
+ * Return: 0; -EINPROGRESS it has not joined all of them yet. */
+int drmq_member_status(drmq_member *m, const struct drmq_group_info **ret, size_t *ret_n);
 /* Where a group that reads alone, in single mode, goes on in a partition. */
 struct drmq_group_position {
         const char *group;

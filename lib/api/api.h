@@ -77,6 +77,13 @@ bool consumers_have_call(const drmq_client *c);
 bool consumers_call(drmq_client *c);
 bool members_have_call(const drmq_client *c);
 bool members_call(drmq_client *c);
+/* drmq-groups.c: implements drmq_member_status(). */
+struct sharer;
+int groups_of_sharer(drmq_client *c,
+                     const struct sharer *s,
+                     const char *group,
+                     const struct drmq_group_info **ret,
+                     size_t *ret_n);
 /* All that was given to an atomic producer, and @row, an outcome of a message that is on @shard: both are
  * logged, or neither. Waits. Return: as drmq_producer_flush(); -EXDEV, -ESTALE: nothing was done. */
 int producer_send_with(drmq_producer *p, const struct settle_row *row, uint64_t shard);

@@ -11,6 +11,7 @@
 #include "api/api.h"
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "client/sharer.h"
 #include "proto/table.h"
 
 #define SETTLE_ROWS_MAX 65536u
@@ -49,6 +50,15 @@ static const struct place *places_find(const struct places *ps, uint64_t id) {
         return ps->n > 0 ? bsearch(&key, ps->by_id, ps->n, sizeof(key), place_compare) : NULL;
 }
 
+/* Sorts the places, and keeps one of each shard. */
+static void places_sort(struct places *ps) {
+        qsort(ps->by_id, ps->n, sizeof(*ps->by_id), place_compare);
+        qsort(ps->shards, ps->n, sizeof(*ps->shards), number_compare);
+        for (size_t i = 0; i < ps->n; i++)
+                if (i == 0 || ps->shards[i] != ps->shards[ps->n_shards - 1])
+                        ps->shards[ps->n_shards++] = ps->shards[i];
+}
+
 /* Of all topics: what a call says of them is kept, so nothing may be forgotten before. */
 static int places_gather(drmq_client *c, struct places *ps) {
         const struct drmq_topic_info *topics;
@@ -77,13 +87,34 @@ static int places_gather(drmq_client *c, struct places *ps) {
                                 .number = p->number,
                         };
                 }
-        if (n == 0)
-                return 0;
-        qsort(ps->by_id, n, sizeof(*ps->by_id), place_compare);
-        qsort(ps->shards, n, sizeof(*ps->shards), number_compare);
-        for (size_t i = 0; i < n; i++)
-                if (i == 0 || ps->shards[i] != ps->shards[ps->n_shards - 1])
-                        ps->shards[ps->n_shards++] = ps->shards[i];
+        places_sort(ps);
+        return 0;
+}
+
+static int places_of_sharer(drmq_client *c, const struct sharer *s, struct places *ps) {
+        _cleanup_(mem_freep) struct sharer_partition *partitions = NULL;
+        size_t n;
+
+        if (sharer_partitions(s, &partitions, &n) < 0)
+                return client_no_memory(c);
+        ps->by_id = new (struct place, n + 1);
+        ps->shards = new (uint64_t, n + 1);
+        if (!ps->by_id || !ps->shards)
+                return client_no_memory(c);
+        for (const struct sharer_partition *p = partitions; p < partitions + n; p++) {
+                const char *topic = client_keep_string(c, p->topic);
+
+                if (!topic)
+                        return client_no_memory(c);
+                ps->shards[ps->n] = p->shard;
+                ps->by_id[ps->n++] = (struct place){
+                        .id = p->id,
+                        .shard = p->shard,
+                        .topic = topic,
+                        .number = p->number,
+                };
+        }
+        places_sort(ps);
         return 0;
 }
 
@@ -291,6 +322,53 @@ _public_ int drmq_groups(drmq_client *c,
         if (r >= 0)
                 *ret = infos;
         return r;
+}
+
+static void keep_one_member(struct drmq_group_info *g, uint64_t id) {
+        while (g->n_members > 0 && g->members->member != id) {
+                g->members++;
+                g->n_members--;
+        }
+        g->n_members = MIN(g->n_members, (size_t) 1);
+}
+
+int groups_of_sharer(drmq_client *c,
+                     const struct sharer *s,
+                     const char *group,
+                     const struct drmq_group_info **ret,
+                     size_t *ret_n) {
+        const bool was_subscribing = sharer_is_subscribing(s);
+        _cleanup_(places_done) struct places places = {};
+        struct groups gs = { .client = c, .places = &places };
+        _cleanup_(mem_freep) struct drmq_group_info *found = NULL;
+        struct drmq_group_info *infos;
+        int r;
+
+        client_forget(c);
+        r = places_of_sharer(c, s, &places);
+        if (r >= 0 && places.n == 0) /* an empty result, too, requires a cluster that responds */
+                r = ask_shard(&gs, ROSTER_SHARD_METADATA, group, /* with_members= */ false);
+        for (size_t i = 0; r >= 0 && i < places.n_shards; i++)
+                r = ask_shard(&gs, places.shards[i], group, /* with_members= */ true);
+        found = gs.infos;
+        if (r < 0)
+                return r;
+        if (was_subscribing || gs.n < places.n) {
+                client_say(c, "the member has not joined all of its partitions yet");
+                return -EINPROGRESS;
+        }
+
+        infos = client_keep(c, (gs.n + 1) * sizeof(*infos));
+        if (!infos)
+                return client_no_memory(c);
+        for (size_t i = 0; i < gs.n; i++) {
+                infos[i] = found[i];
+                keep_one_member(&infos[i], sharer_id(s));
+        }
+        qsort(infos, gs.n, sizeof(*infos), info_compare);
+        *ret = infos;
+        *ret_n = gs.n;
+        return 0;
 }
 
 /* ---- Positions of single mode ---- */

@@ -415,6 +415,32 @@ _public_ int drmq_member_stop(drmq_member *m) {
         return 0;
 }
 
+_public_ int drmq_member_yield(drmq_member *m) {
+        int r;
+
+        assert_return(m, -EINVAL);
+
+        r = client_check_idle(m->client);
+        if (r < 0 || !m->sharer)
+                return r;
+        r = sharer_yield(m->sharer);
+        if (r < 0)
+                client_say(m->client, "the member cannot yield now; try again later");
+        return r;
+}
+
+_public_ int drmq_member_status(drmq_member *m, const struct drmq_group_info **ret, size_t *ret_n) {
+        int r;
+
+        assert_return(m, -EINVAL);
+        assert_return(ret && ret_n, -EINVAL);
+
+        r = client_check_idle(m->client);
+        if (r >= 0)
+                r = member_begin(m);
+        return r < 0 ? r : groups_of_sharer(m->client, m->sharer, m->group, ret, ret_n);
+}
+
 _public_ const drmq_message *drmq_member_message(const drmq_member *m, size_t i) {
         return m && m->sharer ? (const drmq_message *) sharer_message(m->sharer, i) : NULL;
 }
@@ -505,7 +531,8 @@ static int member_settle(drmq_member *m,
                          const struct drmq_lease *leases,
                          size_t n,
                          enum settle_kind kind,
-                         uint64_t delay_usec) {
+                         uint64_t delay_usec,
+                         const Drmq__Proto__GroupFailure *report) {
         size_t i = 0;
         int r;
 
@@ -536,26 +563,54 @@ static int member_settle(drmq_member *m,
                                   (uint32_t) ((delay_usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC));
                 if (r < 0)
                         return member_fail(m, r);
+                if (report)
+                        sharer_report_failure(m->sharer, &run, report);
         }
         member_push(m);
         return 0;
 }
 
 _public_ int drmq_member_ack(drmq_member *m, const struct drmq_lease *leases, size_t n) {
-        return member_settle(m, leases, n, SETTLE_ACK, 0);
+        return member_settle(m, leases, n, SETTLE_ACK, 0, /* report= */ NULL);
 }
 
 _public_ int
 drmq_member_nack(drmq_member *m, const struct drmq_lease *leases, size_t n, uint64_t delay_usec) {
-        return member_settle(m, leases, n, SETTLE_NACK, delay_usec);
+        return member_settle(m, leases, n, SETTLE_NACK, delay_usec, /* report= */ NULL);
 }
 
 _public_ int drmq_member_release(drmq_member *m, const struct drmq_lease *leases, size_t n) {
-        return member_settle(m, leases, n, SETTLE_RELEASE, 0);
+        return member_settle(m, leases, n, SETTLE_RELEASE, 0, /* report= */ NULL);
 }
 
 _public_ int drmq_member_reject(drmq_member *m, const struct drmq_lease *leases, size_t n) {
-        return member_settle(m, leases, n, SETTLE_REJECT, 0);
+        return member_settle(m, leases, n, SETTLE_REJECT, 0, /* report= */ NULL);
+}
+
+static_assert(DRMQ_FAILURE_TEXT_MAX == FAILURE_TEXT_MAX, "the header states the protocol's limit");
+
+_public_ int drmq_member_fail(drmq_member *m,
+                              const struct drmq_lease *lease,
+                              bool reject,
+                              int exit_status,
+                              const void *text,
+                              size_t text_size) {
+        Drmq__Proto__GroupFailure report = DRMQ__PROTO__GROUP_FAILURE__INIT;
+
+        assert_return(lease, -EINVAL);
+        assert_return(exit_status >= 0, -EINVAL);
+        assert_return(text || text_size == 0, -EINVAL);
+
+        report.group_id = lease->group_id;
+        report.n_resets = lease->n_resets;
+        report.offset = lease->offset;
+        report.delivery = lease->delivery;
+        report.is_rejected = reject;
+        report.exit_status = (uint32_t) exit_status;
+        report.text.len = MIN(text_size, (size_t) FAILURE_TEXT_MAX);
+        if (text)
+                report.text.data = (uint8_t *) text + text_size - report.text.len;
+        return member_settle(m, lease, 1, reject ? SETTLE_REJECT : SETTLE_NACK, 0, &report);
 }
 
 _public_ int drmq_member_flush(drmq_member *m) {

@@ -325,7 +325,9 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
                 for (size_t i = 0; i < f->n; i++)
                         if (f->shares[i]) {
                                 holdings_sweep(&f->shares[i]->holdings);
-                                if (t->sharer->is_stopped)
+                                if (t->sharer->is_yielding)
+                                        yield_offer(t->sharer);
+                                else if (t->sharer->is_stopped)
                                         share_release_parcels(f->shares[i]);
                         }
         }

@@ -47,6 +47,7 @@ struct settling {
         size_t n, n_allocated;
         uint64_t n_messages; /* that they name */
         struct settle_row *rows;
+        struct byte_writer header; /* a packed GroupSettleRequest */
 };
 
 struct delivered {
@@ -164,6 +165,15 @@ struct taken {
         struct sharer_run run;
 };
 
+/* The search for an idle member, in sharer-yield.c. */
+struct yield {
+        struct call call;
+        struct io_timer timer;
+        uint64_t partition_id; /* that the last request was about */
+        uint64_t candidate;    /* a member that had room in the last response; 0: none */
+        usec_t allowed_usec;   /* the earliest time for the next sharer_yield() */
+};
+
 struct sharer {
         struct roster *roster;
         struct io *io;
@@ -196,6 +206,8 @@ struct sharer {
         struct codec_context *codec;
         struct sharer_sums sums;
         bool is_stopped, is_leaving;
+        bool is_yielding;
+        struct yield yield;
         bool has_released;
         int error; /* to be told */
         char error_text[CALL_TEXT_MAX];
@@ -278,6 +290,16 @@ void share_on_settled(struct share *sh, uint64_t n);
 
 void seat_fetch(struct seat *t);
 void seat_drop_fetches(struct seat *t);
+
+/* sharer-yield.c */
+
+void yield_init(struct sharer *s);
+/* Stops yielding, and leaves the window closed. */
+void yield_cancel(struct sharer *s);
+/* Looks for an idle member if there are parcels. */
+void yield_offer(struct sharer *s);
+/* Opens the window again if no parcel is left. */
+void yield_on_take(struct sharer *s);
 
 /* sharer-settle.c */
 

@@ -14,6 +14,9 @@
 /* In one request, but for one row that has more: a node looks at no more than 2^20 leases for it. */
 #define SETTLING_MESSAGES_MAX ((UINT64_C(1) << 20) - SHARER_ROWS_MAX)
 
+/* A request takes no more rows when its failure reports exceed this size. */
+#define SETTLING_HEADER_BYTES ((size_t) 32 << 10)
+
 static uint64_t row_n_messages(const struct settle_row *row) {
         return le64_get(row->last_offset) - le64_get(row->first_offset) + 1;
 }
@@ -22,6 +25,7 @@ static void settling_free(struct settling *g) {
         g->seat->sharer->n_pending_rows -= g->n;
         list_remove(&g->link);
         mem_free(g->rows);
+        byte_writer_done(&g->header);
         mem_free(g);
 }
 
@@ -40,6 +44,7 @@ int seat_add_row(struct seat *t, const struct settle_row *row) {
         const uint64_t n_messages = row_n_messages(row);
 
         if (g && (session_request_is_pending(&g->request) || g->in_doubt ||
+                  g->header.size > SETTLING_HEADER_BYTES ||
                   g->n_messages + n_messages > SETTLING_MESSAGES_MAX))
                 g = NULL;
         if (g && row_continues(&g->rows[g->n - 1], row)) {
@@ -59,6 +64,7 @@ int seat_add_row(struct seat *t, const struct settle_row *row) {
                         return -ENOMEM;
                 }
                 g->seat = t;
+                byte_writer_init(&g->header, 0);
                 list_append(&t->settlings, &g->link);
         }
         g->rows[g->n++] = *row;
@@ -89,6 +95,24 @@ int share_settle(
                 (void) holdings_settle(
                         &sh->holdings, first, last, delivery); /* else extended too */
         return r;
+}
+
+void sharer_report_failure(struct sharer *s,
+                           const struct sharer_run *run,
+                           const Drmq__Proto__GroupFailure *report) {
+        Drmq__Proto__GroupSettleRequest m = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+        struct share *sh = share_find(s, run->partition_id);
+        struct settling *g = sh ? list_last(&sh->seat->settlings, struct settling, link) : NULL;
+
+        if (!g || session_request_is_pending(&g->request) || sh->group_id != run->group_id ||
+            sh->n_resets != run->n_resets)
+                return; /* the lease was stale, so no row was added */
+
+        /* Concatenating packed messages merges their repeated fields. */
+        m.failure = (Drmq__Proto__GroupFailure **) &report;
+        m.n_failure = 1;
+        if (message_pack(&m, &g->header) < 0)
+                byte_writer_done(&g->header);
 }
 
 /* ---- Answers ---- */
@@ -272,8 +296,8 @@ void seat_push(struct seat *t, bool is_all) {
                                  &g->request,
                                  FRAME_GROUP_SETTLE,
                                  /* flags= */ 0,
-                                 /* header= */ NULL,
-                                 0,
+                                 g->header.data,
+                                 g->header.size,
                                  g->rows,
                                  g->n * sizeof(g->rows[0]),
                                  /* body= */ NULL,

@@ -131,6 +131,7 @@ int sharer_new(struct roster *c, const struct sharer_config *config, struct shar
         s->push_timer = (struct io_timer){ .on_timer = on_push, .userdata = s };
         s->watch = (struct roster_watch){ .on_event = on_sharer_event, .userdata = s };
         roster_watch_add(c, &s->watch);
+        yield_init(s);
 
         *ret = s;
         return 0;
@@ -162,6 +163,7 @@ struct sharer *sharer_free(struct sharer *s) {
         assert(s->buffered_bytes == 0); /* I4 */
         assert(s->n_pending_rows == 0); /* I3 */
 
+        yield_cancel(s);
         io_timer_cancel(s->io, &s->tick_timer);
         io_timer_cancel(s->io, &s->push_timer);
         roster_watch_remove(&s->watch);
@@ -371,6 +373,7 @@ int sharer_take(struct sharer *s, size_t n_max) {
                 }
         }
 
+        yield_on_take(s);
         sharer_fetch_held(s);
         if (s->n_messages > 0)
                 return (int) MIN(s->n_messages, (size_t) INT32_MAX);
@@ -487,6 +490,38 @@ const struct sharer_sums *sharer_sums(const struct sharer *s) {
         return &s->sums;
 }
 
+int sharer_partitions(const struct sharer *s, struct sharer_partition **ret, size_t *ret_n) {
+        struct sharer_partition *all = new (struct sharer_partition, s->shares.n_nodes + 1);
+        size_t n = 0;
+
+        if (!all)
+                return -ENOMEM;
+        MAP_FOREACH(&s->shares, node) {
+                const struct share *sh = CONTAINER_OF(node, struct share, by_id);
+
+                all[n++] = (struct sharer_partition){
+                        .id = sh->id,
+                        .shard = sh->seat->shard,
+                        .topic = sh->claim->topic,
+                        .number = sh->number,
+                };
+        }
+        *ret = all;
+        *ret_n = n;
+        return 0;
+}
+
+bool sharer_is_subscribing(const struct sharer *s) {
+        LIST_FOREACH((struct list *) &s->claims, c, struct claim, link)
+                if (!c->was_ready && c->state != CLAIM_WAITING)
+                        return true;
+        return false;
+}
+
+uint64_t sharer_id(const struct sharer *s) {
+        return s->id;
+}
+
 int sharer_place(const struct sharer *s,
                  uint64_t partition_id,
                  uint32_t *ret_number,
@@ -515,14 +550,18 @@ void sharer_on_settled(struct sharer *s, const struct sharer_run *run, int resul
 /* ---- Leaving ---- */
 
 void sharer_stop(struct sharer *s) {
-        if (s->is_stopped)
+        const bool is_closed = s->is_yielding;
+
+        if (s->is_stopped && !s->is_yielding)
                 return;
+        yield_cancel(s);
         s->is_stopped = true;
         LIST_FOREACH(&s->seats, t, struct seat, link) {
                 LIST_FOREACH(&t->shares, sh, struct share, of_seat)
                         share_release_parcels(sh);
                 t->window = 0;
-                seat_join(t);
+                if (!is_closed)
+                        seat_join(t);
                 seat_push(t, /* is_all= */ false);
         }
 }
@@ -531,6 +570,8 @@ void sharer_set_window(struct sharer *s, uint32_t window) {
         assert(window <= SHARER_WINDOW_LIMIT);
 
         s->config.window = window;
+        if (s->is_yielding)
+                return; /* it applies when the window opens again */
         s->is_stopped = false;
         LIST_FOREACH(&s->seats, t, struct seat, link)
                 if (t->window != (window ?: SHARER_WINDOW_MIN)) {
@@ -542,6 +583,7 @@ void sharer_set_window(struct sharer *s, uint32_t window) {
 void sharer_leave(struct sharer *s) {
         if (s->config.keeps_leases)
                 sharer_stop(s); /* what was not handed out is not kept */
+        yield_cancel(s);
         s->is_leaving = true;
         LIST_FOREACH(&s->seats, t, struct seat, link)
                 seat_leave(t);

@@ -137,6 +137,11 @@ int sharer_settle(struct sharer *s,
                   const struct sharer_run *run,
                   enum settle_kind kind,
                   uint32_t delay_ms);
+/* Attaches a report for the dead letter to the message that sharer_settle() has just nacked or rejected.
+ * Without memory, the report is dropped. */
+void sharer_report_failure(struct sharer *s,
+                           const struct sharer_run *run,
+                           const Drmq__Proto__GroupFailure *report);
 /* Sends what waits to be sent, as far as it may be. */
 void sharer_push(struct sharer *s);
 /* Nothing that was settled waits to be sent, but where there is no leader to send it to. */
@@ -146,6 +151,17 @@ bool sharer_is_full(const struct sharer *s);
 /* All that was settled has been answered. */
 bool sharer_is_settled(const struct sharer *s);
 const struct sharer_sums *sharer_sums(const struct sharer *s);
+
+struct sharer_partition {
+        uint64_t id, shard;
+        const char *topic; /* borrowed until the loop runs */
+        uint32_t number;
+};
+/* Lists the subscribed partitions, ordered by id. @ret: mem_free() it. Return: 0; -ENOMEM. */
+int sharer_partitions(const struct sharer *s, struct sharer_partition **ret, size_t *ret_n);
+/* Whether a subscription has not joined its partitions yet. */
+bool sharer_is_subscribing(const struct sharer *s);
+uint64_t sharer_id(const struct sharer *s);
 
 /* Which of its topic's partitions that is, and on which shard. -ENXIO: no such partition. */
 int sharer_place(const struct sharer *s,
@@ -158,6 +174,9 @@ void sharer_on_settled(struct sharer *s, const struct sharer_run *run, int resul
 /* Takes no more: what was not handed out is released, now and where it still comes; what was handed out is
  * kept, and settled, as before. */
 void sharer_stop(struct sharer *s);
+/* Takes no more until a take has emptied the prefetched messages, and releases those if another member is
+ * idle. Return: 0; -EAGAIN not possible now. */
+int sharer_yield(struct sharer *s);
 /* Another window, as the configuration has it, from now on; also after sharer_stop(). */
 void sharer_set_window(struct sharer *s, uint32_t window);
 /* Gives back what is not settled, unless that is kept, and leaves the group. Nothing but sharer_has_left(), sharer_sums() and

@@ -62,6 +62,9 @@ struct settle_row {
 };
 static_assert(sizeof(struct settle_row) == 48, "layout");
 
+/* The number of bytes of GroupFailure.text that a dead letter records. */
+#define FAILURE_TEXT_MAX 1024u
+
 struct settle_result {
         le32_t error; /* enum drmq_error; DUPLICATE is success: it had been acknowledged already */
 };

@@ -20,6 +20,9 @@
 #define DEAD_HEADER_DELIVERIES "drmq-dead-deliveries"
 #define DEAD_HEADER_FAILURES "drmq-dead-failures"
 #define DEAD_HEADER_TIME "drmq-dead-time-ms"
+/* Only if the member reported them for the last attempt. The standard error can be any bytes. */
+#define DEAD_HEADER_EXIT_STATUS "drmq-dead-exit-status"
+#define DEAD_HEADER_STDERR "drmq-dead-stderr"
 
 /* The value is a raw batch that cannot be decoded. The letter stands for all messages from DEAD_HEADER_OFFSET
  * to DEAD_HEADER_LAST_OFFSET. */

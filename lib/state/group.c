@@ -64,6 +64,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->dying);
         list_init(&gs->vacant);
         list_init(&gs->tripped);
+        failures_init(&gs->failures);
 }
 
 /* ---- Look-ups ---- */
@@ -484,6 +485,7 @@ void groups_done(struct groups *gs) {
 
         MAP_FOREACH(&gs->by_id, n)
                 group_free(gs, CONTAINER_OF(n, struct group, by_id));
+        failures_clear(&gs->failures);
         gs->results = mem_free(gs->results);
         gs->n_allocated = gs->n_results = 0;
 }

@@ -48,6 +48,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/time.h"
+#include "state/failures.h"
 #include "state/offsets.h"
 
 #define GROUP_LEASE_MS_DEFAULT 30000u
@@ -226,6 +227,7 @@ struct groups {
         int64_t due_ms;   /* nothing that is delayed is due before; INT64_MAX: nothing is delayed */
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
+        struct failures failures; /* the leader's notes */
 };
 
 void groups_init(struct groups *gs);

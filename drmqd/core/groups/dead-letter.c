@@ -26,7 +26,7 @@
 /* Where something is in the way (no topic yet, a full disk) it is tried again after this. */
 #define RETRY_USEC (100 * USEC_PER_MSEC)
 #define CALL_USEC (5 * USEC_PER_SEC)
-#define HEADERS_MAX 9u
+#define HEADERS_MAX 11u
 /* Of those that it had: nobody sends so many, and a letter is made at once. */
 #define KEPT_HEADERS_MAX 10000u
 /* A message may be as long as a batch that is unpacked; what is added has room beside it. */
@@ -255,6 +255,8 @@ static void letter_fill(struct letter *l,
         const struct topic_partition *source =
                 state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
         const struct waiting *w = group_waiting(g, d->offset);
+        const struct failure *failure =
+                failures_find(&g->groups->failures, g, d->offset, w->n_deliveries);
         const char *why = d->is_raw                            ? DEAD_WHY_UNDECODABLE
                           : w->n_failures >= g->settings.tries ? "failed"
                                                                : "rejected";
@@ -275,6 +277,10 @@ static void letter_fill(struct letter *l,
         letter_add_number(l, DEAD_HEADER_DELIVERIES, w->n_deliveries);
         letter_add_number(l, DEAD_HEADER_FAILURES, w->n_failures);
         letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) shard_append_time_ms(d->shard));
+        if (failure) {
+                letter_add_number(l, DEAD_HEADER_EXIT_STATUS, failure->exit_status);
+                letter_add(l, DEAD_HEADER_STDERR, failure->text, failure->n_text);
+        }
 }
 
 /* Return: 0 and returns new batch; -ENOMEM; -EBADMSG the record is not to be read. */
@@ -376,6 +382,7 @@ static void on_outcome(struct dead_letters *d, int error) {
         if (error < 0)
                 try_again(d);
         else {
+                failures_remove(&d->shard->state->groups.failures, d->group_id, d->offset);
                 d->is_busy = false;
                 dead_letters_go_on(d);
         }

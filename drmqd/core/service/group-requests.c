@@ -582,6 +582,33 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
         return first;
 }
 
+/* Return: false if the request was malformed and has been answered. */
+static bool settle_keep_failures(struct request *r, struct shard *s) {
+        _cleanup_(message_freep) Drmq__Proto__GroupSettleRequest *q = NULL;
+
+        if (r->frame.header.size == 0)
+                return true;
+        if (!request_unpack(r, &drmq__proto__group_settle_request__descriptor, (void **) &q))
+                return false;
+        for (size_t i = 0; i < q->n_failure; i++) {
+                const Drmq__Proto__GroupFailure *f = q->failure[i];
+                const size_t n_text = MIN(f->text.len, (size_t) FAILURE_TEXT_MAX);
+                const struct failure report = {
+                        .group_id = f->group_id,
+                        .n_resets = f->n_resets,
+                        .offset = f->offset,
+                        .delivery = f->delivery,
+                        .exit_status = f->exit_status,
+                        .text = n_text > 0 ? f->text.data + f->text.len - n_text : NULL,
+                        .n_text = n_text,
+                };
+
+                failures_add(
+                        &s->state->groups.failures, &s->state->groups, &report, f->is_rejected);
+        }
+        return true;
+}
+
 void handle_group_settle(struct request *r) {
         const struct settle_row *rows = (const void *) r->frame.table.data;
         const size_t n = r->frame.table.size / sizeof(*rows);
@@ -598,7 +625,7 @@ void handle_group_settle(struct request *r) {
                 return;
         }
         s = settle_route(r, rows, n, &has_orphans);
-        if (!s)
+        if (!s || !settle_keep_failures(r, s))
                 return;
 
         for (size_t i = 0; i < n; i++)
