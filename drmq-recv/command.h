@@ -4,21 +4,17 @@
 /*
  * What --exec runs: /bin/sh -c COMMAND, for a message. The value is on standard input, a file of its own
  * in memory: so a command that does not read it is nobody's business, and nobody has to feed it. The rest
- * is in the environment, DRMQ_TOPIC, _PARTITION, _OFFSET, _KEY, _TIMESTAMP, _DELIVERY.
+ * is in the environment, see environment.h.
  */
 
 #include <signal.h>
 #include <spawn.h>
 
-#include "cli/shown.h"
-
-/* Larger keys are not in the environment: the kernel takes strings up to 128 KiB (execve(2)). */
-#define COMMAND_KEY_MAX ((size_t) 64 << 10)
+#include "drmq-recv/environment.h"
 
 struct command {
         char *argv[4]; /* argv[2]: borrowed */
-        char **environment;
-        size_t n_fixed; /* of environment: what is the same for all messages */
+        struct environment environment;
         posix_spawnattr_t attributes;
 };
 
@@ -29,6 +25,7 @@ void command_done(struct command *c);
 
 /**
  * command_start() - run it for a message
+ * @error_fd:   becomes its standard error; borrowed
  * @ret_output: what it prints can be read here; never waits. Returns new: close(2)
  *
  * It leads a process group of its own, so that a signal reaches all that it has started, and none that
@@ -37,4 +34,5 @@ void command_done(struct command *c);
  * Return: 0; -EAGAIN there are as many processes as may be; what else posix_spawn(3), memfd_create(2)
  * and pipe(2) say.
  */
-int command_start(struct command *c, const struct shown *m, pid_t *ret_pid, int *ret_output);
+int command_start(
+        struct command *c, const struct shown *m, int error_fd, pid_t *ret_pid, int *ret_output);

@@ -8,6 +8,7 @@ complete -c drmq-recv -s g -l group -x -d 'join consumer group GROUP and share t
 complete -c drmq-recv -l exec -x -d 'with -g: run COMMAND with /bin/sh for each message, passing the value on stdin'
 complete -c drmq-recv -s P -l parallel -x -d 'with --exec: run up to N commands at once (default 1)'
 complete -c drmq-recv -l to -x -a '(__drmq_ask drmqctl topics list)' -d 'with --exec: send each command\'s output to TOPIC as one message'
+complete -c drmq-recv -l keep-headers -d 'with --to: give the output the headers of the input message'
 complete -c drmq-recv -l no-commit -d 'with -g: do not acknowledge; another program does that with the lease that --json prints'
 complete -c drmq-recv -l peek -d 'with -g: show GROUP\'s unacknowledged messages without consuming them'
 complete -c drmq-recv -l take -x -d 'with -g: prefetch up to N messages per partition'

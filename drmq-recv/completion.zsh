@@ -8,6 +8,7 @@ _arguments -s -S \
         '--exec=[with -g\: run COMMAND with /bin/sh for each message, passing the value on stdin]:command: ' \
         '(-P --parallel)'{-P+,--parallel=}'[with --exec\: run up to N commands at once (default 1)]:n: ' \
         '--to=[with --exec\: send each command'\''s output to TOPIC as one message]:topic:_drmq_topics' \
+        '--keep-headers[with --to\: give the output the headers of the input message]' \
         '--no-commit[with -g\: do not acknowledge; another program does that with the lease that --json prints]' \
         '--peek[with -g\: show GROUP'\''s unacknowledged messages without consuming them]' \
         '--take=[with -g\: prefetch up to N messages per partition]:n: ' \

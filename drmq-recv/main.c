@@ -31,6 +31,7 @@ enum {
         ARG_PEEK,
         ARG_EXEC,
         ARG_TO,
+        ARG_KEEP_HEADERS,
         ARG_TAKE,
         ARG_LEASE,
         ARG_TRIES,
@@ -42,8 +43,7 @@ enum {
 };
 
 #define PARTITIONS_MAX 1024u
-/* Of drmq_member_set_window(), drmq_member_set_lease() and drmq_member_set_backoff(). */
-#define WINDOW_MAX 65536u
+/* Of drmq_member_set_lease() and drmq_member_set_backoff(). */
 #define LEASE_MAX_USEC (12 * USEC_PER_HOUR)
 #define BACKOFF_MAX_USEC (5 * USEC_PER_MINUTE)
 
@@ -63,6 +63,11 @@ static const struct option_spec options[] = {
           "to",
           "TOPIC",
           "with --exec: send each command's output to TOPIC as one message",
+          false },
+        { ARG_KEEP_HEADERS,
+          "keep-headers",
+          NULL,
+          "with --to: give the output the headers of the input message",
           false },
         { ARG_NO_COMMIT,
           "no-commit",
@@ -372,6 +377,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return parse_number(o, value, JOBS_MAX, &arg_share.worker.n_jobs);
         case ARG_TO:
                 return parse_topic(o, value, &arg_share.worker.to);
+        case ARG_KEEP_HEADERS:
+                arg_share.worker.keeps_headers = true;
+                return 0;
         case ARG_TAKE:
                 return parse_number(o, value, WINDOW_MAX, &arg_share.window);
         case ARG_LEASE:
@@ -437,6 +445,8 @@ static int check_group_options(const struct options *o) {
         };
         static const int of_printing[] = { '0', 'f', ARG_JSON, ARG_FRAMED, ARG_NO_COMMIT };
 
+        if (arg_share.worker.keeps_headers && !arg_share.worker.to)
+                return options_error(o, "--keep-headers needs --to");
         if (arg_peek)
                 return check_peek_options(o);
         if (!arg_share.worker.command && (options_has(o, 'P') || arg_share.worker.to))
@@ -449,10 +459,8 @@ static int check_group_options(const struct options *o) {
                 return 0;
         }
 
-        if (arg_exit_at_end)
-                return options_error(o,
-                                     "-e cannot be used by a group member: use --idle or -n, "
-                                     "or --single for a standalone consumer");
+        if (arg_exit_at_end && arg_share.no_commit)
+                return options_error(o, "-e cannot be used with --no-commit: use --idle or -n");
         for (size_t i = 0; i < ELEMENTSOF(of_alone); i++)
                 if (options_has(o, of_alone[i].id))
                         return options_error(o,
@@ -613,22 +621,10 @@ static int run_directory(void) {
         });
 }
 
-/* How many messages a member takes at a time, where nobody said it: 0, the library finds out; but with
- * commands so many as run, and a few that are next: others may be quicker to begin with them. */
-static uint32_t window(void) {
-        uint32_t n_jobs = arg_share.worker.n_jobs, n = arg_share.window;
-
-        if (n == 0 && arg_share.worker.command)
-                n = n_jobs + MIN(n_jobs + 4, 16u);
-        if (arg_config.n_max < WINDOW_MAX)
-                n = MIN(n > 0 ? n : WINDOW_MAX, (uint32_t) arg_config.n_max);
-        return n;
-}
-
 static int run_shared(void) {
         arg_share.format = &arg_format;
         arg_share.group = arg_group;
-        arg_share.window = window();
+        arg_share.exit_at_end = arg_exit_at_end;
         arg_share.topics = (struct subscription_config){
                 .topics = arg_topics,
                 .n_topics = arg_n_topics,
@@ -682,6 +678,9 @@ static int run(void) {
                 r = subscribe_to_peek(k, &peek);
         else
                 r = subscribe(k);
+        arg_config.topics = arg_topics;
+        arg_config.n_topics = arg_peek ? 0 : arg_n_topics;
+        arg_config.timeout_usec = arg_timeout_usec;
         arg_config.peek = peek;
         arg_config.group = arg_peek ? NULL : arg_group;
         if (r == -ECANCELED && interrupt_count() > 0)

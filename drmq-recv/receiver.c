@@ -22,6 +22,8 @@
 #define POLL_MESSAGES_MAX 4096u
 /* How often it is looked whether somebody still reads, while there is nothing to write. */
 #define READER_USEC (1 * USEC_PER_SEC)
+/* How often --idle checks again while messages exist that have not arrived. */
+#define RECHECK_USEC (100 * USEC_PER_MSEC)
 
 struct receiver {
         const struct receiver_config *config;
@@ -35,6 +37,8 @@ struct receiver {
         struct headers headers; /* of the message at hand */
         usec_t last_usec;       /* the last message came, or was written */
         usec_t committed_usec;  /* of the last commit, or of the first message behind it */
+        usec_t behind_usec;     /* since when --idle has been waiting for messages that exist */
+        usec_t recheck_usec;    /* when it checks again */
 };
 
 static struct progress_state state_of(const struct receiver *rc) {
@@ -88,12 +92,66 @@ static int commit(struct receiver *rc) {
         return 0;
 }
 
+static usec_t idle_check_usec(const struct receiver *rc) {
+        return MAX(usec_add(rc->last_usec, rc->config->idle_usec), rc->recheck_usec);
+}
+
+/* Return: 1 the topic has messages that have not arrived; 0; a negative errno. */
+static int is_behind(struct receiver *rc, const char *topic) {
+        const struct drmq_topic_info *info;
+        int r;
+
+        r = drmq_topic_describe(rc->client, topic, &info);
+        if (r == -ENOENT || r == -EIO) /* the cluster has responded */
+                return 0;
+        if (r < 0)
+                return r;
+        /* A corrupt range at the end of a partition never arrives. */
+        for (size_t i = 0; i < info->n_partitions && rc->n_damaged == 0; i++) {
+                const struct drmq_partition_info *p = &info->partitions[i];
+                uint64_t position;
+
+                if (drmq_consumer_position(rc->consumer, topic, p->number, &position) >= 0 &&
+                    position < p->next_offset)
+                        return 1;
+        }
+        return 0;
+}
+
+/* A node that has died is silent too, so --idle asks the cluster whether there really is nothing to
+ * read. Return: 1 go on; 0 idle; negative errno, logged. */
+static int check_idle(struct receiver *rc) {
+        for (size_t i = 0; i < rc->config->n_topics; i++) {
+                const char *topic = rc->config->topics[i];
+                const int r = is_behind(rc, topic);
+                const usec_t now = now_monotonic_usec();
+
+                if (r == 0)
+                        continue;
+                if (r == -ECANCELED && interrupt_count() > 0)
+                        return 0;
+                progress_clear(&rc->progress);
+                if (r < 0)
+                        return connect_error(rc->client, r, "Cannot check for more messages");
+                if (rc->behind_usec <= rc->last_usec)
+                        rc->behind_usec = now;
+                if (now >= usec_add(rc->behind_usec, rc->config->timeout_usec))
+                        return log_error_errno(
+                                -ETIMEDOUT,
+                                "Topic %s has more messages, but they did not arrive in time",
+                                topic);
+                rc->recheck_usec = now + RECHECK_USEC;
+                return 1;
+        }
+        return 0;
+}
+
 /* How long the next poll may wait. */
 static usec_t wait_usec(const struct receiver *rc, usec_t now) {
         usec_t wait = MIN(progress_wait_usec(&rc->progress), READER_USEC);
 
         if (rc->config->idle_usec != USEC_INFINITY)
-                wait = MIN(wait, usec_sub(usec_add(rc->last_usec, rc->config->idle_usec), now));
+                wait = MIN(wait, usec_sub(idle_check_usec(rc), now));
         if (has_uncommitted(rc))
                 wait = MIN(wait,
                            usec_sub(usec_add(rc->committed_usec, rc->config->commit_usec), now));
@@ -177,8 +235,11 @@ static int step(struct receiver *rc) {
                 rc->last_usec = now_monotonic_usec(); /* printing may have waited, too */
         } else if (drmq_consumer_is_at_end(rc->consumer))
                 return 0;
-        else if (usec_sub(now_monotonic_usec(), rc->last_usec) >= rc->config->idle_usec)
-                return 0;
+        else if (now_monotonic_usec() >= idle_check_usec(rc)) {
+                r = check_idle(rc);
+                if (r <= 0)
+                        return r;
+        }
         show(rc);
 
         if (rc->output.error < 0)

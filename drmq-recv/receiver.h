@@ -15,11 +15,14 @@
 
 struct receiver_config {
         const struct format *format;
-        const char *group;  /* NULL: no positions */
-        struct peek *peek;  /* NULL: shows all */
-        uint64_t n_max;     /* UINT64_MAX: no limit */
-        usec_t idle_usec;   /* USEC_INFINITY: waits for ever */
-        usec_t commit_usec; /* between two commits */
+        char **topics;
+        size_t n_topics;
+        const char *group;   /* NULL: no positions */
+        struct peek *peek;   /* NULL: shows all */
+        uint64_t n_max;      /* UINT64_MAX: no limit */
+        usec_t idle_usec;    /* USEC_INFINITY: waits for ever */
+        usec_t commit_usec;  /* between two commits */
+        usec_t timeout_usec; /* of the client */
         bool fail_if_empty;
         enum progress_when progress;
 };

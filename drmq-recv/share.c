@@ -22,6 +22,8 @@
 #include "cli/interrupt.h"
 #include "cli/lease.h"
 #include "cli/shown.h"
+#include "drmq-recv/drain.h"
+#include "drmq-recv/prefetch.h"
 
 #define POLL_MESSAGES_MAX 4096u
 /* So much is printed, if there is more at hand, before it is written and acknowledged. */
@@ -44,7 +46,9 @@ struct share {
         drmq_member *member;
         struct subscription subscription;
         struct outlet output;
-        struct worker *worker; /* NULL: prints */
+        struct worker *worker;    /* NULL: prints */
+        struct prefetch prefetch; /* with a worker */
+        struct drain drain;
         struct pollfd *polls;
         struct progress progress;
         struct headers headers;
@@ -112,7 +116,7 @@ static int print(struct share *s, struct shown *m, const struct drmq_lease *leas
 
 static int hand_on(struct share *s, size_t i) {
         const drmq_message *m = drmq_member_message(s->member, i);
-        const bool wants_headers = !s->worker && format_wants_headers(s->config->format);
+        const bool wants_headers = s->worker || format_wants_headers(s->config->format);
         struct drmq_lease lease;
         struct shown shown;
 
@@ -146,6 +150,8 @@ static int take(struct share *s) {
                 return connect_error(s->client, n, "Cannot receive");
         }
 
+        if (s->worker && n_room > 0)
+                prefetch_on_poll(&s->prefetch, (size_t) n, worker_job_usec(s->worker));
         for (int i = 0; i < n; i++) { /* I3 */
                 r = hand_on(s, (size_t) i);
                 if (r < 0)
@@ -188,27 +194,53 @@ static bool is_idle(const struct share *s) {
                (outlet_backlog(&s->output) == 0 || s->output.error < 0);
 }
 
+/* When to check whether -e or --idle ends the run; USEC_INFINITY: never, as things are. */
+static usec_t end_check_usec(const struct share *s) {
+        if (s->is_leaving || !is_idle(s))
+                return USEC_INFINITY;
+        if (s->config->exit_at_end)
+                return s->drain.due_usec;
+        return MAX(usec_add(s->last_usec, s->config->idle_usec), s->drain.due_usec);
+}
+
+/* @has_taken: messages have just arrived. Return: as drain_is_idle(). */
+static int check_end(struct share *s, bool has_taken) {
+        const usec_t idle_usec = usec_sub(now_monotonic_usec(), s->last_usec);
+
+        if (s->is_leaving)
+                return 0;
+        if (is_idle(s) && !has_taken && idle_usec >= s->config->idle_usec)
+                return drain_is_idle(&s->drain, s->config->no_commit);
+        if (s->config->exit_at_end && (is_idle(s) || has_taken))
+                return drain_is_at_end(&s->drain, is_idle(s) ? idle_usec : 0);
+        return 0;
+}
+
 static usec_t wait_usec(const struct share *s) {
         usec_t now = now_monotonic_usec();
         usec_t wait = MIN(drmq_client_wait_usec(s->client), progress_wait_usec(&s->progress));
 
         if (!s->is_leaving) {
-                if (s->config->idle_usec != USEC_INFINITY && is_idle(s))
-                        wait = MIN(wait,
-                                   usec_sub(usec_add(s->last_usec, s->config->idle_usec), now));
+                wait = MIN(wait, usec_sub(end_check_usec(s), now));
                 wait = MIN(wait, usec_sub(s->subscription.due_usec, now));
-                if (s->worker)
-                        wait = MIN(wait, worker_wait_usec(s->worker));
         }
-        return wait;
+        return s->worker ? MIN(wait, worker_wait_usec(s->worker)) : wait;
+}
+
+/* Returns how long to wait until the next call. */
+static usec_t yield_if_full(struct share *s) {
+        if (!s->worker || s->is_leaving || !worker_is_full(s->worker))
+                return USEC_INFINITY;
+        return usec_sub(prefetch_on_full(&s->prefetch), now_monotonic_usec());
 }
 
 /* Waits until there is something to do, and lets the worker do it. */
 static int wait_for_more(struct share *s) {
-        usec_t usec = wait_usec(s);
+        const usec_t yield_usec = yield_if_full(s); /* first, because it sets timers */
+        const usec_t usec = MIN(yield_usec, wait_usec(s));
         struct timespec ts = { .tv_sec = (time_t) (usec / USEC_PER_SEC),
                                .tv_nsec = (long) (usec % USEC_PER_SEC * 1000) };
-        bool has_output = outlet_backlog(&s->output) > 0;
+        bool has_output = outlet_backlog(&s->output) > 0, has_jobs;
         size_t n = POLL_WORKER;
         int r;
 
@@ -231,11 +263,13 @@ static int wait_for_more(struct share *s) {
 
         if (s->polls[POLL_OUTPUT].revents & (POLLERR | POLLHUP | POLLNVAL))
                 s->output.error = s->polls[POLL_OUTPUT].revents & POLLNVAL ? -EBADF : -EPIPE;
-        if (s->worker && worker_n_jobs(s->worker) > 0) {
-                r = worker_look(s->worker, s->polls + POLL_WORKER);
+        if (!s->worker)
+                return 0;
+        has_jobs = worker_n_jobs(s->worker) > 0;
+        r = worker_look(s->worker, s->polls + POLL_WORKER);
+        if (has_jobs)
                 s->last_usec = now_monotonic_usec();
-        }
-        return MIN(r, 0);
+        return r;
 }
 
 /* Who waits where nothing comes is told why: once, until it changes. */
@@ -252,6 +286,7 @@ static void tell_pauses(struct share *s) {
 static int step(struct share *s) {
         const size_t n_topics = s->subscription.by_name.n_nodes;
         struct progress_state state;
+        usec_t checked_usec;
         int n, r;
 
         look_at_signals(s);
@@ -285,9 +320,18 @@ static int step(struct share *s) {
         progress_update(&s->progress, &state);
 
         if (s->output.error < 0 || s->n == s->config->n_max ||
-            (s->worker && worker_is_broken(s->worker)) ||
-            (is_idle(s) && usec_sub(now_monotonic_usec(), s->last_usec) >= s->config->idle_usec))
+            (s->worker && worker_is_broken(s->worker)))
                 leave(s);
+        checked_usec = s->drain.due_usec;
+        r = check_end(s, n > 0);
+        if (r == -ECANCELED && interrupt_count() > 0)
+                return 1;
+        if (r < 0)
+                return r;
+        if (r > 0)
+                leave(s);
+        if (s->drain.due_usec != checked_usec) /* messages may have arrived during the check */
+                return 1;
         if (s->is_leaving && is_idle(s))
                 return s->output.error;
         if (n > 0 && (!s->worker || room(s) > 0)) /* more may be ready, which wakes nobody */
@@ -332,7 +376,12 @@ static int configure(struct share *s) {
         drmq_member *m = s->member;
         int r;
 
-        r = drmq_member_set_window(m, c->window);
+        if (c->worker.command)
+                r = prefetch_init(&s->prefetch, m, c->worker.n_jobs, c->window, c->n_max);
+        else if (c->n_max < WINDOW_MAX)
+                r = drmq_member_set_window(m, MIN(c->window ?: WINDOW_MAX, (uint32_t) c->n_max));
+        else
+                r = drmq_member_set_window(m, c->window);
         if (r >= 0 && c->lease_usec > 0)
                 r = drmq_member_set_lease(m, c->lease_usec);
         if (r >= 0 && c->no_commit)
@@ -355,8 +404,9 @@ static int begin(struct share *s) {
         if (r < 0)
                 return r;
 
+        s->drain = (struct drain){ .client = s->client, .member = s->member };
         subscription_init(&s->subscription, &c->topics, s->client, s->member);
-        s->polls = new (struct pollfd, POLL_WORKER + 1 + c->worker.n_jobs);
+        s->polls = new (struct pollfd, POLL_WORKER + WORKER_POLLS + c->worker.n_jobs);
         if (!s->polls)
                 return log_oom();
         if (!c->worker.command)
@@ -404,6 +454,15 @@ static int status(const struct share *s, int r) {
         return s->n == 0 && s->config->fail_if_empty ? EXIT_NOTHING : EXIT_DONE;
 }
 
+/* Makes SIGHUP stop the member like SIGTERM, unless it is ignored, as under nohup(1). */
+static void stop_on_hangup(void) {
+        struct sigaction action;
+
+        if (sigaction(SIGHUP, NULL, &action) == 0 && action.sa_handler != SIG_IGN &&
+            sigaction(SIGTERM, NULL, &action) == 0)
+                (void) sigaction(SIGHUP, &action, NULL);
+}
+
 int share_run(drmq_client *c, const struct share_config *config) {
         struct share s = { .config = config, .client = c };
         struct progress_state state;
@@ -412,6 +471,7 @@ int share_run(drmq_client *c, const struct share_config *config) {
         assert(c);
         assert(config);
 
+        stop_on_hangup();
         outlet_init(&s.output, STDOUT_FILENO);
         progress_init(&s.progress,
                       config->progress,
@@ -438,6 +498,7 @@ int share_run(drmq_client *c, const struct share_config *config) {
         worker_free(s.worker);
         drmq_member_free(s.member);
         subscription_done(&s.subscription);
+        drain_done(&s.drain);
         outlet_done(&s.output);
         headers_done(&s.headers);
         mem_free(s.polls);

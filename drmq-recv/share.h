@@ -12,11 +12,14 @@
 #include "drmq-recv/subscription.h"
 #include "drmq-recv/worker.h"
 
+/* The limit of drmq_member_set_window(). */
+#define WINDOW_MAX 65536u
+
 struct share_config {
         const struct format *format;
         const char *group;
         struct subscription_config topics;
-        uint32_t window;   /* drmq_member_set_window() */
+        uint32_t window;   /* --take; 0: automatic */
         usec_t lease_usec; /* these: 0: as the group has it */
         uint32_t n_tries;
         usec_t backoff_min_usec, backoff_max_usec;
@@ -24,6 +27,7 @@ struct share_config {
         struct worker_config worker; /* command NULL: print */
         uint64_t n_max;              /* UINT64_MAX: no limit */
         usec_t idle_usec;            /* USEC_INFINITY: waits for ever */
+        bool exit_at_end;
         bool fail_if_empty;
         enum progress_when progress;
 };

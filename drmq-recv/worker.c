@@ -15,6 +15,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -27,11 +29,14 @@
 #include "cli/connect.h"
 #include "cli/interrupt.h"
 #include "drmq-recv/command.h"
+#include "drmq-recv/guard.h"
+#include "drmq-recv/relay.h"
 
 /* Exit statuses with a meaning; 126 and 127 are the shell's (sh(1), "EXIT STATUS"). */
 #define STATUS_REJECT 100
 #define STATUS_NOT_EXECUTABLE 126
 #define STATUS_NOT_FOUND 127
+#define STATUS_SIGNAL 128 /* plus the number of the signal */
 
 #define READ_BYTES ((size_t) 64 << 10)
 /* Nothing new is begun, and the speaker has to wait, while the reader of stdout is so far behind. */
@@ -43,12 +48,22 @@
 #define PROOF_USEC (50 * USEC_PER_MSEC)
 /* Failures are told at most so often. */
 #define FAILURE_USEC USEC_PER_SEC
+/* When all processes of a service are stopped, the signal may reach a command this much earlier than the
+ * worker. */
+#define STOP_GRACE_USEC (500 * USEC_PER_MSEC)
+/* How often the process group of a stopped command is checked. */
+#define STOP_CHECK_USEC (20 * USEC_PER_MSEC)
+/* Descriptors that are needed in addition to two per job. */
+#define OTHER_FDS 256u
 
 struct job {
         struct list in_ended;
         pid_t pid; /* 0: does not run */
         int output_fd;
         int status; /* as waitpid(2) gives it */
+        struct relay_stream *errors;
+        usec_t started_usec;
+        usec_t stopped_usec; /* when a stop signal ended its shell, while pid is still set; else 0 */
         bool is_busy;
         bool has_printed;
         bool is_too_large; /* to be a message */
@@ -60,6 +75,9 @@ struct job {
         uint32_t partition;
         void *key; /* with config.to */
         size_t n_key;
+        struct drmq_header
+                *headers; /* with config.keeps_headers; names and values follow the array */
+        size_t n_headers;
 };
 
 struct worker {
@@ -68,10 +86,14 @@ struct worker {
         drmq_member *member;
         struct outlet *outlet;
         struct command command;
+        struct guard guard;
+        struct relay relay;
         int child_fd; /* signalfd(2): a command has ended */
         sigset_t old_mask;
         struct job *jobs;
         unsigned n_jobs, n_busy; /* n_jobs: fewer than asked for, where more do not start */
+        unsigned n_stopped;      /* jobs that have a stopped_usec */
+        usec_t job_usec;
         struct job *speaker;
         struct list ended; /* in their order */
         struct job **polled;
@@ -82,6 +104,16 @@ struct worker {
         uint64_t n_silent; /* failures that were not told */
         char buffer[READ_BYTES];
 };
+
+static void raise_fd_limit(unsigned n_jobs) {
+        const rlim_t needed = 2 * (rlim_t) n_jobs + OTHER_FDS;
+        struct rlimit limit;
+
+        if (getrlimit(RLIMIT_NOFILE, &limit) < 0 || limit.rlim_cur >= needed)
+                return;
+        limit.rlim_cur = MIN(needed, limit.rlim_max);
+        (void) setrlimit(RLIMIT_NOFILE, &limit); /* otherwise fewer commands run at once */
+}
 
 int worker_new(const struct worker_config *config,
                drmq_client *c,
@@ -108,7 +140,12 @@ int worker_new(const struct worker_config *config,
         w->member = m;
         w->outlet = o;
         w->n_jobs = config->n_jobs;
+        w->job_usec = USEC_INFINITY;
         list_init(&w->ended);
+        raise_fd_limit(config->n_jobs);
+        /* If nobody reaped a command's orphans, its process group would never become empty. */
+        (void) prctl(PR_SET_CHILD_SUBREAPER, 1);
+        r = relay_init(&w->relay);
 
         /* Who started us may have it ignored; then nobody would be told. */
         (void) signal(SIGCHLD, SIG_DFL);
@@ -116,17 +153,20 @@ int worker_new(const struct worker_config *config,
         (void) sigaddset(&mask, SIGCHLD);
         (void) sigprocmask(SIG_BLOCK, &mask, &w->old_mask);
         w->child_fd = signalfd(-1, &mask, SFD_CLOEXEC | SFD_NONBLOCK);
-        r = w->child_fd < 0 ? -errno : command_init(&w->command, config->command, &w->old_mask);
+        if (r >= 0)
+                r = w->child_fd < 0 ? -errno : guard_start(&w->guard, config->n_jobs);
+        if (r >= 0)
+                r = command_init(&w->command, config->command, &w->old_mask);
 
         w->jobs = new0(struct job, config->n_jobs);
         w->polled = new0(struct job *, config->n_jobs);
+        for (unsigned i = 0; w->jobs && i < config->n_jobs; i++) {
+                list_init(&w->jobs[i].in_ended);
+                w->jobs[i].output_fd = -EBADF;
+        }
         if (r < 0 || !w->jobs || !w->polled) {
                 worker_free(w);
                 return r < 0 ? r : -ENOMEM;
-        }
-        for (unsigned i = 0; i < config->n_jobs; i++) {
-                list_init(&w->jobs[i].in_ended);
-                w->jobs[i].output_fd = -EBADF;
         }
         *ret = w;
         return 0;
@@ -140,7 +180,10 @@ struct worker *worker_free(struct worker *w) {
                 fd_close(w->jobs[i].output_fd);
                 mem_free(w->jobs[i].output);
                 mem_free(w->jobs[i].key);
+                mem_free(w->jobs[i].headers);
         }
+        guard_done(&w->guard);
+        relay_done(&w->relay);
         mem_free(w->jobs);
         mem_free(w->polled);
         command_done(&w->command);
@@ -149,8 +192,17 @@ struct worker *worker_free(struct worker *w) {
         return mem_free(w);
 }
 
+bool worker_is_full(const struct worker *w) {
+        return w->n_busy >= w->n_jobs || outlet_backlog(w->outlet) > BACKLOG_BYTES ||
+               relay_is_full(&w->relay);
+}
+
+usec_t worker_job_usec(const struct worker *w) {
+        return w->job_usec;
+}
+
 size_t worker_room(const struct worker *w) {
-        if (w->is_broken || w->n_busy >= w->n_jobs || outlet_backlog(w->outlet) > BACKLOG_BYTES)
+        if (w->is_broken || worker_is_full(w))
                 return 0;
         if (!w->is_proven)
                 return w->n_busy == 0 ? 1 : 0;
@@ -165,10 +217,14 @@ bool worker_is_broken(const struct worker *w) {
         return w->is_broken;
 }
 
-usec_t worker_wait_usec(const struct worker *w) {
+static usec_t proof_wait_usec(const struct worker *w) {
         if (w->is_proven || w->n_busy == 0)
                 return USEC_INFINITY;
         return usec_sub(usec_add(w->first_usec, PROOF_USEC), now_monotonic_usec());
+}
+
+usec_t worker_wait_usec(const struct worker *w) {
+        return MIN(proof_wait_usec(w), w->n_stopped > 0 ? STOP_CHECK_USEC : USEC_INFINITY);
 }
 
 void worker_signal(struct worker *w, int signal_number) {
@@ -176,6 +232,7 @@ void worker_signal(struct worker *w, int signal_number) {
                 if (w->jobs[i].pid > 0) {
                         w->jobs[i].is_excused = true;
                         (void) kill(-w->jobs[i].pid, signal_number);
+                        (void) kill(-w->jobs[i].pid, SIGCONT); /* in case it is suspended */
                 }
 }
 
@@ -225,6 +282,23 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
         w->n_silent = 0;
 }
 
+/* The status as a shell reports it. */
+static int exit_status(int wait_status) {
+        return WIFSIGNALED(wait_status) ? STATUS_SIGNAL + WTERMSIG(wait_status)
+                                        : WEXITSTATUS(wait_status);
+}
+
+static int report_failure(struct worker *w, const struct job *j, bool reject) {
+        return settled(w,
+                       j,
+                       drmq_member_fail(w->member,
+                                        &j->lease,
+                                        reject,
+                                        exit_status(j->status),
+                                        j->errors->tail,
+                                        j->errors->n_tail));
+}
+
 /* Its output as one message, without the newline at its end, and the acknowledgement, or neither. */
 static int ack_with_output(struct worker *w, struct job *j) {
         const struct drmq_outgoing m = {
@@ -234,6 +308,8 @@ static int ack_with_output(struct worker *w, struct job *j) {
                 .key_size = j->n_key,
                 .value = j->output,
                 .value_size = j->n_output - (j->output[j->n_output - 1] == '\n'),
+                .headers = j->headers,
+                .n_headers = j->n_headers,
         };
         int r;
 
@@ -244,7 +320,7 @@ static int ack_with_output(struct worker *w, struct job *j) {
         }
         if (r == -EMSGSIZE) {
                 tell_failure(w, j, "printed more than the 8M limit for a message");
-                return settled(w, j, drmq_member_nack(w->member, &j->lease, 1, /* delay= */ 0));
+                return report_failure(w, j, /* reject= */ false);
         }
         return settled(w, j, r);
 }
@@ -280,7 +356,7 @@ static int fail(struct worker *w, struct job *j) {
                              strsignal(WTERMSIG(j->status)));
         else
                 tell_failure(w, j, "failed with exit status %d", WEXITSTATUS(j->status));
-        return settled(w, j, drmq_member_nack(w->member, &j->lease, 1, /* delay_usec= */ 0));
+        return report_failure(w, j, /* reject= */ false);
 }
 
 static int judge(struct worker *w, struct job *j) {
@@ -293,10 +369,17 @@ static int judge(struct worker *w, struct job *j) {
         if (status == 0 && !j->is_too_large)
                 return succeed(w, j);
         if (status == STATUS_REJECT)
-                return settled(w, j, drmq_member_reject(w->member, &j->lease, 1));
+                return report_failure(w, j, /* reject= */ true);
         if (j->is_excused)
                 return settled(w, j, drmq_member_release(w->member, &j->lease, 1));
         return fail(w, j);
+}
+
+static void job_forget_message(struct worker *w, struct job *j) {
+        j->errors = relay_close(&w->relay, j->errors);
+        j->key = mem_free(j->key);
+        j->headers = mem_free(j->headers);
+        j->n_key = j->n_headers = 0;
 }
 
 static void job_clear(struct worker *w, struct job *j) {
@@ -309,8 +392,8 @@ static void job_clear(struct worker *w, struct job *j) {
                 j->output = mem_free(j->output);
                 j->n_output_allocated = 0;
         }
-        j->key = mem_free(j->key);
-        j->n_output = j->n_key = 0;
+        job_forget_message(w, j);
+        j->n_output = 0;
         j->is_busy = j->has_printed = j->is_too_large = j->is_excused = false;
         w->n_busy--;
 }
@@ -424,11 +507,14 @@ static int worker_moderate(struct worker *w) {
 /* ---- Processes ---- */
 
 /* What it has printed up to now is all: what it left behind may hold the pipe for ever. */
-static int job_end(struct worker *w, struct job *j, int status) {
+static int job_end(struct worker *w, struct job *j) {
         int n_left = 0, r = 1;
 
-        j->pid = 0;
-        j->status = status;
+        w->guard.groups[j - w->jobs] = j->pid = 0;
+        w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
+        /* During a shutdown, a command may have received the signal too, and may exit with any status. */
+        j->is_excused = j->is_excused || interrupt_count() > 0;
+        relay_drain(&w->relay, j->errors);
         if (j->output_fd >= 0)
                 (void) ioctl(j->output_fd, FIONREAD, &n_left);
         while (r > 0 && n_left > 0) {
@@ -442,6 +528,44 @@ static int job_end(struct worker *w, struct job *j, int status) {
         return r;
 }
 
+static bool is_stop_status(int wait_status) {
+        const int number = exit_status(wait_status) - STATUS_SIGNAL;
+
+        return number == SIGTERM || number == SIGINT || number == SIGHUP;
+}
+
+static int job_on_exit(struct worker *w, struct job *j, int status) {
+        j->status = status;
+        if (!is_stop_status(status))
+                return job_end(w, j);
+        j->stopped_usec = now_monotonic_usec();
+        w->n_stopped++;
+        return 0;
+}
+
+/* A stop signal has ended the shell of some jobs. If the worker is stopping too, such a job ends when
+ * the programs that the shell started have finished cleaning up, so that no retry runs beside them. If
+ * the worker gets no signal within the grace period, the job has failed. */
+static int worker_check_stopped(struct worker *w) {
+        for (unsigned i = 0; w->n_stopped > 0 && i < w->config->n_jobs; i++) {
+                struct job *j = &w->jobs[i];
+                int r;
+
+                if (j->stopped_usec == 0)
+                        continue;
+                if (interrupt_count() > 0
+                            ? kill(-j->pid, 0) == 0
+                            : now_monotonic_usec() < j->stopped_usec + STOP_GRACE_USEC)
+                        continue;
+                j->stopped_usec = 0;
+                w->n_stopped--;
+                r = job_end(w, j);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
 static int worker_reap(struct worker *w) {
         struct signalfd_siginfo info;
         int status, r;
@@ -452,7 +576,7 @@ static int worker_reap(struct worker *w) {
         while ((pid = waitpid(-1, &status, WNOHANG)) > 0)
                 for (unsigned i = 0; i < w->config->n_jobs; i++)
                         if (w->jobs[i].pid == pid) {
-                                r = job_end(w, &w->jobs[i], status);
+                                r = job_on_exit(w, &w->jobs[i], status);
                                 if (r < 0)
                                         return r;
                         }
@@ -476,6 +600,53 @@ static int cannot_start(struct worker *w, const struct drmq_lease *lease, int er
         return r < 0 ? connect_error(w->client, r, "Cannot release a message") : 0;
 }
 
+static int job_keep_headers(struct worker *w, struct job *j, const struct shown *m) {
+        size_t n_bytes = m->n_headers * sizeof(*j->headers);
+        char *p;
+
+        for (size_t i = 0; i < m->n_headers; i++)
+                n_bytes += m->headers[i].n_name + 1 + m->headers[i].n_value;
+        j->headers = mem_alloc(n_bytes);
+        if (!j->headers)
+                return -ENOMEM;
+
+        p = (char *) (j->headers + m->n_headers);
+        for (const struct shown_header *h = m->headers; h < m->headers + m->n_headers; h++) {
+                struct drmq_header *copy = &j->headers[j->n_headers];
+
+                if (memchr(h->name, '\0', h->n_name)) {
+                        log_warning("Message %" PRIu64 " of %s/%" PRIu32
+                                    ": a header whose name contains NUL cannot be sent to %s",
+                                    m->offset,
+                                    m->topic,
+                                    m->partition,
+                                    w->config->to);
+                        continue;
+                }
+                *copy = (struct drmq_header){ .name = p, .value_size = h->n_value };
+                p = mempcpy(p, h->name, h->n_name);
+                *p++ = '\0';
+                if (h->value) {
+                        copy->value = p;
+                        p = mempcpy(p, h->value, h->n_value);
+                }
+                j->n_headers++;
+        }
+        return 0;
+}
+
+static int job_spawn(struct worker *w, struct job *j, const struct shown *m) {
+        _cleanup_(fd_closep) int error_fd = -EBADF;
+        int r;
+
+        r = relay_open(&w->relay, &j->errors, &error_fd);
+        if (r >= 0)
+                r = command_start(&w->command, m, error_fd, &j->pid, &j->output_fd);
+        if (r >= 0)
+                w->guard.groups[j - w->jobs] = j->pid;
+        return r;
+}
+
 int worker_start(struct worker *w, const struct shown *m, const struct drmq_lease *lease) {
         struct job *j = w->jobs;
         int r;
@@ -494,10 +665,12 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
                         return log_oom();
                 j->n_key = m->n_key;
         }
-        r = command_start(&w->command, m, &j->pid, &j->output_fd);
+        if (w->config->keeps_headers && m->n_headers > 0 && job_keep_headers(w, j, m) < 0)
+                return log_oom();
+        r = job_spawn(w, j, m);
         if (r < 0) {
                 j->pid = 0;
-                j->key = mem_free(j->key);
+                job_forget_message(w, j);
                 return cannot_start(w, lease, r);
         }
 
@@ -505,24 +678,27 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         j->lease = *lease;
         j->partition = m->partition;
         (void) snprintf(j->topic, sizeof(j->topic), "%s", m->topic);
+        j->started_usec = now_monotonic_usec();
         if (w->first_usec == 0)
-                w->first_usec = now_monotonic_usec();
+                w->first_usec = j->started_usec;
         w->n_busy++;
         return 0;
 }
 
 size_t worker_polls(struct worker *w, struct pollfd *polls) {
         polls[0] = (struct pollfd){ .fd = w->child_fd, .events = POLLIN };
+        polls[1] = relay_poll(&w->relay);
         w->n_polled = 0;
         for (unsigned i = 0; i < w->config->n_jobs; i++) {
                 struct job *j = &w->jobs[i];
 
                 if (!job_is_heard(w, j))
                         continue;
+                polls[WORKER_POLLS + w->n_polled] =
+                        (struct pollfd){ .fd = j->output_fd, .events = POLLIN };
                 w->polled[w->n_polled++] = j;
-                polls[w->n_polled] = (struct pollfd){ .fd = j->output_fd, .events = POLLIN };
         }
-        return w->n_polled + 1;
+        return WORKER_POLLS + w->n_polled;
 }
 
 /* Nobody reads any more: who prints gets SIGPIPE, as it would without us. */
@@ -538,19 +714,24 @@ int worker_look(struct worker *w, const struct pollfd *polls) {
         int r;
 
         for (size_t i = 0; i < w->n_polled; i++)
-                if (polls[i + 1].revents) {
+                if (polls[WORKER_POLLS + i].revents) {
                         r = job_read(w, w->polled[i], sizeof(w->buffer));
                         if (r < 0)
                                 return r;
                 }
+        if (polls[1].revents)
+                relay_run(&w->relay);
         if (polls[0].revents) {
                 r = worker_reap(w);
                 if (r < 0)
                         return r;
         }
+        r = worker_check_stopped(w);
+        if (r < 0)
+                return r;
         if (w->outlet->error < 0 && !w->config->to)
                 worker_silence(w);
-        if (worker_wait_usec(w) == 0)
+        if (proof_wait_usec(w) == 0)
                 w->is_proven = true; /* one that runs for so long can be run */
         return worker_moderate(w);
 }

@@ -23,13 +23,16 @@
 
 #define JOBS_MAX 1024u
 #define JOB_OUTPUT_KEPT ((size_t) 1 << 20)
+/* Descriptors that worker_polls() names in addition to one per job. */
+#define WORKER_POLLS 2u
 
 struct worker;
 
 struct worker_config {
         const char *command;
-        unsigned n_jobs; /* at once: 1..JOBS_MAX */
-        const char *to;  /* the topic that gets what is printed; NULL: the outlet */
+        unsigned n_jobs;    /* at once: 1..JOBS_MAX */
+        const char *to;     /* the topic that gets what is printed; NULL: the outlet */
+        bool keeps_headers; /* with to: the output gets the headers of its input */
 };
 
 /* @config: borrows for the life of the worker, as all others. Return: 0; negative errno. */
@@ -43,6 +46,10 @@ struct worker *worker_free(struct worker *w);
 
 /* How many commands can be started now. */
 size_t worker_room(const struct worker *w);
+/* Whether a new message would have to wait for a command or for the reader of its output. */
+bool worker_is_full(const struct worker *w);
+/* How long the last command ran; USEC_INFINITY if none has ended yet. */
+usec_t worker_job_usec(const struct worker *w);
 /* Messages that are not settled: their commands run, or have yet to be heard. */
 unsigned worker_n_jobs(const struct worker *w);
 /* The command cannot be run, which was said: there is no sense in taking more. */
@@ -58,7 +65,7 @@ bool worker_is_broken(const struct worker *w);
  */
 int worker_start(struct worker *w, const struct shown *m, const struct drmq_lease *lease);
 
-/* What to wait for: fills up to n_jobs + 1 of @polls. Return: how many. */
+/* What to wait for: fills up to n_jobs + WORKER_POLLS of @polls. Return: how many. */
 size_t worker_polls(struct worker *w, struct pollfd *polls);
 /* Until there is something to do all the same; USEC_INFINITY: nothing. */
 usec_t worker_wait_usec(const struct worker *w);

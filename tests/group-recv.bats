@@ -393,7 +393,7 @@ peek() {
 }
 
 @test "what has no meaning in a group is refused, and says what has" {
-        for wrong in -e '--partition 0' '--read-from leader' '--commit-interval 1s' '--take 0' '--take 65537' \
+        for wrong in '-e --no-commit' '--partition 0' '--read-from leader' '--commit-interval 1s' '--take 0' '--take 65537' \
                 '--tries 0' '--backoff 2s:1s' '--backoff x' '--backoff 500us' '--backoff 2d' '--lease 0' '--lease 365d' '--lease 8760h'; do
                 # shellcheck disable=SC2086
                 run_timeout drmq-recv "$topic" -g g $wrong

@@ -134,8 +134,8 @@ each_tool() {
         usage "$topic" -f '\q'
         usage "$topic" --json -0
         says 'cannot be used together'
-        usage "$topic" -g me -e
-        says 'cannot be used by a group member'
+        usage "$topic" -g me -e --no-commit
+        says '-e cannot be used with --no-commit'
         usage "$topic" --single -g a.b
         usage "$topic" --commit-interval 1s
 

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-recv/drain.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/map.h"
+#include "cli/connect.h"
+#include "cli/interrupt.h"
+
+/* The pause between checks doubles within these limits, and is at least ten times a check's duration. */
+#define PAUSE_MIN_USEC (5 * USEC_PER_MSEC)
+#define PAUSE_MAX_USEC (200 * USEC_PER_MSEC)
+#define PAUSE_SLOW_MAX_USEC (2 * USEC_PER_SEC)
+/* Time for dead letters to be written, and for busy members to hand over what they have prefetched. */
+#define LINGER_USEC USEC_PER_SEC
+
+void drain_done(struct drain *d) {
+        d->ends = mem_free(d->ends);
+}
+
+/* Return: 1; 0 if there is no result yet; a negative errno. */
+static int get_status(struct drain *d, const struct drmq_group_info **ret, size_t *ret_n) {
+        const usec_t began = now_monotonic_usec();
+        usec_t now;
+        int r;
+
+        if (began < d->due_usec)
+                return 0;
+        r = drmq_member_status(d->member, ret, ret_n);
+        now = now_monotonic_usec();
+        d->pause_usec = MIN(MAX(2 * d->pause_usec, PAUSE_MIN_USEC), PAUSE_MAX_USEC);
+        d->due_usec = now + MAX(d->pause_usec, MIN(10 * (now - began), PAUSE_SLOW_MAX_USEC));
+
+        if (r == -EINPROGRESS)
+                return 0;
+        if (r == -ECANCELED && interrupt_count() > 0)
+                return r;
+        return r < 0 ? connect_error(d->client, r, "Cannot check for more messages") : 1;
+}
+
+int drain_is_idle(struct drain *d, bool keeps_leases) {
+        const struct drmq_group_info *groups;
+        size_t n;
+        int r;
+
+        r = get_status(d, &groups, &n);
+        if (r <= 0)
+                return r;
+        /* If a member has an open window and no leases, the partition has nothing to assign. */
+        for (size_t i = 0; i < n; i++) {
+                const struct drmq_group_member *self = groups[i].members;
+
+                if (groups[i].n_members == 0 || !self->is_connected || self->window == 0 ||
+                    (self->n_leased > 0 && !keeps_leases))
+                        return 0;
+        }
+        return 1;
+}
+
+static int compare_ends(const void *a, const void *b) {
+        return CMP(((const struct drain_end *) a)->partition_id,
+                   ((const struct drain_end *) b)->partition_id);
+}
+
+static int remember_ends(struct drain *d, const struct drmq_group_info *groups, size_t n) {
+        d->ends = new (struct drain_end, n + 1);
+        if (!d->ends)
+                return log_oom();
+        for (size_t i = 0; i < n; i++)
+                d->ends[i] = (struct drain_end){ groups[i].partition_id, groups[i].end_offset };
+        qsort(d->ends, n, sizeof(*d->ends), compare_ends);
+        d->n_ends = n;
+        d->has_ends = true;
+        return 0;
+}
+
+/* A partition that was created after the first check has nothing to drain. */
+static uint64_t end_of(const struct drain *d, uint64_t partition_id) {
+        const struct drain_end key = { .partition_id = partition_id };
+        const struct drain_end *end = bsearch(&key, d->ends, d->n_ends, sizeof(key), compare_ends);
+
+        return end ? end->offset : 0;
+}
+
+int drain_is_at_end(struct drain *d, usec_t idle_usec) {
+        const struct drmq_group_info *groups, *paused = NULL;
+        size_t n;
+        int r;
+
+        r = get_status(d, &groups, &n);
+        if (r <= 0)
+                return r;
+        r = d->has_ends ? 0 : remember_ends(d, groups, n);
+        if (r < 0)
+                return r;
+
+        for (const struct drmq_group_info *g = groups; g < groups + n; g++) {
+                const uint64_t end = end_of(d, g->partition_id);
+                const uint64_t n_mine = g->n_members > 0 ? g->members->n_leased : 0;
+                const bool has_unassigned = g->next_offset < end || g->n_waiting > 0;
+
+                if (g->first_offset >= end)
+                        continue;
+                if (n_mine > 0 && g->members->oldest_offset < end)
+                        return 0;
+                if (has_unassigned && !g->is_paused)
+                        return 0;
+                if (has_unassigned)
+                        paused = g;
+                if ((g->n_dying > 0 || g->n_leased > n_mine) && idle_usec < LINGER_USEC &&
+                    g->end_offset == end)
+                        return 0;
+        }
+        if (paused)
+                return log_error_errno(-EBUSY,
+                                       "Cannot drain %s/%" PRIu32 ": group %s is paused",
+                                       paused->topic,
+                                       paused->partition,
+                                       paused->group);
+        return 1;
+}

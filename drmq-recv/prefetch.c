@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-recv/prefetch.h"
+
+/* For a command that runs longer, one round trip per message costs a few percent at most. */
+#define FAST_JOB_USEC (250 * USEC_PER_MSEC)
+/* Less than the library observes another member before it considers that member idle. */
+#define STALLED_USEC (30 * USEC_PER_MSEC)
+/* Fast commands add up to a long wait, too, if messages of many partitions were prefetched. */
+#define BEHIND_USEC (500 * USEC_PER_MSEC)
+
+/* The broker refills a window only when a quarter of it is free. Returns the smallest window for which
+ * one free slot is enough. */
+static uint32_t narrow_window(unsigned n_jobs) {
+        uint32_t window = n_jobs;
+
+        while (window - (n_jobs - 1) < window / 4)
+                window++;
+        return window;
+}
+
+int prefetch_init(
+        struct prefetch *p, drmq_member *m, unsigned n_jobs, uint32_t fixed, uint64_t n_max) {
+        const uint32_t narrow = narrow_window(n_jobs);
+        const uint32_t wide = MAX(narrow, n_jobs + MIN(n_jobs + 4, 16u));
+
+        *p = (struct prefetch){
+                .member = m,
+                .window = (uint32_t) MIN((uint64_t) (fixed ?: narrow), n_max),
+                .wide = (uint32_t) MIN((uint64_t) (fixed ?: wide), n_max),
+                .is_empty = true,
+                .stalled_usec = USEC_INFINITY,
+                .behind_usec = USEC_INFINITY,
+        };
+        return drmq_member_set_window(m, p->window);
+}
+
+void prefetch_on_poll(struct prefetch *p, size_t n, usec_t job_usec) {
+        const usec_t now = now_monotonic_usec();
+
+        /* It never narrows again, because each change is logged for every partition. */
+        if (p->window != p->wide && job_usec < FAST_JOB_USEC &&
+            drmq_member_set_window(p->member, p->wide) >= 0)
+                p->window = p->wide;
+        if (p->is_empty)
+                p->behind_usec = now + BEHIND_USEC;
+        p->is_empty = n == 0;
+        p->stalled_usec = now + STALLED_USEC;
+}
+
+usec_t prefetch_on_full(struct prefetch *p) {
+        const usec_t now = now_monotonic_usec();
+
+        if (p->stalled_usec != USEC_INFINITY && now >= MIN(p->stalled_usec, p->behind_usec)) {
+                /* A successful yield lasts at least until the next poll. */
+                p->stalled_usec =
+                        drmq_member_yield(p->member) < 0 ? now + STALLED_USEC : USEC_INFINITY;
+                p->behind_usec = now + BEHIND_USEC;
+        }
+        return p->stalled_usec;
+}

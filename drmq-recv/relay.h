@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Copies the standard error of commands to our own, and remembers the end of each for its dead letter.
+ * It never blocks: if our standard error is not being read, the commands wait, and the worker keeps
+ * extending their leases.
+ */
+
+#include <poll.h>
+
+#include "base/list.h"
+#include "drmq-recv/outlet.h"
+
+/* The standard error of one command. */
+struct relay_stream {
+        struct list link;
+        int fd;           /* -EBADF after end of file */
+        bool is_detached; /* the command has ended, but a background process still has the pipe */
+        size_t n_tail;
+        char tail[DRMQ_FAILURE_TEXT_MAX];
+};
+
+struct relay {
+        int epoll_fd;
+        struct outlet outlet;
+        struct list streams;
+        size_t n_detached;
+};
+
+/* Return: 0; a negative errno of epoll_create(2). Call relay_done() in both cases. */
+int relay_init(struct relay *r);
+/* Writes what is still buffered, waiting for the reader if necessary. */
+void relay_done(struct relay *r);
+
+/* @ret_fd: the end of the pipe that the command writes to; the caller closes it.
+ * Return: 0; a negative errno. */
+int relay_open(struct relay *r, struct relay_stream **ret, int *ret_fd);
+/* Reads what a command that has ended left in its pipe, so that the tail is complete. */
+void relay_drain(struct relay *r, struct relay_stream *s);
+/* The caller no longer needs @s. Takes NULL, returns NULL. */
+struct relay_stream *relay_close(struct relay *r, struct relay_stream *s);
+
+/* Whether so much is buffered that no command should be started. */
+bool relay_is_full(const struct relay *r);
+/* The event to wait for, and the function to call when it has occurred. */
+struct pollfd relay_poll(const struct relay *r);
+void relay_run(struct relay *r);
