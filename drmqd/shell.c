@@ -18,6 +18,7 @@
 #include "drmqd/config-cluster.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
+#include "drmqd/status-line.h"
 #include "drmqd/usage.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"
@@ -25,8 +26,7 @@
 
 /* Clients that came before the broker served. */
 #define EARLY_MAX 64u
-/* How often the manager is told how things are, at most, and how often it is told of a start. */
-#define STATUS_USEC (10 * USEC_PER_SEC)
+/* How often the manager is told of a start. */
 #define PROGRESS_USEC (1 * USEC_PER_SEC)
 /* How long a start may be silent: longer than any read from a disk that still works. */
 #define PROGRESS_EXTEND_USEC (60 * USEC_PER_SEC)
@@ -56,14 +56,14 @@ struct shell {
         bool is_stopping;
         struct tracer tracer;
         struct io_timer watchdog_timer;
-        struct io_timer status_timer; /* set while somebody is connected */
-        bool status_is_set;
+        struct status_line status;
         usec_t progress_usec, progress_log_usec; /* when progress is told next */
         usec_t refused_usec;                     /* the same of refused connections */
         uint64_t n_refused;                      /* since it was told */
 };
 
 static void shell_done(struct shell *s) {
+        status_line_stop(&s->status);
         broker_free(s->broker);
         config_settings_free(s->settings);
         config_nodes_free(s->nodes, s->n_nodes);
@@ -72,10 +72,8 @@ static void shell_done(struct shell *s) {
                 io_stream_close(s->early[i]);
         sockets_close(&s->sockets);
         passed_fds_free(s->passed, s->n_passed);
-        if (s->loop) {
-                io_timer_cancel(io_loop_io(s->loop), &s->status_timer);
+        if (s->loop)
                 io_timer_cancel(io_loop_io(s->loop), &s->watchdog_timer);
-        }
         io_loop_free(s->loop);
         sd_event_unref(s->event);
 }
@@ -120,33 +118,6 @@ static int on_progress(void *userdata, const struct trace_progress *p) {
 
 /* Status */
 
-static void tell_status(struct shell *s) {
-        struct broker_summary summary;
-        char size[FORMAT_MAX];
-
-        broker_summary(s->broker, &summary);
-        if (summary.is_unborn) {
-                notify_status("Waiting for other nodes: not part of a cluster yet");
-                return;
-        }
-        notify_status("%sRole: %s, term: %" PRIu64 ", topics: %" PRIu64
-                      ", log: %s, connections: %" PRIu64,
-                      summary.is_writable ? "" : "Log corrupt, rejecting writes. ",
-                      summary.role,
-                      summary.term,
-                      summary.n_topics,
-                      format_bytes(size, summary.log_bytes),
-                      summary.n_connections);
-        s->status_is_set = summary.n_connections > 0;
-        if (s->status_is_set) {
-                struct io *io = io_loop_io(s->loop);
-
-                /* without memory for the timer: when the next client comes */
-                s->status_is_set =
-                        io_timer_set(io, &s->status_timer, usec_add(io_now(io), STATUS_USEC)) >= 0;
-        }
-}
-
 /* Others may come in an hour, and be started by whoever waits for this one to have started: as a member that hears
  * nobody, it is as ready as it can be. */
 static void tell_unborn(struct shell *s) {
@@ -156,15 +127,25 @@ static void tell_unborn(struct shell *s) {
         if (!summary.is_unborn)
                 return;
         notify_ready();
-        tell_status(s);
+        status_line_start(&s->status, io_loop_io(s->loop), s->broker);
 }
 
-static void on_status_timer(struct io_timer *t, void *userdata) {
+static void on_broker_event_done(void *userdata) {
         struct shell *s = userdata;
 
-        (void) t;
-        if (!s->is_stopping)
-                tell_status(s);
+        status_line_on_event(&s->status);
+}
+
+static void warn_peers_ignored(const struct config *c) {
+        log_event(LOG_WARNING,
+                  DRMQ_MESSAGE_PEERS_IGNORED,
+                  FIELDS(FIELD_FILE(c->data_dir)),
+                  "%s is ignored: %s already belongs to a one-node cluster, so messages have only "
+                  "one copy. To grow this cluster, run \"drmqctl node add ID HOST:PORT\" for each "
+                  "new node. To become part of another cluster, start this node with an empty "
+                  "data directory. To stay alone, remove the option",
+                  c->peers ? "--peers (cluster.peers)" : "--join (cluster.join)",
+                  c->data_dir);
 }
 
 /* Clients */
@@ -193,8 +174,7 @@ static void shell_let_in(struct shell *s, struct io_stream *stream) {
         r = broker_accept(s->broker, stream);
         if (r == -EMFILE)
                 tell_refused(s);
-        if (!s->status_is_set && notify_is_on())
-                tell_status(s);
+        status_line_on_connection(&s->status);
 }
 
 static void on_accept(struct listener *l, struct io_stream *stream, void *userdata) {
@@ -236,8 +216,10 @@ static void on_broker_ready(void *userdata) {
                           FIELDS(FIELD_FILE(s->config->data_dir)),
                           "The end of the log is corrupt: intact data stays readable, "
                           "but writes are rejected");
+        if (summary.ignores_peers)
+                warn_peers_ignored(s->config);
         notify_ready();
-        tell_status(s);
+        status_line_start(&s->status, io_loop_io(s->loop), s->broker);
         shell_let_early_in(s);
 }
 
@@ -250,7 +232,9 @@ static void on_broker_stopped(void *userdata) {
 static void on_broker_fatal(void *userdata, int error, const char *what) {
         struct shell *s = userdata;
 
-        (void) what; /* traced already */
+        /* The broker has logged the reason. This keeps it in "systemctl status" too. */
+        status_line_stop(&s->status);
+        (void) notify_status("Failed: %s", what);
         (void) sd_event_exit(s->event,
                              error == -ENOMEM        ? EX_OSERR
                              : error == -EKEYREVOKED ? EX_NOPERM /* removed */
@@ -275,7 +259,8 @@ static int on_signal(sd_event_source *source, const struct signalfd_siginfo *si,
         s->is_stopping = true;
         s->is_ready = s->lets_in = false;
         notify_stopping();
-        notify_status("Stopping");
+        status_line_stop(&s->status);
+        (void) notify_status("Stopping");
         sockets_close(&s->sockets);
         broker_stop(s->broker);
         return 0;
@@ -372,6 +357,7 @@ static const struct broker_events broker_events = {
         .on_usage = on_broker_usage,
         .on_judge_setting = on_broker_judge_setting,
         .on_settings = on_broker_settings,
+        .on_event_done = on_broker_event_done,
 };
 
 static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si, void *userdata) {
@@ -578,7 +564,6 @@ static int shell_start(struct shell *s) {
         if (r < 0)
                 return start_failed(r, "Cannot create the event loop");
 
-        s->status_timer = (struct io_timer){ .on_timer = on_status_timer, .userdata = s };
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);
         if (r < 0)

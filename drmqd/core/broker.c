@@ -24,6 +24,8 @@
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/ship.h"
+#include "drmqd/core/report/health.h"
+#include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/service.h"
 #include "log/recovery.h"
@@ -267,6 +269,9 @@ static void on_settle(struct broker *b) {
 
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
+        quorum_settle(b);
+        if (b->events->on_event_done)
+                b->events->on_event_done(b->userdata);
 }
 
 static void on_shard_groups(void *userdata, struct shard *s) {
@@ -304,7 +309,7 @@ static void on_shard_checkpoint(void *userdata, struct shard *s, int error) {
 }
 
 static void on_shard_fatal(void *userdata, int error, const char *what) {
-        broker_fail(userdata, error, what);
+        broker_fail_logged(userdata, error, what);
 }
 
 /* Leaders speak at the same moments (raft_send_heartbeats()): one frame to each node has it all. */
@@ -677,6 +682,7 @@ int broker_new(struct io *io,
         list_init(&b->held);
         clock_init(&b->clock, io, b->tracer);
         watch_init(b);
+        quorum_init(b);
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
         broker_apply(b, config);
         b->node_name = mem_strdup(config->node_name);
@@ -757,6 +763,7 @@ struct broker *broker_free(struct broker *b) {
         mem_free(b->shards);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
+        quorum_done(b);
         metrics_done(&b->metrics);
         mem_free(b->node_name);
         mem_free(b->advertise);
@@ -798,7 +805,9 @@ void broker_summary(const struct broker *b, struct broker_summary *ret) {
                                      : shard_log_term(data->log),
                 .is_writable = true,
                 .is_unborn = cluster_is_unborn(b),
+                .ignores_peers = broker_ignores_peers(b),
         };
+        ret->condition = broker_condition(b, ret->problem, sizeof(ret->problem));
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard_log_stats stats;
 

@@ -72,7 +72,10 @@ struct broker_summary {
         const char *role; /* of the shard that holds messages, "leader"; borrows for ever */
         uint64_t term;    /* the same */
         uint64_t log_bytes;
-        bool is_writable; /* no shard's end is damaged, with nobody to ask */
-        bool is_unborn;   /* it belongs to no cluster yet, and waits for others */
+        bool is_writable;   /* no shard's end is damaged, with nobody to ask */
+        bool is_unborn;     /* it belongs to no cluster yet, and waits for others */
+        bool ignores_peers; /* other nodes are configured, but the directory is a one-node cluster */
+        enum broker_condition condition;
+        char problem[BROKER_PROBLEM_MAX]; /* empty if the node is healthy */
 };
 void broker_summary(const struct broker *b, struct broker_summary *ret);

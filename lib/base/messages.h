@@ -10,6 +10,10 @@
 #define DRMQ_MESSAGE_STARTED "002b3ebb109748418c9714ca24f657eb"
 #define DRMQ_MESSAGE_STOPPING "da6e4d23bab54af7bc4dd499953e81dc"
 #define DRMQ_MESSAGE_LEADER_ELECTED "6d06be605f9846b1bec4533f514fe496"
+#define DRMQ_MESSAGE_QUORUM_LOST "5a8771ff40b1848de989ebfeff612682"
+#define DRMQ_MESSAGE_QUORUM_RESTORED "8d3ee1c47e03fab33dd270efb9c766e3"
+#define DRMQ_MESSAGE_PEERS_IGNORED "0fe3d1f1b49f4f578f38ca4fdbcc740c"
+#define DRMQ_MESSAGE_NODE_FAILED "593daf8e46e80ecd89cf24048093568d"
 
 /* The configuration: a line of it that is not understood or does not go with another; it was read
  * anew; it was not, because it is wrong, and the old one stays. */

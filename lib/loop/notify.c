@@ -98,7 +98,7 @@ void notify_stopping(void) {
 }
 
 /* @before: whole lines. */
-static _printf_(2, 0) void send_status(const char *before, const char *format, va_list ap) {
+static _printf_(2, 0) int send_status(const char *before, const char *format, va_list ap) {
         char text[TEXT_BYTES_MAX];
         int n;
 
@@ -110,15 +110,17 @@ static _printf_(2, 0) void send_status(const char *before, const char *format, v
                 if (*p == '\n')
                         *p = ' ';
 
-        (void) say(text, /* passed= */ -1, /* wait_usec= */ 0);
+        return say(text, /* passed= */ -1, /* wait_usec= */ 0);
 }
 
-void notify_status(const char *format, ...) {
+int notify_status(const char *format, ...) {
         va_list ap;
+        int r;
 
         va_start(ap, format);
-        send_status("", format, ap);
+        r = send_status("", format, ap);
         va_end(ap);
+        return r;
 }
 
 void notify_progress(usec_t extend_usec, const char *format, ...) {
@@ -127,7 +129,7 @@ void notify_progress(usec_t extend_usec, const char *format, ...) {
 
         snprintf(extend, sizeof(extend), "EXTEND_TIMEOUT_USEC=%" PRIu64 "\n", extend_usec);
         va_start(ap, format);
-        send_status(extend, format, ap);
+        (void) send_status(extend, format, ap);
         va_end(ap);
 }
 

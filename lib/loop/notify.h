@@ -13,8 +13,9 @@ void notify_ready(void);
 /* The configuration is read anew; notify_ready() ends it. */
 void notify_reloading(void);
 void notify_stopping(void);
-/* One line for `systemctl status`. */
-void notify_status(const char *format, ...) _printf_(1, 2);
+/* One line for `systemctl status`. It is dropped if the manager's queue is full.
+ * Return: 1 if it was sent; 0 if there is no manager; negative errno. */
+int notify_status(const char *format, ...) _printf_(1, 2);
 /* The same from a start that takes its time, and that wants @extend_usec more from now on before
  * the manager gives up. */
 void notify_progress(usec_t extend_usec, const char *format, ...) _printf_(2, 3);

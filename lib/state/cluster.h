@@ -21,11 +21,16 @@
 
 #include "base/bytes.h"
 #include "base/map.h"
+#include "base/time.h"
 
 #define NODE_ID_MAX 2147483647u
 #define NODE_ADDRESS_MAX 300u
 #define CLUSTER_NODES_MAX 1024u /* tombstones are counted too */
 #define SHARD_REPLICAS_MAX 7u
+/* Every node has a replica of shard 0. In a larger cluster than this, the others are learners. */
+#define CLUSTER_METADATA_VOTERS_MAX 5u
+/* A replica that lags by more than this makes the cluster degraded. Less is normal under load. */
+#define CLUSTER_LAG_USEC_MAX (5 * USEC_PER_SEC)
 /* The highest number that a shard can have. */
 #define SHARD_NUMBER_MAX 4095u
 /* From this one on zeroes may follow the footer of a closed segment for a while. */

@@ -98,7 +98,7 @@ static void on_refused(void *userdata, int error, const char *what) {
                       "Node %" PRIu64 " cannot bootstrap or join a cluster and is stopping: %s",
                       datadir_identity(b->datadir)->node_id,
                       what);
-        broker_fail(b, error, what);
+        broker_fail_logged(b, error, what);
 }
 
 static const struct birth_events birth_events = {

@@ -774,9 +774,16 @@ static bool may_found(struct drive *d) {
         return d->is_up_to_date;
 }
 
-static void replica_fail(struct drive *d, int error) {
+static void fail_on_shard(struct broker *b, int error, const char *verb, uint64_t number) {
+        char what[64];
+
+        (void) snprintf(what, sizeof(what), "cannot %s shard %" PRIu64, verb, number);
+        broker_fail(b, error, what);
+}
+
+static void replica_fail(struct drive *d, uint64_t number, int error) {
         if (error == -EIO || error == -EBADMSG) /* the disk, or what a replica before left behind */
-                broker_fail(d->broker, error, "cannot create a shard");
+                fail_on_shard(d->broker, error, "create", number);
 }
 
 static void make_replicas(struct drive *d) {
@@ -793,7 +800,7 @@ static void make_replicas(struct drive *d) {
                     (!cluster_shard_is_made(c) && !may_found(d)))
                         continue;
                 r = make_replica(d, c);
-                replica_fail(d, r);
+                replica_fail(d, c->number, r);
                 d->is_under_way = d->is_under_way || r < 0;
         }
 }
@@ -913,13 +920,13 @@ static void replica_done(struct io_job *job, int r) {
                 mem_free(path);
         else if (x->goes && r < 0) {
                 mem_free(path);
-                broker_fail(b, r, "cannot remove a shard");
+                fail_on_shard(b, r, "remove", x->number);
         } else if (x->goes)
                 delete_later(d, path);
         else {
                 if (r >= 0 && b->stage == BROKER_SERVING) /* else the next start takes it */
                         r = broker_take_shard(b, x->number, TAKE_PTR(x->recovered));
-                replica_fail(d, r);
+                replica_fail(d, x->number, r);
         }
 
         replica_clear(x);

@@ -17,7 +17,7 @@
 #include "raft/membership.h"
 #include "state/state.h"
 
-#define PLAN_METADATA_VOTERS_MAX 5u
+#define PLAN_METADATA_VOTERS_MAX CLUSTER_METADATA_VOTERS_MAX
 /* So many replicas a shard comes to that a node alone was born with. */
 #define PLAN_GROWN_REPLICAS 3u
 

@@ -254,7 +254,7 @@ static void coordinator_run_barriers(struct coordinator *c) {
 
         f = new0(struct flight, 1);
         if (!f) {
-                broker_fail(c->broker, -ENOMEM, "out of memory");
+                broker_fail(c->broker, -ENOMEM, "cannot track a consumer-group operation");
                 return;
         }
         f->coordinator = c;

@@ -98,12 +98,22 @@ struct broker_usage {
         uint64_t n_files_max;
 };
 
+enum broker_condition {
+        BROKER_HEALTHY,
+        BROKER_DEGRADED,    /* it serves clients, but needs attention or lacks redundancy */
+        BROKER_NO_QUORUM,   /* it knows no leader for one of its shards */
+        BROKER_UNAVAILABLE, /* it is starting or stopping, or a shard rejects writes */
+};
+
+/* The size of a buffer for the text that explains a condition. */
+#define BROKER_PROBLEM_MAX 128u
+
 struct broker_events {
         void (*on_ready)(void *userdata);
         void (*on_stopped)(void *userdata);
         /* The disk lied, or memory for what must not fail is gone: the process must stop. Or the node
          * was removed from its cluster (-EKEYREVOKED), or can be of none (-EXDEV, -EOPNOTSUPP). @error: negative
-         * errno. */
+         * errno. The reason has already been logged. */
         void (*on_fatal)(void *userdata, int error, const char *what);
         /* For metrics: fills @ret in as far as it can; what it leaves is 0. NULL: nobody knows. */
         void (*on_usage)(void *userdata, struct broker_usage *ret);
@@ -117,6 +127,9 @@ struct broker_events {
         /* What the cluster sets may be different, see broker_cluster(): the owner calls
          * broker_reconfigure(). At least once before a client is served. NULL: it is not followed. */
         void (*on_settings)(void *userdata);
+        /* Called at the end of every event, so it must be cheap. Between two calls, broker_summary() does
+         * not change. May be NULL. */
+        void (*on_event_done)(void *userdata);
 };
 
 /* One key of the configuration, for who asks the node for it (FRAME_CONFIG). */

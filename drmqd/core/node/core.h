@@ -120,18 +120,19 @@ struct broker {
         uint64_t n_events_told;
         struct io_timer lag_timer; /* for who watches */
         bool lag_timer_is_set;
-        struct snapshots *snapshots; /* snapshot.c */
-        struct ships *ships;         /* ship.c */
-        struct mender *mender;       /* mend.c */
-        struct peers *peers;         /* the other nodes */
-        bool was_below_reserve;      /* what they were told last of our disk, … */
-        size_t n_damaged_told;       /* … and how many replicas here were damaged then */
-        bool has_peers;              /* they were named, so it takes connections before it serves */
-        struct drive *drive;         /* brings about what shard 0 wants */
-        uint64_t n_cluster_changes;  /* up to which cluster_settle() has looked */
-        uint64_t n_setting_changes;  /* the same of settings */
-        uint64_t feature_level;      /* the highest that this node can do */
-        struct list decisions;       /* decide.c: that wait for the one before */
+        struct io_timer quorum_timer; /* quorum.c */
+        struct snapshots *snapshots;  /* snapshot.c */
+        struct ships *ships;          /* ship.c */
+        struct mender *mender;        /* mend.c */
+        struct peers *peers;          /* the other nodes */
+        bool was_below_reserve;       /* what they were told last of our disk, … */
+        size_t n_damaged_told;        /* … and how many replicas here were damaged then */
+        bool has_peers;             /* they were named, so it takes connections before it serves */
+        struct drive *drive;        /* brings about what shard 0 wants */
+        uint64_t n_cluster_changes; /* up to which cluster_settle() has looked */
+        uint64_t n_setting_changes; /* the same of settings */
+        uint64_t feature_level;     /* the highest that this node can do */
+        struct list decisions;      /* decide.c: that wait for the one before */
         bool is_deciding, decisions_go_on;
         struct list hand_overs;        /* hand-over.c: requests that wait for their end */
         struct peer_call address_call; /* cluster.c: our address, to who decides */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/node/route.h"
 
+#include "base/messages.h"
+
 uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_address) {
         const struct shard *s = broker_find_shard(b, shard);
         const struct cluster *c = &broker_metadata_state(b)->cluster;
@@ -127,6 +129,20 @@ void partition_bounds(const struct broker *b,
 }
 
 void broker_fail(struct broker *b, int error, const char *what) {
+        if (b->stage == BROKER_FAILED)
+                return;
+
+        trace(b->tracer,
+              LOG_ERR,
+              DRMQ_MESSAGE_NODE_FAILED,
+              FIELDS(FIELD_ERROR(error)),
+              "The node failed and is stopping: %s: %s",
+              what,
+              strerrordesc_np(-error));
+        broker_fail_logged(b, error, what);
+}
+
+void broker_fail_logged(struct broker *b, int error, const char *what) {
         if (b->stage == BROKER_FAILED)
                 return;
 

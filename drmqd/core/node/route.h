@@ -41,5 +41,7 @@ broker_unreadable(const struct broker *b, uint64_t partition_id, const struct lo
 /* Who leads a shard, as far as this node knows. Return: node id, 0: nobody is known; its address, or
  * that of a node that should know; NULL: there is none. */
 uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_address);
-/* Nothing goes on: the owner hears on_fatal(). */
+/* Logs the reason, stops all work and calls the owner's on_fatal(). */
 void broker_fail(struct broker *b, int error, const char *what);
+/* Like broker_fail(), for a caller that has logged a more specific message itself. */
+void broker_fail_logged(struct broker *b, int error, const char *what);

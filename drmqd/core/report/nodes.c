@@ -137,6 +137,7 @@ void handle_nodes(struct request *r) {
         answer.cluster_id.data = (uint8_t *) id->cluster_id;
         answer.cluster_id.len = sizeof(id->cluster_id);
         answer.feature_level = (uint32_t) c->feature_level;
+        answer.ignores_peers = broker_ignores_peers(b);
         answer.node = view->pointers;
         answer.n_node = view->n;
         request_answer(r, &answer, NULL, 0, NULL, 0);

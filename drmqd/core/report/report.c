@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a node says of itself to those who watch it: metrics, as Prometheus reads them, and health in
- * one line. drmqd(8) lists every metric with its type and labels, and a test holds it to this.
+ * What a node says of itself to those who watch it: metrics, as Prometheus reads them.
+ * drmqd(8) lists every metric with its type and labels, and a test holds it to this.
  *
  * A family is there, with its HELP and TYPE, also where it has no sample yet. One report is one step
  * of the event loop: METRICS_PARTITIONS_MAX bounds it.
@@ -742,81 +742,4 @@ void handle_metrics(struct request *r) {
                 request_answer(r, &answer, NULL, 0, NULL, 0);
         }
         byte_writer_done(&w);
-}
-
-/* ---- Health ---- */
-
-/* Why a shard does not serve in full; NULL: it does. */
-static const char *shard_trouble(const struct shard *s) {
-        struct shard_log_stats stats;
-
-        if (s->has_failed)
-                return "has failed";
-        if (!s->raft)
-                return "rejects writes: the end of its log is corrupt";
-        if (raft_leader(s->raft) == 0 ||
-            (raft_role(s->raft) == RAFT_LEADER && !shard_is_writable(s)))
-                return "has no leader";
-        shard_log_stats(s->log, &stats);
-        if (shard_lacks_room(s))
-                return "rejects writes: the disks of too many other nodes are nearly full";
-        if (stats.is_short_of_space)
-                return "rejects writes: the disk is full";
-        return stats.is_below_reserve ? "rejects writes: free disk space is down to the reserve"
-                                      : NULL;
-}
-
-bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
-        assert(b);
-        assert(dest);
-
-        if (b->stage != BROKER_SERVING) {
-                (void) snprintf(dest,
-                                n_dest,
-                                "%s",
-                                b->stage == BROKER_STARTING ? "the node is starting"
-                                : b->stage == BROKER_FAILED ? "the node has failed"
-                                                            : "the node is stopping");
-                return false;
-        }
-        for (size_t i = 0; i < b->n_shards; i++) {
-                const char *trouble = shard_trouble(b->shards[i]);
-
-                if (trouble) {
-                        (void) snprintf(dest,
-                                        n_dest,
-                                        "shard %" PRIu64 " %s",
-                                        b->shards[i]->number,
-                                        trouble);
-                        return false;
-                }
-        }
-        for (size_t i = 0; i < b->n_shards; i++)
-                if (b->shards[i]->report.n_damaged_regions > 0) {
-                        (void) snprintf(dest,
-                                        n_dest,
-                                        "ok, but shard %" PRIu64 " has corrupt regions",
-                                        b->shards[i]->number);
-                        return true;
-                }
-        for (size_t i = 0; i < b->n_shards; i++)
-                if (shard_differs(b->shards[i])) {
-                        (void) snprintf(dest,
-                                        n_dest,
-                                        "ok, but shard %" PRIu64 " differs from another replica",
-                                        b->shards[i]->number);
-                        return true;
-                }
-        (void) snprintf(dest, n_dest, "ok");
-        return true;
-}
-
-void handle_health(struct request *r) {
-        char text[256];
-        const struct health_response answer = {
-                .is_well = broker_health(r->broker, text, sizeof(text)),
-                .text = text,
-        };
-
-        request_answer(r, &answer, NULL, 0, NULL, 0);
 }

@@ -4,15 +4,12 @@
 /* Status, metrics and health reports. */
 
 #include "drmqd/core/conn/request.h"
+#include "drmqd/core/report/health.h"
 
 /* report.c */
 void handle_metrics(struct request *r);
-void handle_health(struct request *r);
 /* All metrics as text. Return: 0; -ENOMEM; -EMSGSIZE over the writer's limit. */
 int broker_report(struct broker *b, struct byte_writer *w);
-/* Whether clients are served in full, and one line of why not, or "ok" with what an operator should
- * look at. */
-bool broker_health(const struct broker *b, char *dest, size_t n_dest);
 
 /* nodes.c */
 void handle_nodes(struct request *r);

@@ -54,6 +54,7 @@ void handle_status(struct request *r) {
         Drmq__Proto__StatusResponse answer = DRMQ__PROTO__STATUS_RESPONSE__INIT;
         _cleanup_(mem_freep) Drmq__Proto__ShardStatus *shards = NULL;
         _cleanup_(mem_freep) Drmq__Proto__ShardStatus **pointers = NULL;
+        struct broker_usage usage = {};
         char sync[FORMAT_MAX];
 
         shards = new (Drmq__Proto__ShardStatus, b->n_shards + 1);
@@ -83,6 +84,9 @@ void handle_status(struct request *r) {
         answer.n_topics = broker_metadata_state(b)->topics.n_nodes;
         answer.n_partitions = broker_metadata_state(b)->topic_partitions.n_nodes;
         answer.memory_bytes = mem_bytes();
+        if (b->events->on_usage)
+                b->events->on_usage(b->userdata, &usage);
+        answer.resident_bytes = usage.resident_bytes;
         answer.sync = (char *) broker_sync_text(b, sync);
         answer.auto_create = b->auto_create;
         answer.request_bytes_used = b->requests.used_bytes + b->small_requests.used_bytes;

@@ -230,6 +230,7 @@ struct shard {
         uint64_t led_term; /* 0: we do not lead */
         bool is_ready;
         bool has_lost_quorum; /* it led, and since then nobody is known to */
+        usec_t outage_usec; /* when the loss of quorum began that was logged last; 0 once it has ended */
         bool has_failed;
         bool is_acting, must_act; /* shard_act() */
         bool is_applying;
