@@ -258,7 +258,7 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 	$(call say,LINK)$(link)
 
 # A part of a tool, whose nodes the test makes up.
-$(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
+$(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
 $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
