@@ -105,7 +105,7 @@ int inspect_run(char **args, _unused_ size_t n_args, void *userdata) {
         return show_manifest(archive_reader_manifest(reader), t->form);
 }
 
-static int show_verified(const char *file, const struct manifest *m, enum output_form form) {
+int show_verified(const char *file, const struct manifest *m, enum output_form form) {
         static const struct output_column columns[] = {
                 { "Archive", "archive", OUTPUT_TEXT },
                 { "Whole", "is_whole", OUTPUT_YES_NO, "Intact" },
@@ -130,17 +130,22 @@ static int show_verified(const char *file, const struct manifest *m, enum output
         return r < 0 ? log_error_errno(r, "Cannot write to stdout: %m") : 0;
 }
 
-int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
-        _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
+int verify_archive(const char *file, const struct tool *t, struct archive_reader **ret) {
         _cleanup_(segments_done) struct segments segments = {};
-        const struct tool *t = userdata;
         struct progress progress;
         int r;
 
         progress_init(&progress, t->progress ? PROGRESS_ALWAYS : PROGRESS_NEVER, "files", 0);
-        r = archive_in_read(args[0], &segments_events, &segments, &progress, &reader);
-        if (r >= 0)
-                r = segments_end(&segments);
+        r = archive_in_read(file, &segments_events, &segments, &progress, ret);
+        return r < 0 ? r : segments_end(&segments);
+}
+
+int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
+        _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
+        const struct tool *t = userdata;
+        int r;
+
+        r = verify_archive(args[0], t, &reader);
         if (r < 0)
                 return r;
         return show_verified(args[0], archive_reader_manifest(reader), t->form);

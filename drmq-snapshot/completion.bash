@@ -5,7 +5,7 @@
 _drmq_snapshot() {
         local cur prev args
 
-        _drmq_begin "--to --dir --name --level --data-dir -b --brokers --timeout"
+        _drmq_begin "--to --dir --name --level --keep --data-dir -b --brokers --timeout"
 
         case $prev in
         --to)
@@ -16,7 +16,7 @@ _drmq_snapshot() {
                 _drmq_folders
                 return
                 ;;
-        --name | --level | --timeout)
+        --name | --level | --keep | --timeout)
                 return
                 ;;
         -b | --brokers)
@@ -26,14 +26,17 @@ _drmq_snapshot() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer --to= --dir= --name= --level= --data-dir= --progress --json --table -b --brokers= \
-                        --timeout= -h --help --version
+                _drmq_offer --to= --dir= --name= --level= --keep= --data-dir= --progress --json --table \
+                        -b --brokers= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer create list delete inspect verify restore help
+                _drmq_offer create rotate list delete inspect verify restore help
+                ;;
+        rotate*)
+                _drmq_folders
                 ;;
         delete*)
                 _drmq_offer "$(_drmq_ask drmq-snapshot list)"

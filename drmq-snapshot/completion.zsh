@@ -11,9 +11,10 @@ _arguments -C -s -S \
         '--to=[create\: write an archive to FILE; - is stdout]:file:_files' \
         '--dir=[create\: back up a stopped node'\''s data directory]:dir:_files -/' \
         '--name=[create\: the name of the snapshot]:name: ' \
-        '--level=[create\: zstd compression level, 1 (default) to 19]:n: ' \
+        '--level=[create, rotate\: zstd compression level, 1 (default) to 19]:n: ' \
+        '--keep=[rotate\: the number of backups to keep (default 7)]:n: ' \
         '--data-dir=[restore\: the data directory to create]:dir:_files -/' \
-        '--progress[create, restore, verify\: show progress]' \
+        '--progress[create, rotate, restore, verify\: show progress]' \
         '--json[print JSON, one object per line]' \
         '--table[print headers and units, even in a pipe]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
@@ -27,6 +28,7 @@ case $state in
 first)
         verbs=(
                 'create:create a snapshot on the node, or an archive (--to)'
+                'rotate:add a verified backup to DIR and delete the oldest'
                 'list:list the snapshots stored on the node'
                 'delete:delete snapshots from the node'
                 'inspect:show the contents of an archive'
@@ -38,6 +40,9 @@ first)
         ;;
 rest)
         case $words[1] in
+        rotate)
+                _files -/
+                ;;
         delete)
                 _drmq_snapshots
                 ;;

@@ -137,7 +137,7 @@ static int write_archive(struct archive_out *o,
         return r;
 }
 
-static int create_archive(const struct tool *t) {
+int create_archive(const struct tool *t, bool is_quiet) {
         _cleanup_(archive_out_freep) struct archive_out *o = NULL;
         _cleanup_(snapshot_source_freep) struct snapshot_source *s = NULL;
         struct check c = {};
@@ -157,7 +157,7 @@ static int create_archive(const struct tool *t) {
         if (r < 0)
                 return r;
 
-        if (!streq(t->to, "-")) {
+        if (!is_quiet) {
                 struct held_snapshot h = {
                         .name = s->contents->name,
                         .created_ms = s->contents->created_ms,
@@ -184,5 +184,5 @@ int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
                 log_error("'%.100s' is not a valid snapshot name: " SNAPSHOT_NAME_RULE, t->name);
                 return EXIT_USAGE;
         }
-        return t->to ? create_archive(t) : held_create(t);
+        return t->to ? create_archive(t, /* is_quiet= */ streq(t->to, "-")) : held_create(t);
 }

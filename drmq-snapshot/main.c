@@ -18,19 +18,26 @@ enum {
         ARG_NAME,
         ARG_DATA_DIR,
         ARG_LEVEL,
+        ARG_KEEP,
         ARG_PROGRESS,
         ARG_TIMEOUT,
 };
 
 #define LEVEL_MAX 19u
+#define KEEP_DEFAULT 7u
 
 static const struct option_spec options[] = {
         { ARG_TO, "to", "FILE", "create: write an archive to FILE; - is stdout", true },
         { ARG_DIR, "dir", "DIR", "create: back up a stopped node's data directory", true },
         { ARG_NAME, "name", "NAME", "create: the name of the snapshot", true },
-        { ARG_LEVEL, "level", "N", "create: zstd compression level, 1 (default) to 19", true },
+        { ARG_LEVEL,
+          "level",
+          "N",
+          "create, rotate: zstd compression level, 1 (default) to 19",
+          true },
+        { ARG_KEEP, "keep", "N", "rotate: the number of backups to keep (default 7)", true },
         { ARG_DATA_DIR, "data-dir", "DIR", "restore: the data directory to create", true },
-        { ARG_PROGRESS, "progress", NULL, "create, restore, verify: show progress", true },
+        { ARG_PROGRESS, "progress", NULL, "create, rotate, restore, verify: show progress", true },
         { ARG_JSON, "json", NULL, "print JSON, one object per line", false },
         { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", false },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
@@ -39,6 +46,7 @@ static const struct option_spec options[] = {
 };
 
 static const int create_options[] = { ARG_TO, ARG_DIR, ARG_NAME, ARG_LEVEL, ARG_PROGRESS, 0 };
+static const int rotate_options[] = { ARG_KEEP, ARG_LEVEL, ARG_PROGRESS, 0 };
 static const int verify_options[] = { ARG_PROGRESS, 0 };
 static const int restore_options[] = { ARG_DATA_DIR, ARG_PROGRESS, 0 };
 
@@ -52,6 +60,15 @@ static const struct verb verbs[] = {
           create_run,
           .example = "create --to backup.tar.zst",
           .details = "Without --to, the node keeps the snapshot until you delete it." },
+        { "rotate",
+          "DIR",
+          1,
+          1,
+          rotate_options,
+          "add a verified backup to DIR and delete the oldest",
+          rotate_run,
+          .example = "rotate ./backups --keep 14",
+          .details = "No backup is deleted unless the new one has been verified." },
         { "list",
           "",
           0,
@@ -105,7 +122,7 @@ static const struct program program = {
         .n_verbs = ELEMENTSOF(verbs),
 };
 
-static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC };
+static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = KEEP_DEFAULT };
 static const struct verb *arg_verb;
 static char **arg_args;
 static size_t arg_n_args;
@@ -137,6 +154,8 @@ static int parse_option(struct options *o, int id, const char *value) {
                 if (r >= 0)
                         arg_tool.level = (int) v;
                 return r;
+        case ARG_KEEP:
+                return options_uint(o, value, 1, UINT64_MAX, &arg_tool.n_keep);
         case ARG_PROGRESS:
                 arg_tool.progress = true;
                 return 0;
@@ -180,7 +199,7 @@ static int parse_argv(int argc, char **argv) {
         if (arg_tool.dir && !arg_tool.to)
                 return options_error(
                         &o, "--dir needs --to: a stopped node can only be backed up to an archive");
-        if (arg_tool.level > 0 && !arg_tool.to)
+        if (arg_tool.level > 0 && !arg_tool.to && arg_verb->run != rotate_run)
                 return options_error(&o, "--level needs --to: only archives are compressed");
         r = options_exclude(&o, ARG_DIR, 'b');
         if (r < 0)

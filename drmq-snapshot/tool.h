@@ -15,6 +15,7 @@ struct tool {
         const char *name;     /* --name */
         const char *data_dir; /* --data-dir */
         int level;            /* --level; 0: the default */
+        uint64_t n_keep;      /* --keep */
         bool progress;        /* --progress */
 };
 
@@ -26,6 +27,15 @@ int delete_run(char **args, size_t n_args, void *userdata);
 int inspect_run(char **args, size_t n_args, void *userdata);
 int verify_run(char **args, size_t n_args, void *userdata);
 int restore_run(char **args, size_t n_args, void *userdata);
+int rotate_run(char **args, size_t n_args, void *userdata);
+
+/* The steps that rotate shares with create and verify. They return what the verbs return. The caller
+ * frees *@ret, also after an error. */
+struct archive_reader;
+struct manifest;
+int create_archive(const struct tool *t, bool is_quiet);
+int verify_archive(const char *file, const struct tool *t, struct archive_reader **ret);
+int show_verified(const char *file, const struct manifest *m, enum output_form form);
 
 /* For the signal handler: what is under way ends soon. */
 void create_interrupt(void);

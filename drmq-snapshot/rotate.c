@@ -1,0 +1,142 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * The verb "rotate" adds a backup to a directory and deletes the oldest ones. A timer can run it
+ * unattended, because a failure never costs an existing backup.
+ *
+ *  I1  A file has the name of a backup only if it was read back and verified.
+ *  I2  Nothing but the unverified archive is deleted before the new backup's name is synced.
+ *  I3  The new backup is never deleted, even if the clock has been set back.
+ */
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/fs.h"
+#include "base/logging.h"
+#include "cli/exit-code.h"
+#include "drmq-snapshot/archive-in.h"
+#include "drmq-snapshot/tool.h"
+
+#define UNVERIFIED_NAME "unverified.tar.zst"
+#define DIGITS3 "[0-9][0-9][0-9]"
+#define BACKUP_PATTERN                                                                             \
+        "backup-[0-9][0-9]" DIGITS3 DIGITS3 "T" DIGITS3 DIGITS3 "." DIGITS3 "Z.tar.zst"
+#define BACKUP_NAME_MAX 64u
+
+/* Returns a descriptor that holds the directory's lock, or a negative errno, logged. */
+static int lock_directory(const char *dir) {
+        _cleanup_(fd_closep) int fd = -EBADF;
+
+        if (mkdir(dir, 0700) < 0 && errno != EEXIST)
+                return log_error_errno(-errno, "Cannot create the backup directory %s: %m", dir);
+        fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        if (fd < 0)
+                return log_error_errno(-errno, "Cannot open the backup directory %s: %m", dir);
+        if (flock(fd, LOCK_EX | LOCK_NB) >= 0)
+                return TAKE_FD(fd);
+        if (errno == EWOULDBLOCK)
+                return log_error_errno(-EBUSY, "Another process is writing a backup to %s", dir);
+        return log_error_errno(-errno, "Cannot lock %s: %m", dir);
+}
+
+/* Makes the verification read from the disk instead of the page cache. */
+static void drop_cache(const char *path) {
+        _cleanup_(fd_closep) int fd = open(path, O_RDONLY | O_CLOEXEC);
+
+        if (fd >= 0)
+                (void) posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
+/* The names sort by time. */
+static void backup_name(char dest[static BACKUP_NAME_MAX]) {
+        struct timespec now;
+        struct tm tm;
+        size_t n;
+
+        (void) clock_gettime(CLOCK_REALTIME, &now);
+        n = strftime(dest, BACKUP_NAME_MAX, "backup-%Y%m%dT%H%M%S", gmtime_r(&now.tv_sec, &tm));
+        (void) snprintf(dest + n, BACKUP_NAME_MAX - n, ".%03ldZ.tar.zst", now.tv_nsec / 1000000);
+}
+
+static int is_backup(const struct dirent *entry) {
+        return fnmatch(BACKUP_PATTERN, entry->d_name, 0) == 0;
+}
+
+static int delete_oldest(int dir_fd, const char *dir, const char *new_name, uint64_t n_keep) {
+        struct dirent **entries;
+        uint64_t n_kept = 1; /* I3 */
+        int n, r = 0;
+
+        n = scandirat(dir_fd, ".", &entries, is_backup, alphasort);
+        if (n < 0)
+                return log_error_errno(-errno, "Cannot list %s: %m", dir);
+        while (n-- > 0) {
+                const char *name = entries[n]->d_name;
+
+                if (!streq(name, new_name) && n_kept++ >= n_keep) {
+                        if (unlinkat(dir_fd, name, 0) < 0)
+                                r = log_error_errno(-errno, "Cannot delete %s/%s: %m", dir, name);
+                        else
+                                log_info("Deleted the old backup %s/%s", dir, name);
+                }
+                free(entries[n]);
+        }
+        free((void *) entries);
+        return r;
+}
+
+/* Verifies the archive, and then makes it the newest backup. */
+static int accept_archive(const struct tool *t, int dir_fd, const char *dir) {
+        _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
+        _cleanup_(mem_freep) char *path = NULL;
+        char name[BACKUP_NAME_MAX];
+        int r;
+
+        drop_cache(t->to);
+        r = verify_archive(t->to, t, &reader);
+        if (r < 0)
+                return r;
+
+        backup_name(name);
+        path = mem_asprintf("%s/%s", dir, name);
+        if (!path)
+                return log_oom();
+        if (rename(t->to, path) < 0) /* I1 */
+                return log_error_errno(-errno, "Cannot rename %s to %s: %m", t->to, path);
+        if (fsync(dir_fd) < 0) /* I2 */
+                return log_error_errno(-errno, "Cannot sync %s: %m", dir);
+
+        r = delete_oldest(dir_fd, dir, name, t->n_keep);
+        return r < 0 ? r : show_verified(path, archive_reader_manifest(reader), t->form);
+}
+
+int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {
+        _cleanup_(mem_freep) char *unverified = mem_asprintf("%s/" UNVERIFIED_NAME, args[0]);
+        _cleanup_(fd_closep) int dir_fd = -EBADF;
+        struct tool t = *(const struct tool *) userdata;
+        int status, r;
+
+        if (!unverified)
+                return log_oom();
+        dir_fd = lock_directory(args[0]);
+        if (dir_fd < 0)
+                return dir_fd;
+        if (unlink(unverified) < 0 && errno != ENOENT)
+                return log_error_errno(-errno, "Cannot delete %s: %m", unverified);
+
+        t.to = unverified;
+        status = create_archive(&t, /* is_quiet= */ true);
+        if (status != 0 && status != EXIT_PARTLY)
+                return status;
+        r = accept_archive(&t, dir_fd, args[0]);
+        return r < 0 ? r : status;
+}
