@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2016 # the commands expand their own variables
+# shellcheck disable=SC2016,SC2154 # commands expand their own variables; lib/workers sets $dir and $worker
 #
 # Headers for --exec commands, and what a dead letter records about the command.
 
@@ -100,4 +100,16 @@ DRMQ_HEADER___=u'
         wait_until has_lines "$dir/out" 2
         echo | timeout 10 tee "$dir/go"
         wait_until grep -qx late "$dir/err"
+}
+
+@test "a worker whose standard error is not read keeps working" {
+        mkfifo "$dir/unread"
+        exec 7<>"$dir/unread"
+        drmq-send "$topic" noisy quiet
+        drmq-recv "$topic" -g g -P 2 --exec 'read -r v; [ "$v" = quiet ] || head -c 1000000 /dev/zero >&2; echo "$v"' \
+                >"$dir/out" 2>&7 3>&- &
+        workers+=($!)
+        wait_until grep -qx quiet "$dir/out"
+        timeout 10 head -c 1000000 <&7 | cmp - <(head -c 1000000 /dev/zero)
+        wait_until grep -qx noisy "$dir/out"
 }

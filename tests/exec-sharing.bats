@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2016 # the commands expand their own variables
+# shellcheck disable=SC2016,SC2154 # commands expand their own variables; lib/workers sets $dir and $worker
 #
 # A job does not wait in one --exec worker while another is idle. The jobs here never end, so all of them can
 # start only if each gets a worker of its own.
@@ -92,4 +92,15 @@ all_start() {
         run_timeout drmq-recv "$topic" -g g -e --exec 'timeout 0.12 tail -f /dev/null; echo "$DRMQ_DELIVERY"'
         expect 0
         prints $'1\n1\n1\n1'
+}
+
+@test "a busy worker keeps its running job, and can still hand over the rest, after the node restarts" {
+        drmqctl topics create "$topic"
+        seq 2 | drmq-send "$topic"
+        start_workers 1 "$topic" --take 2
+        wait_until has_lines "$dir/started" 1
+        stop_drmqd
+        start_drmqd
+        start_workers 2 "$topic"
+        all_start 2
 }

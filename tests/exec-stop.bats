@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2016 # the commands expand their own variables
+# shellcheck disable=SC2016,SC2154 # commands expand their own variables; lib/workers sets $dir and $worker
 #
 # What happens to a running --exec command and its message, for each way in which a worker can end.
 

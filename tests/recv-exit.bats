@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2016 # the commands expand their own variables
+# shellcheck disable=SC2016,SC2154 # commands expand their own variables; lib/workers sets $dir and $worker
 #
 # When drmq-recv exits by itself: -e in a consumer group, and --idle.
 
@@ -62,6 +62,7 @@ start_receivers() { # NODE OPTION...
 
         start_drmqd_as "$1"
         DRMQ_BROKERS=unix:$(drmqd_dir "$1")/socket
+        export DRMQ_BROKERS
         drmq-send "$topic" first
         for i in "${!modes[@]}"; do
                 # shellcheck disable=SC2086 # a list of options
@@ -82,7 +83,6 @@ start_receivers() { # NODE OPTION...
                 wait "$worker" || status=$?
                 [[ $status == [45] ]]
         done
-        workers=()
 }
 
 @test "--idle receives what a node has when it returns after the idle time" {

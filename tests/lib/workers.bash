@@ -16,9 +16,12 @@ start_worker() {
 }
 
 stop_workers() {
-        [ ${#workers[@]} -gt 0 ] || return 0
-        kill -9 "${workers[@]}" 2>/dev/null || true
-        wait "${workers[@]}" 2>/dev/null || true
+        local pid
+
+        for pid in "${workers[@]}"; do
+                is_gone "$pid" || kill -9 "$pid" || true
+                wait "$pid" 2>/dev/null || true
+        done
         workers=()
 }
 
