@@ -282,6 +282,15 @@ static void tell_pauses(struct share *s) {
         log_warning("%s", text);
 }
 
+static void tell_skips(struct share *s) {
+        char text[PAUSE_TEXT_MAX];
+
+        while (connect_explain_skip(s->member, s->config->group, text)) {
+                progress_clear(&s->progress);
+                log_warning("%s", text);
+        }
+}
+
 /* Return: 1 go on; 0 done; negative errno, logged unless it is -EPIPE. */
 static int step(struct share *s) {
         const size_t n_topics = s->subscription.by_name.n_nodes;
@@ -309,6 +318,7 @@ static int step(struct share *s) {
         if (n < 0)
                 return n;
         tell_pauses(s);
+        tell_skips(s);
         if (n > 0 && !s->worker && outlet_backlog(&s->output) < GATHERED_BYTES &&
             s->output.n_leases < GATHERED_MESSAGES && s->n < s->config->n_max)
                 return 1;
@@ -427,6 +437,7 @@ static int say_goodbye(struct share *s) {
         interrupt_hold(true);
         drmq_client_resume(s->client);
         r = drmq_member_flush(s->member);
+        tell_skips(s);
         drmq_member_sums(s->member, &sums);
         if (r == -ESTALE) {
                 log_warning("%" PRIu64

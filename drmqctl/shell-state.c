@@ -434,7 +434,7 @@ static bool has_topics(const struct shell *s) {
 int shell_poll(struct shell *s, size_t n_max, usec_t timeout_usec) {
         const size_t n_free = HELD_MAX - s->n_held;
         bool is_bounded = s->member && !s->auto_commit && n_max > n_free;
-        char why_paused[PAUSE_TEXT_MAX];
+        char why_paused[PAUSE_TEXT_MAX], why_skipped[PAUSE_TEXT_MAX];
         bool is_interrupted;
         int n = 0, r;
 
@@ -456,6 +456,8 @@ int shell_poll(struct shell *s, size_t n_max, usec_t timeout_usec) {
         interrupt_hold(false);
         if (s->member && connect_explain_pause(s->member, s->group, why_paused))
                 log_warning("%s", why_paused);
+        while (s->member && connect_explain_skip(s->member, s->group, why_skipped))
+                log_warning("%s", why_skipped);
         is_interrupted = interrupt_count() > 0;
         if (interrupt_signal() == SIGINT)
                 (void) interrupt_take();

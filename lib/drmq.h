@@ -487,6 +487,22 @@ int drmq_member_poll(drmq_member *m, size_t n_max, uint64_t timeout_usec);
  * call it after a poll, until it returns 0. Return: 1 of one more, and in words why; both borrowed until
  * the next poll. */
 int drmq_member_next_pause(drmq_member *m, const char **ret_topic, const char **ret_why);
+
+enum drmq_skip_reason {
+        DRMQ_SKIP_REMOVED,     /* retention removed them before the group had finished them */
+        DRMQ_SKIP_UNDECODABLE, /* their batch cannot be decoded, and becomes one dead letter */
+};
+struct drmq_skip {
+        const char *topic; /* borrowed until the next call on the member or its client */
+        uint32_t partition;
+        enum drmq_skip_reason reason;
+        uint64_t n_messages; /* not every offset of the range need be among them */
+        uint64_t first_offset, last_offset;
+};
+/* Reports messages that the group has skipped. Each report goes to one member. Call it after a poll, until it
+ * returns 0. Return: 1 if *ret holds a report. */
+int drmq_member_next_skip(drmq_member *m, struct drmq_skip *ret);
+
 /* Takes no more messages: others get what was not handed out, what was handed out stays until it is
  * settled. For who is about to leave, and has something to finish first, or is busy with something else:
  * drmq_member_set_window() lets it go on. Before the first subscription: it joins, and takes nothing. */

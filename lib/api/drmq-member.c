@@ -401,6 +401,26 @@ _public_ int drmq_member_next_pause(drmq_member *m, const char **ret_topic, cons
         return 1;
 }
 
+_public_ int drmq_member_next_skip(drmq_member *m, struct drmq_skip *ret) {
+        struct sharer_skip skip;
+
+        assert_return(m, -EINVAL);
+        assert_return(ret, -EINVAL);
+
+        if (!m->sharer || !sharer_next_skip(m->sharer, &skip))
+                return 0;
+        *ret = (struct drmq_skip){
+                .topic = skip.topic,
+                .partition = skip.partition,
+                .reason = skip.reason == SHARER_SKIP_REMOVED ? DRMQ_SKIP_REMOVED
+                                                             : DRMQ_SKIP_UNDECODABLE,
+                .n_messages = skip.n,
+                .first_offset = skip.first_offset,
+                .last_offset = skip.last_offset,
+        };
+        return 1;
+}
+
 _public_ int drmq_member_stop(drmq_member *m) {
         int r;
 

@@ -270,7 +270,9 @@ static bool record_decode(struct batch_iterator *it, struct record *ret) {
             !varint_decode(&p, end, &n_headers))
                 return false;
 
-        if (offset_delta <= it->offset_delta || offset_delta > it->last_offset_delta)
+        /* The records that follow need offsets too. */
+        if (offset_delta <= it->offset_delta ||
+            offset_delta > it->last_offset_delta - (it->n_left - 1))
                 return false;
         if (__builtin_add_overflow(it->base_timestamp_ms, timestamp_delta, &ret->timestamp_ms))
                 return false;

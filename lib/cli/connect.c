@@ -4,6 +4,7 @@
 
 #include "cli/connect.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -82,5 +83,33 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
                         group,
                         n_others > 0 ? "" : " ",
                         n_others > 0 ? "" : topic);
+        return true;
+}
+
+bool connect_explain_skip(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]) {
+        char why[PAUSE_TEXT_MAX / 2 + 128] = "removed by retention";
+        struct drmq_skip skip;
+
+        if (drmq_member_next_skip(m, &skip) <= 0)
+                return false;
+        if (skip.reason == DRMQ_SKIP_UNDECODABLE)
+                (void) snprintf(
+                        why,
+                        sizeof(why),
+                        "the batch cannot be decoded and was rejected; see: drmqctl dlq show %s %s",
+                        group,
+                        skip.topic);
+        (void) snprintf(ret,
+                        PAUSE_TEXT_MAX,
+                        "Group %s skipped %" PRIu64 " %s of %s/%" PRIu32 " (offsets %" PRIu64
+                        " to %" PRIu64 "): %s",
+                        group,
+                        skip.n_messages,
+                        skip.n_messages == 1 ? "message" : "messages",
+                        skip.topic,
+                        skip.partition,
+                        skip.first_offset,
+                        skip.last_offset,
+                        why);
         return true;
 }

@@ -287,6 +287,12 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
                 if (!sh)
                         continue;
                 sh->is_named = true;
+                if (p->n_removed > 0)
+                        share_on_skip(sh,
+                                      SHARER_SKIP_REMOVED,
+                                      p->n_removed,
+                                      p->first_removed_offset,
+                                      p->last_removed_offset);
                 if (p->error && p->error->code != DRMQ_ERROR_NONE)
                         code = share_on_error(sh, p->error);
                 else

@@ -86,8 +86,10 @@ struct share {
         bool is_asked;    /* the claim's call is about it */
         bool is_resolved; /* first_offset is known */
         bool is_joined;
-        bool is_named;    /* by the answer that is being read */
-        char *why_paused; /* the group, here; NULL: it is not */
+        bool is_named;                                     /* by the answer that is being read */
+        char *why_paused;                                  /* the group, here; NULL: it is not */
+        struct list in_skipped;                            /* sharer->skipped */
+        struct sharer_skip skips[_SHARER_SKIP_REASON_MAX]; /* not yet reported; n is 0 if none */
         struct holdings holdings;
         struct list parcels;
         struct sharer_fetch *fetch; /* I7 */
@@ -191,6 +193,7 @@ struct sharer {
         struct list spent;
         struct list retired; /* claims whose names what was handed out still borrows */
         struct list paused;  /* claims: that the group is, there, is to be told */
+        struct list skipped; /* shares that have skips to report */
         size_t buffered_bytes;
         size_t unpacked_bytes; /* of what is spent and had to be decompressed: kept until the next take */
         size_t n_pending_rows;
@@ -246,6 +249,12 @@ void share_leave_fetch(struct share *sh);
 void share_forget(struct share *sh);
 /* The group is paused there, or not (@why is empty). */
 void share_on_pause(struct share *sh, const char *why);
+/* Records skipped messages for sharer_next_skip(), merged with those that it has not yet reported. */
+void share_on_skip(struct share *sh,
+                   enum sharer_skip_reason reason,
+                   uint64_t n,
+                   uint64_t first,
+                   uint64_t last);
 /* @n runs of the batch at @bytes were delivered. Return: 0; -ENOMEM. */
 int share_add_parcel(struct share *sh,
                      struct slice bytes,
@@ -254,6 +263,8 @@ int share_add_parcel(struct share *sh,
                      size_t n);
 /* Hands out up to @n_max messages in all. Return: 1 it is used up; 0 more is in it; negative: it is bad. */
 int parcel_take(struct parcel *p, size_t n_max);
+/* Settles the rest of a parcel whose batch cannot be decoded, so that it becomes one dead letter. */
+void parcel_reject(struct parcel *p);
 /* Releases what was not handed out of all that waits. */
 void share_release_parcels(struct share *sh);
 /* Done with, but what it held may have been handed out. */

@@ -44,6 +44,7 @@ int share_new(struct claim *c, const Drmq__Proto__Partition *p, struct share **r
                 return r;
         }
         list_init(&sh->in_ready);
+        list_init(&sh->in_skipped);
         list_init(&sh->parcels);
         holdings_init(&sh->holdings);
         list_append(&c->shares, &sh->of_claim);
@@ -98,6 +99,25 @@ void share_on_pause(struct share *sh, const char *why) {
         c->why_paused = other;
 }
 
+void share_on_skip(struct share *sh,
+                   enum sharer_skip_reason reason,
+                   uint64_t n,
+                   uint64_t first,
+                   uint64_t last) {
+        struct sharer_skip *skip = &sh->skips[reason];
+
+        *skip = (struct sharer_skip){
+                .topic = sh->claim->topic,
+                .partition = sh->number,
+                .reason = reason,
+                .n = skip->n + n,
+                .first_offset = skip->n > 0 ? MIN(skip->first_offset, first) : first,
+                .last_offset = MAX(skip->last_offset, last),
+        };
+        if (list_is_empty(&sh->in_skipped))
+                list_append(&sh->claim->sharer->skipped, &sh->in_skipped);
+}
+
 void share_free(struct share *sh) {
         struct sharer *s = sh->claim->sharer;
 
@@ -108,6 +128,7 @@ void share_free(struct share *sh) {
         if (s->last_share == sh)
                 s->last_share = NULL;
         map_remove(&s->shares, &sh->by_id);
+        list_remove(&sh->in_skipped);
         list_remove(&sh->of_claim);
         list_remove(&sh->of_seat);
         list_remove(&sh->in_unjoined);
@@ -303,8 +324,6 @@ int parcel_take(struct parcel *p, size_t n_max) {
                         return -ENOMEM;
 
                 r = parcel_take_run(p, last, n_max, &next);
-                if (r < 0)
-                        return r;
                 n = next - run->first;
                 if (n > 0)
                         parcel_note_taken(p, run->first, next - 1);
@@ -312,6 +331,8 @@ int parcel_take(struct parcel *p, size_t n_max) {
                 s->sums.n_received += n;
                 s->sums.n_redelivered += run->delivery > 1 ? n : 0;
                 run->first = next;
+                if (r < 0) /* the messages before the malformed record are handed out */
+                        return r;
 
                 /* What lies between it and the next message, or the end, has none. */
                 if (r == 0 || p->has_record) {
@@ -321,6 +342,35 @@ int parcel_take(struct parcel *p, size_t n_max) {
                 }
         }
         return 1;
+}
+
+/* Only the last offset of the batch is rejected, and the leader puts the whole batch into its dead letter.
+ * Every group reaches that offset, wherever it starts. The other offsets are passed over: a batch can claim
+ * any number of messages, and rejecting them all would trip the circuit breaker. */
+void parcel_reject(struct parcel *p) {
+        const uint64_t end = (uint64_t) batch_last_offset(&p->view);
+        const uint64_t first_bad =
+                (uint64_t) (p->view.base_offset +
+                            (p->has_iterator ? p->iterator.offset_delta + 1 : 0));
+        struct share *sh = p->share;
+
+        while (p->at < p->n) {
+                struct delivered *run = &p->runs[p->at];
+                uint64_t last;
+
+                if (run->first > run->last || !parcel_check_run(p, &last)) {
+                        p->at++;
+                        continue;
+                }
+                if (run->first < end)
+                        share_pass(sh, run->first, MIN(last, end - 1), run->delivery);
+                /* Without memory, the lease ends and the offset is delivered again. */
+                if (last == end && share_settle(sh, end, end, run->delivery, SETTLE_REJECT) >= 0)
+                        share_on_skip(
+                                sh, SHARER_SKIP_UNDECODABLE, end - first_bad + 1, first_bad, end);
+                share_on_settled(sh, last - run->first + 1);
+                run->first = last + 1;
+        }
 }
 
 void share_release_parcels(struct share *sh) {

@@ -127,6 +127,7 @@ int sharer_new(struct roster *c, const struct sharer_config *config, struct shar
         list_init(&s->spent);
         list_init(&s->retired);
         list_init(&s->paused);
+        list_init(&s->skipped);
         s->tick_timer = (struct io_timer){ .on_timer = on_tick, .userdata = s };
         s->push_timer = (struct io_timer){ .on_timer = on_push, .userdata = s };
         s->watch = (struct roster_watch){ .on_event = on_sharer_event, .userdata = s };
@@ -283,6 +284,19 @@ bool sharer_next_pause(struct sharer *s, const char **ret_topic, const char **re
         return true;
 }
 
+bool sharer_next_skip(struct sharer *s, struct sharer_skip *ret) {
+        for (struct share *sh; (sh = list_first(&s->skipped, struct share, in_skipped));) {
+                for (size_t i = 0; i < ELEMENTSOF(sh->skips); i++)
+                        if (sh->skips[i].n > 0) {
+                                *ret = sh->skips[i];
+                                sh->skips[i] = (struct sharer_skip){ 0 };
+                                return true;
+                        }
+                list_remove(&sh->in_skipped);
+        }
+        return false;
+}
+
 /* ---- Messages ---- */
 
 /* What is wrong, and was not told. Return: 0: nothing. */
@@ -305,20 +319,24 @@ static int sharer_tell_error(struct sharer *s) {
         return 0;
 }
 
-/* It is given back, where that may help: others may be able to read it. */
+/* A batch that nobody can decode becomes a dead letter. An unknown codec is an error of this member, and
+ * the batch is returned because another member may know the codec. */
 static void parcel_fail(struct parcel *p, int error) {
         struct share *sh = p->share;
 
+        sharer_plan_push(sh->claim->sharer);
+        if (error != -EOPNOTSUPP) {
+                parcel_reject(p);
+                return;
+        }
         sharer_fail(sh->claim->sharer,
-                    error == -EOPNOTSUPP ? error : -EIO,
-                    "%s/%" PRIu32 ": the batch with messages %" PRIu64 " to %" PRIu64 " %s",
+                    error,
+                    "%s/%" PRIu32 ": the batch with messages %" PRIu64 " to %" PRIu64
+                    " uses an unsupported compression codec",
                     sh->claim->topic,
                     sh->number,
                     (uint64_t) p->view.base_offset,
-                    (uint64_t) batch_last_offset(&p->view),
-                    error == -EOPNOTSUPP ? "uses an unsupported compression codec"
-                    : error == -EMSGSIZE ? "is too large when decompressed"
-                                         : "cannot be decoded");
+                    (uint64_t) batch_last_offset(&p->view));
         for (; p->at < p->n; p->at++)
                 if (p->runs[p->at].first <= p->runs[p->at].last)
                         (void) share_settle(sh,

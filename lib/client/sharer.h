@@ -73,6 +73,20 @@ struct sharer_run {
         uint32_t delivery;
 };
 
+enum sharer_skip_reason {
+        SHARER_SKIP_REMOVED,     /* by retention */
+        SHARER_SKIP_UNDECODABLE, /* their batch was rejected, and becomes a dead letter */
+        _SHARER_SKIP_REASON_MAX,
+};
+
+/* Messages of a partition that the group has skipped: n of the offsets from first_offset to last_offset. */
+struct sharer_skip {
+        const char *topic;
+        uint32_t partition;
+        enum sharer_skip_reason reason;
+        uint64_t n, first_offset, last_offset;
+};
+
 struct sharer_sums {
         uint64_t n_received;
         uint64_t n_redelivered; /* of them */
@@ -105,6 +119,9 @@ int sharer_unsubscribe(struct sharer *s, const char *topic);
 /* Tells of the topics on which the group is paused: of each once, and again when that has changed. Return:
  * whether there is one more, and in words why; borrows until the loop runs. */
 bool sharer_next_pause(struct sharer *s, const char **ret_topic, const char **ret_why);
+/* Reports skipped messages, each once. Returns whether there was a report; its topic is borrowed until the
+ * loop runs. */
+bool sharer_next_skip(struct sharer *s, struct sharer_skip *ret);
 
 /**
  * sharer_take() - hand messages out

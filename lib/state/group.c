@@ -64,6 +64,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->dying);
         list_init(&gs->vacant);
         list_init(&gs->tripped);
+        list_init(&gs->trimmed);
         failures_init(&gs->failures);
 }
 
@@ -428,6 +429,7 @@ static void group_free(struct groups *gs, struct group *g) {
         list_remove(&g->touched);
         list_remove(&g->dying);
         list_remove(&g->tripped);
+        list_remove(&g->trimmed);
         map_remove(&gs->by_name, &g->by_name);
         map_remove(&gs->by_id, &g->by_id);
         mem_free(g->name);
@@ -467,6 +469,7 @@ int group_new(
         list_init(&g->touched);
         list_init(&g->dying);
         list_init(&g->tripped);
+        list_init(&g->trimmed);
         list_init(&g->deadlines);
         if (map_insert(&gs->by_name, &key, &g->by_name, NULL) < 0 ||
             map_insert(&gs->by_id, &id, &g->by_id, NULL) < 0) {
@@ -1086,6 +1089,8 @@ void groups_begin(struct groups *gs) {
                 ;
         while (list_pop(&gs->tripped, struct group, tripped))
                 ;
+        while (list_pop(&gs->trimmed, struct group, trimmed))
+                ;
         gs->n_results = 0;
 }
 
@@ -1104,9 +1109,13 @@ static int group_trim(struct group *g, uint64_t below) {
 
         if (below <= g->first_offset)
                 return 0;
+        g->removed = (struct group_removed){ .first = g->first_offset, .last = below - 1 };
         if (g->next_offset > g->first_offset)
-                g->n_lost += group_n_held(g, g->first_offset, last);
-        g->n_lost += below > g->next_offset ? below - g->next_offset : 0;
+                g->removed.n = group_n_held(g, g->first_offset, last);
+        g->removed.n += below > g->next_offset ? below - g->next_offset : 0;
+        g->n_lost += g->removed.n;
+        if (g->removed.n > 0 && list_is_empty(&g->trimmed))
+                list_append(&g->groups->trimmed, &g->trimmed);
 
         while (r >= 0 && (n = map_first(&g->leases))) {
                 struct lease *l = CONTAINER_OF(n, struct lease, by_offset);

@@ -184,6 +184,11 @@ struct waiting {
         int64_t due_ms; /* WAITING_DELAYED; else 0 */
 };
 
+/* Messages that retention removed before a group had finished them: n of the offsets from first to last. */
+struct group_removed {
+        uint64_t n, first, last;
+};
+
 struct group {
         struct map_node by_name; /* (partition id, name) */
         struct map_node by_id;
@@ -191,6 +196,7 @@ struct group {
         struct list touched;
         struct list dying;   /* groups.dying: something is */
         struct list tripped; /* groups.tripped: the breaker paused it by the last entry */
+        struct list trimmed; /* groups.trimmed: the last entry removed unfinished messages */
         struct groups *groups;
         struct partition *partition;
         char *name;
@@ -210,7 +216,9 @@ struct group {
         struct list turns;
         unsigned n_recent, n_recent_dead; /* the breaker's */
         uint64_t n_acked, n_redelivered, n_dead, n_expired, n_lost;
-        struct list deadlines; /* the leader's: leases by the time at which they end */
+        struct group_removed removed;    /* by that entry; in no checkpoint */
+        struct group_removed unreported; /* the leader's: no member has been told of these */
+        struct list deadlines;           /* the leader's: leases by the time at which they end */
         bool lacks_topic; /* the leader's: what is dying waits for a topic that there is no room for */
 };
 
@@ -224,6 +232,7 @@ struct groups {
         struct list dying;    /* groups that have something to be buried */
         struct list vacant;   /* members that go when the entry ends */
         struct list tripped;  /* groups that the breaker has paused, by the last one */
+        struct list trimmed;  /* groups that lost messages to retention, by the last one */
         int64_t due_ms;   /* nothing that is delayed is due before; INT64_MAX: nothing is delayed */
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;

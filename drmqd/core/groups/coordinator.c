@@ -9,6 +9,7 @@
 #include "base/messages.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/removed.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -631,6 +632,7 @@ void coordinator_on_applied(struct coordinator *c) {
                 return;
         while ((g = list_pop(&c->shard->state->groups.tripped, struct group, tripped)))
                 coordinator_say_paused(c, g);
+        removed_on_applied(c->broker, c->shard);
         while ((m = list_pop(&c->shard->state->groups.assigned, struct member, assigned))) {
                 for (struct list *i = m->leases.prev; i != &m->leases; i = i->prev) {
                         struct lease *l = list_entry(i, struct lease, of_member);
@@ -682,6 +684,7 @@ void coordinator_on_leader(struct coordinator *c, bool is_leader) {
                         coordinator_extend(c, CONTAINER_OF(k, struct lease, by_offset));
         }
         coordinator_await_return(c);
+        removed_on_leader(c->shard);
         coordinator_on_applied(c);
 }
 

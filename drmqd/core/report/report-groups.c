@@ -19,6 +19,7 @@ enum group_value {
         VALUE_DELAYED,
         VALUE_REDELIVERED,
         VALUE_DEAD,
+        VALUE_LOST,
         _GROUP_VALUE_MAX,
 };
 
@@ -47,6 +48,10 @@ static const struct {
                                 "counter",
                                 "Redeliveries of previously delivered messages." },
         [VALUE_DEAD] = { "drmq_group_dead_total", "counter", "Messages that became dead letters." },
+        [VALUE_LOST] = { "drmq_group_lost_total",
+                         "counter",
+                         "Messages that the consumer group skipped because retention removed them, "
+                         "or because they are corrupt on every replica." },
 };
 
 struct series {
@@ -79,6 +84,7 @@ static void series_add(struct series *s, struct group *g) {
         s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED];
         s->values[VALUE_REDELIVERED] += g->n_redelivered;
         s->values[VALUE_DEAD] += g->n_dead;
+        s->values[VALUE_LOST] += g->n_lost;
 }
 
 /* The one that it counts for: @all has room for METRICS_GROUPS_MAX, and the rest behind them. */

@@ -29,6 +29,7 @@ struct fetch_item {
         const char *why_paused; /* the group; empty: it is not; NULL: nobody looked */
         int64_t time_ms; /* when it was begun: what is due then is sent, however long the rest takes */
         int64_t wall_ms; /* the same by the clock: what has expired then is not; 0: that is in doubt */
+        bool has_removed; /* the group has removed messages to report */
         bool looks_ahead; /* the last that was read was not to be sent: what follows may not be either */
 };
 
@@ -88,7 +89,7 @@ bool fetch_member_item_check(struct fetch *f,
 size_t fetch_member_fill_deliveries(const struct fetch *f,
                                     Drmq__Proto__GroupDelivery *deliveries,
                                     Drmq__Proto__GroupDelivery **pointers);
-/* What is wrong, and where the group is paused: a row for each partition of which there is anything to say, at
+/* What is wrong, where the group is paused, and what retention removed: a row for each partition of which there is anything to say, at
  * most one an item. Return: how many. */
 size_t fetch_member_fill_partitions(const struct fetch *f,
                                     Drmq__Proto__GroupFetchPartition *partitions,

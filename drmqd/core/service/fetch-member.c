@@ -230,6 +230,7 @@ bool fetch_member_item_check(struct fetch *f,
                 return false;
         }
         item->why_paused = group_why_paused(g);
+        item->has_removed = g->unreported.n > 0;
         while ((n = map_first(&m->unsent))) {
                 struct lease *l = CONTAINER_OF(n, struct lease, in_unsent);
 
@@ -286,6 +287,24 @@ size_t fetch_member_fill_deliveries(const struct fetch *f,
         return n;
 }
 
+/* Takes the group's report of removed messages, unless another fetch has taken it in the meantime. */
+static struct group_removed item_take_removed(const struct fetch *f,
+                                              const struct fetch_item *item) {
+        struct group_removed removed = {};
+        struct group *g;
+        struct shard *s;
+
+        if (!item->has_removed ||
+            broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE)
+                return removed;
+        g = groups_find_id(&s->state->groups, item->group_id);
+        if (g) {
+                removed = g->unreported;
+                g->unreported.n = 0;
+        }
+        return removed;
+}
+
 size_t fetch_member_fill_partitions(const struct fetch *f,
                                     Drmq__Proto__GroupFetchPartition *partitions,
                                     Drmq__Proto__GroupFetchPartition **pointers,
@@ -295,14 +314,20 @@ size_t fetch_member_fill_partitions(const struct fetch *f,
         for (size_t i = 0; i < f->n_items; i++) {
                 const struct fetch_item *item = f->items + i;
                 const bool is_paused = item->why_paused && item->why_paused[0];
+                const struct group_removed removed = item_take_removed(f, item);
 
-                if (item->error == DRMQ_ERROR_NONE && !is_paused)
+                if (item->error == DRMQ_ERROR_NONE && !is_paused && removed.n == 0)
                         continue;
                 if (n == 0 || partitions[n - 1].partition_id != item->partition_id) {
                         drmq__proto__group_fetch_partition__init(partitions + n);
                         partitions[n].partition_id = item->partition_id;
                         pointers[n] = partitions + n;
                         n++;
+                }
+                if (removed.n > 0) {
+                        partitions[n - 1].n_removed = removed.n;
+                        partitions[n - 1].first_removed_offset = removed.first;
+                        partitions[n - 1].last_removed_offset = removed.last;
                 }
                 if (is_paused)
                         partitions[n - 1].why_paused = (char *) item->why_paused;

@@ -567,7 +567,7 @@ static void fetch_rewind(struct fetch *f) {
 /* Reads item after item until there is enough, then answers. May hand over to a job and return. */
 static void fetch_read(struct fetch *f) {
         struct shard *s = NULL;
-        bool has_error = false;
+        bool has_news = false;
         uint64_t limit = 0;
         int r;
 
@@ -605,10 +605,11 @@ static void fetch_read(struct fetch *f) {
         }
 
         for (size_t i = 0; i < f->n_items; i++)
-                has_error = has_error || f->items[i].error != DRMQ_ERROR_NONE;
+                has_news =
+                        has_news || f->items[i].error != DRMQ_ERROR_NONE || f->items[i].has_removed;
         if (f->member != 0 && f->has_waited)
                 fetch_member_drop_ended(f);
-        if (f->n_slices > 0 || has_error || f->is_due)
+        if (f->n_slices > 0 || has_news || f->is_due)
                 fetch_answer(f);
         else if (f->broker->stage != BROKER_SERVING)
                 fetch_refuse(f);

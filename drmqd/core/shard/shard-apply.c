@@ -345,7 +345,8 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
                 waiters_tell(&s->waiters, 0, ticket, 0);
         }
         if (s->is_ready && s->events->on_groups &&
-            (kind == ENTRY_GROUP || !list_is_empty(&s->state->groups.assigned)))
+            (kind == ENTRY_GROUP || !list_is_empty(&s->state->groups.assigned) ||
+             !list_is_empty(&s->state->groups.trimmed)))
                 s->events->on_groups(s->userdata, s);
 }
 
