@@ -5,7 +5,6 @@
 #include <syslog.h>
 
 #include "base/alloc.h"
-#include "drmqd/core/cluster/birth-record.h"
 #include "io/io-posix.h"
 #include "log/datadir.h"
 
@@ -49,7 +48,7 @@ static int check_peers(const struct self *self, size_t n_peers, struct config_no
                                         "cluster.peers lists node 1, but this node has no ID yet: "
                                         "say which node it is with --node-id or node.id");
         /* A cluster can grow beyond this limit later, and its members may list all of it. */
-        if (self->is_new && n_nodes > BIRTH_MEMBERS_MAX)
+        if (self->is_new && n_nodes > BOOTSTRAP_NODES_MAX)
                 return config_notes_add(notes,
                                         LOG_ERR,
                                         /* file= */ NULL,
@@ -57,7 +56,7 @@ static int check_peers(const struct self *self, size_t n_peers, struct config_no
                                         "can be bootstrapped with at most %u nodes: add the others "
                                         "later with cluster.join",
                                         n_nodes,
-                                        BIRTH_MEMBERS_MAX);
+                                        BOOTSTRAP_NODES_MAX);
         if (self->is_new && n_nodes == 1)
                 return config_notes_add(notes,
                                         LOG_WARNING,

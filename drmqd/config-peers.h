@@ -10,6 +10,9 @@
 
 #include "drmqd/config-load.h"
 
+/* The core's BIRTH_MEMBERS_MAX, whose header this layer may not include. A test keeps them equal. */
+#define BOOTSTRAP_NODES_MAX 32u
+
 /**
  * config_apply_peers() - validate cluster.peers for this node, and use the node's own entry
  * @c: has its data_dir. If it listens on a wildcard address and has no node.advertise, it gets the

@@ -15,6 +15,10 @@
 #include "drmqd/config-names.h"
 #include "log/shard-log.h"
 #include "tests/lib/test.h"
+#include "drmqd/config-peers.h"
+#include "drmqd/core/cluster/birth-record.h"
+
+static_assert(BOOTSTRAP_NODES_MAX == BIRTH_MEMBERS_MAX, "--check-config agrees with bootstrap");
 
 #define PAGE "man/drmq.conf.5"
 #define SAMPLE "systemd/node.conf"
