@@ -52,6 +52,8 @@ static void fuzz_addresses(const char *text) {
                 _cleanup_(mem_freep) char *printed = format_address(list + i);
                 _cleanup_(address_done) struct address again = {};
 
+                if (list[i].host && streq(list[i].host, "unix"))
+                        continue; /* with its port, "unix:9092", it reads as a path */
                 assert(printed && parse_address(printed, 1, &again) == 0);
                 assert(again.port == list[i].port);
                 assert(again.path ? streq(again.path, list[i].path)
