@@ -108,7 +108,7 @@ prepare_root() {
         echo '127.0.0.1 localhost' >"$root/etc/hosts"
         rm -f "$root/etc/machine-id"
         systemd-id128 new >"$root/etc/machine-id"
-        rm -rf "${root:?}"/{var/log/journal,etc/drmq,var/lib/drmq,var/backups/drmq} \
+        rm -rf "${root:?}"/{var/log/journal,etc/drmq,var/lib/drmq*,var/lib/private/drmq*} \
                 "${root:?}"/usr/local/{bin/drmq*,lib/libdrmq*,lib/systemd/system/drmq*}
         # Container images keep packages from starting services and from installing documentation.
         rm -f "$root/usr/sbin/policy-rc.d" "$root"/etc/dpkg/dpkg.cfg.d/{docker*,excludes}

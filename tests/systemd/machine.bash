@@ -17,32 +17,31 @@ patience=30
 install_drmq() {
         if [ "$DRMQ_INSTALL" = make ]; then
                 # The tree is read-only, so make must not try to update anything in it.
-                make -s -C /src -o all -o build/packages.mk install PREFIX=/usr
+                make -s -C /src -o product -o build/packages.mk install PREFIX=/usr
         else
                 dpkg -i /src/build/deb/*.deb
         fi
 }
 
-# Stops all units of DRMQ, and deletes their configuration, drop-ins and data. After a failure, prints the journal first.
+# Stops all units of DRMQ, and deletes their configuration, drop-ins, data and journal. After a failure, prints the
+# journal first.
 reset_machine() {
-        [ -n "${BATS_TEST_COMPLETED:-}" ] || journal -n 60 -o short-precise
+        [ -n "${BATS_TEST_COMPLETED:-}" ] || journal -n 40 -o short-precise --no-hostname
         find /etc/systemd/system -name 'drmq*@*' -prune -exec rm -r {} +
         systemctl kill --signal=CONT 'drmq*.service' 2>/dev/null || true
         systemctl stop 'drmq-*@*'
-        systemctl stop 'drmqd@*'
+        systemctl -q stop 'drmqd@*'
         systemctl reset-failed
         systemctl daemon-reload
         find /etc/drmq -type f -delete
-        rm -rf /var/lib/drmq/* /var/backups/drmq/*
-        journalctl -n 0 -q --cursor-file="$BATS_FILE_TMPDIR/cursor"
+        rm -rf /var/lib/drmq/* /var/lib/drmq-backups /var/lib/{,private/}drmq-worker
+        journalctl --sync
+        journalctl -q --rotate --vacuum-size=1
 }
 
 # journal [OPTION OF JOURNALCTL]... - prints the entries that were written since the last reset_machine.
 journal() {
-        local cursor=$BATS_FILE_TMPDIR/cursor
-
         journalctl --sync
-        [ ! -s "$cursor" ] || set -- --after-cursor="$(<"$cursor")" "$@"
         journalctl -q --all "$@"
 }
 
@@ -89,4 +88,58 @@ crash() {
         systemctl kill --kill-who=main --signal=KILL "$1"
         wait_until has_property "$1" NRestarts $((restarts + 1))
         wait_until has_property "$1" SubState running
+}
+
+# has_exposure_at_most UNIT TENTHS - also checks that systemd finds no mistake in the unit.
+has_exposure_at_most() {
+        local report status=0
+
+        report=$(systemd-analyze security --threshold="$2" "$1") || status=$?
+        echo "$report"
+        sed -n 's/.*Overall exposure/# Overall exposure/p' <<<"$report" >&3
+        [ "$status" -eq 0 ]
+        report=$(systemd-analyze verify "$1" 2>&1)
+        diff /dev/null <(printf %s "$report")
+}
+
+# start_load TOPIC BROKERS - sends and receives consecutive numbers until check_load. Both tools run as units, so
+# reset_machine ends them after a failure.
+start_load() {
+        local file=$BATS_TEST_TMPDIR/$1
+
+        echo "$2" >"$file.brokers"
+        drmqctl -b "$2" topics create "$1"
+        systemd-run -q -u "drmq-sender@$1" -p StandardOutput="file:$file.acknowledged" -p StandardError="file:$file.send-errors" \
+                bash -c "exec drmq-send -b $2 $1 --offsets --rate 5000 < <(seq 1000000000 2>/dev/null)"
+        systemd-run -q -u "drmq-receiver@$1" -p StandardOutput="file:$file.received" -p StandardError="file:$file.recv-errors" \
+                drmq-recv -b "$2" "$1"
+        await_progress "$1"
+}
+
+# await_progress TOPIC... - waits until the load has got more messages through.
+await_progress() {
+        local topic n
+
+        for topic; do
+                n=$(cat "$BATS_TEST_TMPDIR/$topic.acknowledged" 2>/dev/null | wc -l)
+                wait_until has_lines "$BATS_TEST_TMPDIR/$topic.received" $((n + 500))
+        done
+}
+
+# check_load TOPIC... - ends the load. Each acknowledged message must be stored and received once and in order, and
+# neither tool may have reported an error.
+check_load() {
+        local topic file n
+
+        for topic; do
+                file=$BATS_TEST_TMPDIR/$topic
+                systemctl kill --kill-who=main "drmq-sender@$topic"
+                wait_until has_property "drmq-sender@$topic" MainPID 0
+                n=$(wc -l <"$file.acknowledged")
+                wait_until has_lines "$file.received" "$n"
+                systemctl stop "drmq-receiver@$topic"
+                cmp "$file.received" <(seq "$n")
+                cmp <(all_of "$topic" -b "$(<"$file.brokers")") <(seq "$n")
+                diff /dev/null <(cat "$file".{send,recv}-errors)
+        done
 }
