@@ -669,6 +669,7 @@ struct drmq_node_info {
         uint64_t n_snapshots, snapshot_bytes; /* held; for them alone */
         size_t n_shards;
         const struct drmq_shard_info *shards;
+        uint64_t resident_bytes; /* resident set size of the process; 0 if unknown */
 };
 int drmq_status(drmq_client *c, const struct drmq_node_info **ret);
 /* What the node counts, in the text format of Prometheus; borrowed until the next call on @c. */
@@ -717,6 +718,7 @@ struct drmq_cluster_info {
         uint32_t feature_level; /* that all have, and that is in use */
         size_t n_nodes;
         const struct drmq_cluster_node *nodes; /* ascending */
+        bool ignores_peers; /* the node is a one-node cluster but was started with --peers or --join */
 };
 int drmq_nodes(drmq_client *c, const struct drmq_cluster_info **ret);
 
@@ -748,6 +750,7 @@ struct drmq_shard_view {
         uint64_t n_below_majority;     /* messages acknowledged before a majority had them */
         uint32_t n_replicas;           /* that are wanted */
         bool is_being_made;            /* no topic is laid on it yet */
+        bool is_changing;              /* the latest membership is not committed yet */
         size_t n_members, n_elections, n_nodes;
         const struct drmq_member_info *members;
         const struct drmq_cause_count *elections; /* begun by the node that answers */

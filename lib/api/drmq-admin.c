@@ -701,6 +701,7 @@ static int on_status(int r, const ProtobufCMessage *answer, void *userdata) {
                 .disk_free_bytes = m->disk_free_bytes,
                 .disk_total_bytes = m->disk_total_bytes,
                 .memory_bytes = m->memory_bytes,
+                .resident_bytes = m->resident_bytes,
                 .n_connections = m->n_connections,
                 .n_topics = m->n_topics,
                 .n_partitions = m->n_partitions,

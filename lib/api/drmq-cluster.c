@@ -73,6 +73,7 @@ static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
                 .feature_level = m->feature_level,
                 .n_nodes = m->n_node,
                 .nodes = nodes,
+                .ignores_peers = m->ignores_peers,
         };
         memcpy(ns->info->cluster_id, m->cluster_id.data, sizeof(ns->info->cluster_id));
         return 0;
@@ -178,6 +179,7 @@ static int take_view(drmq_client *c, const Drmq__Proto__ShardView *m, struct drm
                 .n_below_majority = m->n_below_majority,
                 .n_replicas = m->n_replicas,
                 .is_being_made = m->is_being_made,
+                .is_changing = m->is_changing,
                 .n_nodes = m->n_node,
                 .nodes = keep_numbers(c, m->node, m->n_node),
         };
