@@ -41,6 +41,7 @@ const struct gathered_node *gathering_node(const struct gathering *g, uint64_t n
 
 static int take_nodes(struct gathering *g, const struct drmq_cluster_info *info) {
         g->node_id = info->node_id;
+        g->ignores_peers = info->ignores_peers;
         g->nodes = new0(struct gathered_node, info->n_nodes + 1);
         g->clients = new0(drmq_client *, info->n_nodes + 1);
         if (!g->nodes || !g->clients)
@@ -51,6 +52,7 @@ static int take_nodes(struct gathering *g, const struct drmq_cluster_info *info)
 
                 g->nodes[g->n_nodes] = (struct gathered_node){
                         .node_id = n->node_id,
+                        .incarnation = n->incarnation,
                         .address = mem_strdup(n->address),
                         .state = mem_strdup(n->state),
                         .is_up = n->is_up,
@@ -63,6 +65,12 @@ static int take_nodes(struct gathering *g, const struct drmq_cluster_info *info)
                 }
         }
         return 0;
+}
+
+/* A new, empty replica of a data shard knows no leader until the leader adds it. That says nothing about the
+ * shard's quorum, so the other nodes are asked as if there were no replica. */
+static bool has_replica(const struct drmq_shard_view *view) {
+        return view->role[0] && (view->shard == 0 || view->term > 0);
 }
 
 /* Whether that says more of who leads the shard: one that hears no leader may be cut off, or have
@@ -82,7 +90,7 @@ static void take_views(struct gathering *g, const struct drmq_shard_view *views,
 
                         if (s->view->shard != views[i].shard)
                                 continue;
-                        if (!s->view->role[0] && knows_better(views + i, s)) {
+                        if (!has_replica(s->view) && knows_better(views + i, s)) {
                                 s->leader_node_id = views[i].leader;
                                 s->term = views[i].term;
                         }
@@ -117,7 +125,7 @@ static void ask_node(struct gathering *g, uint64_t node_id, bool *asked) {
  * the others may be out of reach. */
 static bool has_no_quorum(const struct gathering *g) {
         for (size_t i = 0; i < g->n_shards; i++)
-                if (g->shards[i].view->role[0] && g->shards[i].leader_node_id == 0)
+                if (has_replica(g->shards[i].view) && g->shards[i].leader_node_id == 0)
                         return true;
         return false;
 }
@@ -137,7 +145,7 @@ static int ask_others(struct gathering *g) {
         for (size_t i = 0; i < g->n_shards; i++) {
                 const struct gathered_shard *s = g->shards + i;
 
-                if (s->view->role[0])
+                if (has_replica(s->view))
                         ask_node(g, s->leader_node_id, asked);
                 else
                         for (size_t k = 0; k < s->view->n_nodes && !s->leader; k++)

@@ -13,6 +13,7 @@
 
 struct gathered_node {
         uint64_t node_id;
+        uint64_t incarnation; /* the current one; 0 if the node is expected */
         char *address, *state;
         bool is_up;
         bool is_expected; /* nobody has come under its number yet, or its place is free again */
@@ -27,7 +28,8 @@ struct gathered_shard {
 };
 
 struct gathering {
-        uint64_t node_id; /* who was asked first */
+        uint64_t node_id;   /* who was asked first */
+        bool ignores_peers; /* that node is a one-node cluster but was given --peers or --join */
         struct gathered_node *nodes;
         size_t n_nodes;
         struct gathered_shard *shards;

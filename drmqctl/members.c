@@ -9,6 +9,10 @@
 #include <stdio.h>
 
 #include "base/format.h"
+#include "state/cluster.h"
+
+/* Room for ", and 12345 more". */
+#define ENDING_MAX 24u
 
 static const struct output_column columns[] = {
         { "SHARD", "shard", OUTPUT_NUMBER },       { "NODE", "node", OUTPUT_NUMBER },
@@ -92,18 +96,17 @@ struct output *members_rows(const struct gathering *g) {
 
 /* ---- Judgement ---- */
 
-struct finding {
-        uint64_t but; /* as for members_judge() */
-        char *dest;
-        size_t n_dest, n;
-        enum cluster_health health;
-};
+void findings_init(struct findings *f, char *dest, size_t n_dest) {
+        assert(dest && n_dest > ENDING_MAX);
 
-static void find(struct finding *f, enum cluster_health health, const char *format, ...)
-        _printf_(3, 4);
-static void find(struct finding *f, enum cluster_health health, const char *format, ...) {
-        size_t left = f->n_dest - f->n;
-        char text[160];
+        *f = (struct findings){ .dest = dest, .n_dest = n_dest };
+        dest[0] = '\0';
+}
+
+void findings_add(struct findings *f, enum cluster_health health, const char *format, ...) {
+        const size_t left = f->n_dest - f->n;
+        char *end = f->dest + f->n;
+        char text[256];
         va_list ap;
         int k;
 
@@ -112,21 +115,43 @@ static void find(struct finding *f, enum cluster_health health, const char *form
         va_end(ap);
 
         f->health = MAX(f->health, health);
-        k = snprintf(f->dest + f->n, left, "%s%s", f->n > 0 ? ", " : "", text);
-        if (k > 0 && (size_t) k < left)
+        k = snprintf(end, left, "%s%s", f->n > 0 ? ", " : "", text);
+        if (f->n_omitted == 0 && k > 0 && (size_t) k + ENDING_MAX <= left)
                 f->n += (size_t) k;
+        else if (f->n > 0)
+                (void) snprintf(end, left, ", and %zu more", ++f->n_omitted);
         else
-                f->dest[f->n] = '\0';
+                (void) snprintf(end, left, "problems: %zu", ++f->n_omitted);
 }
 
 static bool is_down(const struct gathered_node *n) {
         return !n->is_up && !streq(n->state, "removed");
 }
 
-static void judge_member(struct finding *f,
+/* A node that lost its disk stays a voter under its old incarnation until the new one has caught up. */
+static bool is_replaced(const struct gathering *g, const struct drmq_member_info *m) {
+        const struct gathered_node *n = gathering_node(g, m->node_id);
+
+        return n && n->incarnation != 0 && n->incarnation != m->incarnation;
+}
+
+/* A new leader assumes that all members are active, but does not know yet what they have. */
+static bool is_unconfirmed(const struct drmq_member_info *m) {
+        return m->is_active && streq(m->state, "probe") && m->match_index == 0;
+}
+
+/* Returns whether the member is a learner that is to become a voter. Only shard 0 has permanent learners. */
+static bool is_awaited(const struct drmq_shard_view *view,
+                       const struct drmq_member_info *m,
+                       bool lacks_voters) {
+        return m->is_learner && !m->is_old_voter && (view->shard > 0 || lacks_voters);
+}
+
+static void judge_member(struct findings *f,
                          const struct gathering *g,
                          const struct drmq_shard_view *view,
-                         const struct drmq_member_info *m) {
+                         const struct drmq_member_info *m,
+                         bool lacks_voters) {
         const struct gathered_node *n = gathering_node(g, m->node_id);
         char behind[FORMAT_MAX], bytes[FORMAT_MAX];
 
@@ -134,31 +159,33 @@ static void judge_member(struct finding *f,
                 return; /* that is told, and says it of all shards */
 
         if (!m->is_active)
-                find(f,
-                     CLUSTER_DEGRADED,
-                     "node %" PRIu64 " is not replicating shard %" PRIu64,
-                     m->node_id,
-                     view->shard);
-        else if (streq(m->state, "snapshot"))
-                find(f,
-                     CLUSTER_DEGRADED,
-                     "node %" PRIu64 " is catching up on shard %" PRIu64,
-                     m->node_id,
-                     view->shard);
-        else if (m->lag_usec > LAG_USEC_MAX)
-                find(f,
-                     CLUSTER_DEGRADED,
-                     "node %" PRIu64 " is %s (%s) behind in shard %" PRIu64,
-                     m->node_id,
-                     format_duration(behind, m->lag_usec - m->lag_usec % (100 * USEC_PER_MSEC)),
-                     format_bytes(bytes, m->lag_bytes),
-                     view->shard);
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "node %" PRIu64 " is not replicating shard %" PRIu64,
+                             m->node_id,
+                             view->shard);
+        else if (streq(m->state, "snapshot") || is_unconfirmed(m) ||
+                 is_awaited(view, m, lacks_voters))
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "node %" PRIu64 " is catching up on shard %" PRIu64,
+                             m->node_id,
+                             view->shard);
+        else if (m->lag_usec > CLUSTER_LAG_USEC_MAX)
+                findings_add(
+                        f,
+                        CLUSTER_DEGRADED,
+                        "node %" PRIu64 " is %s (%s) behind in shard %" PRIu64,
+                        m->node_id,
+                        format_duration(behind, m->lag_usec - m->lag_usec % (100 * USEC_PER_MSEC)),
+                        format_bytes(bytes, m->lag_bytes),
+                        view->shard);
         if (m->is_damaged && m->node_id != f->but)
-                find(f,
-                     CLUSTER_DEGRADED,
-                     "node %" PRIu64 " has corrupt data in shard %" PRIu64,
-                     m->node_id,
-                     view->shard);
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "node %" PRIu64 " has corrupt data in shard %" PRIu64,
+                             m->node_id,
+                             view->shard);
 }
 
 /* Whether it has said so to who leads one of its shards: all lie on one disk. */
@@ -174,80 +201,150 @@ static bool is_short_of_space(const struct gathering *g, uint64_t node_id) {
         return false;
 }
 
-/* That it can have: those that are wanted, as far as there are nodes for them. */
-static unsigned replicas_due(const struct gathering *g, const struct drmq_shard_view *view) {
+/* The number of voters that are wanted, as far as there are nodes for them. */
+static unsigned voters_due(const struct gathering *g, const struct drmq_shard_view *view) {
         unsigned n = 0;
 
-        for (size_t i = 0; i < g->n_nodes; i++)
-                n += !streq(g->nodes[i].state, "removed") && !streq(g->nodes[i].state, "leaving");
-        return MIN(n, view->n_replicas);
+        for (size_t i = 0; i < g->n_nodes; i++) {
+                const struct gathered_node *node = g->nodes + i;
+
+                if (view->shard == 0)
+                        n += streq(node->state, "active") && node->incarnation != 0;
+                else
+                        n += !streq(node->state, "removed") && !streq(node->state, "leaving");
+        }
+        return MIN(n, view->shard == 0 ? CLUSTER_METADATA_VOTERS_MAX : view->n_replicas);
+}
+
+struct shard_summary members_summarize(const struct gathering *g, const struct gathered_shard *s) {
+        struct shard_summary sum = {
+                .shard = s->view->shard,
+                .leader = s->leader_node_id,
+                .term = s->term,
+        };
+
+        if (!s->leader)
+                return sum;
+
+        sum.is_known = true;
+        sum.n_due = voters_due(g, s->leader);
+        for (size_t i = 0; i < s->leader->n_members; i++) {
+                const struct drmq_member_info *m = s->leader->members + i;
+
+                if (is_replaced(g, m))
+                        continue;
+                sum.n_voters += m->is_voter;
+                sum.n_active += m->is_voter && m->is_active;
+                if (m->is_active)
+                        sum.lag_usec = MAX(sum.lag_usec, m->lag_usec);
+        }
+        return sum;
+}
+
+/* Until a change is committed, a quorum of the old voters may still be needed. */
+static bool is_changing(const struct drmq_shard_view *view) {
+        for (size_t i = 0; i < view->n_members; i++)
+                if (view->members[i].is_old_voter)
+                        return true;
+        return view->is_changing;
+}
+
+bool members_are_settling(const struct gathering *g) {
+        for (size_t i = 0; i < g->n_shards; i++) {
+                const struct drmq_shard_view *view = g->shards[i].leader;
+
+                if (view && is_changing(view))
+                        return true;
+                for (size_t k = 0; view && k < view->n_members; k++)
+                        if (view->members[k].is_voter && is_unconfirmed(view->members + k))
+                                return true;
+        }
+        return false;
 }
 
 static void
-judge_shard(struct finding *f, const struct gathering *g, const struct gathered_shard *s) {
-        const struct drmq_shard_view *view = best_view(s);
-        const unsigned n_due = replicas_due(g, view);
-        unsigned n_voters = 0;
-        bool is_changing = false;
+judge_shard(struct findings *f, const struct gathering *g, const struct gathered_shard *s) {
+        const struct shard_summary sum = members_summarize(g, s);
+        const struct drmq_shard_view *view = s->leader;
+        const bool lacks_voters = sum.n_voters < sum.n_due;
 
         if (g->is_first_only && !s->view->role[0])
                 return; /* nobody was asked who could know */
         if (s->leader_node_id == 0) {
-                find(f, CLUSTER_NO_QUORUM, "shard %" PRIu64 " has no leader", s->view->shard);
+                findings_add(
+                        f, CLUSTER_NO_QUORUM, "shard %" PRIu64 " has no leader", s->view->shard);
                 return;
         }
         if (!s->leader) {
                 if (g->is_first_only)
                         return; /* it may be well */
-                find(f,
-                     CLUSTER_DEGRADED,
-                     "node %" PRIu64 ", the leader of shard %" PRIu64 ", is unreachable",
-                     s->leader_node_id,
-                     s->view->shard);
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "node %" PRIu64 ", the leader of shard %" PRIu64 ", is unreachable",
+                             s->leader_node_id,
+                             s->view->shard);
                 return;
         }
 
-        for (size_t i = 0; i < view->n_members; i++) {
-                judge_member(f, g, view, view->members + i);
-                n_voters += view->members[i].is_voter;
-                is_changing |= view->members[i].is_old_voter && !view->members[i].is_voter;
-        }
-        if (n_voters < n_due || is_changing)
-                find(f,
-                     CLUSTER_DEGRADED,
-                     "shard %" PRIu64 " has %u of %u replicas",
-                     view->shard,
-                     n_voters,
-                     n_due);
+        for (size_t i = 0; i < view->n_members; i++)
+                if (!is_replaced(g, view->members + i))
+                        judge_member(f, g, view, view->members + i, lacks_voters);
+        if (lacks_voters)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "shard %" PRIu64 " has %u of %u voters",
+                             view->shard,
+                             sum.n_voters,
+                             sum.n_due);
+        else if (is_changing(view))
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "shard %" PRIu64 " is changing its members",
+                             view->shard);
 }
 
-enum cluster_health
-members_judge(const struct gathering *g, uint64_t but, char *dest, size_t n_dest) {
-        struct finding f = { .but = but, .dest = dest, .n_dest = n_dest };
-
+void members_find(const struct gathering *g, uint64_t but, struct findings *f) {
         assert(g);
-        assert(dest && n_dest > 0);
+        assert(f);
 
-        dest[0] = '\0';
+        f->but = but;
+        if (g->ignores_peers)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "--peers or --join is ignored because the data directory belongs to a "
+                             "one-node cluster (add nodes with \"drmqctl node add\", use an empty "
+                             "directory, or remove the option)");
         for (size_t i = 0; i < g->n_nodes; i++) {
                 const struct gathered_node *n = g->nodes + i;
 
                 if (n->is_expected)
-                        find(&f,
-                             CLUSTER_DEGRADED,
-                             "node %" PRIu64 " has not joined yet",
-                             n->node_id);
+                        findings_add(f,
+                                     CLUSTER_DEGRADED,
+                                     "node %" PRIu64 " has not joined yet",
+                                     n->node_id);
                 else if (is_down(n))
-                        find(&f, CLUSTER_DEGRADED, "node %" PRIu64 " is down", n->node_id);
+                        findings_add(f, CLUSTER_DEGRADED, "node %" PRIu64 " is down", n->node_id);
                 else if (n->state[0] && !streq(n->state, "active") && !streq(n->state, "removed"))
-                        find(&f, CLUSTER_DEGRADED, "node %" PRIu64 " is %s", n->node_id, n->state);
+                        findings_add(f,
+                                     CLUSTER_DEGRADED,
+                                     "node %" PRIu64 " is %s",
+                                     n->node_id,
+                                     n->state);
                 if (!is_down(n) && n->node_id != but && is_short_of_space(g, n->node_id))
-                        find(&f,
-                             CLUSTER_DEGRADED,
-                             "node %" PRIu64 " rejects messages because disk space is low",
-                             n->node_id);
+                        findings_add(f,
+                                     CLUSTER_DEGRADED,
+                                     "node %" PRIu64 " rejects messages because disk space is low",
+                                     n->node_id);
         }
         for (size_t i = 0; i < g->n_shards; i++)
-                judge_shard(&f, g, g->shards + i);
+                judge_shard(f, g, g->shards + i);
+}
+
+enum cluster_health
+members_judge(const struct gathering *g, uint64_t but, char *dest, size_t n_dest) {
+        struct findings f;
+
+        findings_init(&f, dest, n_dest);
+        members_find(g, but, &f);
         return f.health;
 }

@@ -4,17 +4,23 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
+#include "base/alloc.h"
 #include "base/format.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "drmqctl/gather.h"
 #include "drmqctl/members.h"
+#include "drmqctl/status-screen.h"
 #include "drmqctl/view.h"
 
-/* Of the words that say what is wrong. */
-#define STATE_MAX 512u
+/* The limit of the list of problems in a pipe and in JSON. */
+#define PROBLEMS_MAX ((size_t) 64 << 10)
+/* A cluster that is settling gets one second, so that a routine leader change does not show as degraded. */
+#define SETTLE_TRIES 20u
+#define SETTLE_PAUSE_USEC (50 * USEC_PER_MSEC)
 
 static const struct output_column shard_columns[] = {
         { "SHARD", "shard", OUTPUT_NUMBER },
@@ -68,6 +74,7 @@ static const struct output_column node_columns[] = {
         { "Auto-create", "auto_create", OUTPUT_YES_NO },
         { "Snapshots", "snapshots", OUTPUT_NUMBER },
         { "Held for them", "snapshot_bytes", OUTPUT_BYTES },
+        { "Resident memory", "resident_bytes", OUTPUT_BYTES },
         { NULL, "no_quorum_usec", OUTPUT_DURATION },
         { NULL, "below_majority", OUTPUT_NUMBER },
         { "Shards", "shards", OUTPUT_LIST },
@@ -109,47 +116,45 @@ static const char *describe_sync(const char *sync, char *dest, size_t n_dest) {
 
 /* What is told of the cluster: made before the node is asked for itself, over the one connection. */
 struct summary {
-        enum cluster_health health;
-        char why[STATE_MAX];
+        struct findings findings; /* owns its buffer */
         uint64_t no_quorum_usec, n_below_majority;
         struct output *nodes, *members;
+        struct shard_summary *shards;
+        size_t n_shards;
 };
 
 static void summary_done(struct summary *s) {
+        s->findings.dest = mem_free(s->findings.dest);
         s->nodes = output_free(s->nodes);
         s->members = output_free(s->members);
+        s->shards = mem_free(s->shards);
 }
 
-/* "healthy", "degraded: node 3 is down, …" or "no quorum: shard 1 has no leader, …". */
-static enum cluster_health
-describe_state(const struct drmq_node_info *n, const struct summary *s, char *dest, size_t n_dest) {
-        static const char *const names[] = {
-                [CLUSTER_HEALTHY] = "healthy",
-                [CLUSTER_DEGRADED] = "degraded",
-                [CLUSTER_NO_QUORUM] = "no quorum",
-        };
-        enum cluster_health health = s->health;
-        char why[STATE_MAX];
-        size_t k;
-
-        k = (size_t) snprintf(why, sizeof(why), "%s", s->why);
+static void find_node_trouble(const struct drmq_node_info *n, struct findings *f) {
         for (size_t i = 0; i < n->n_shards; i++) {
                 const char *what = trouble(&n->shards[i]);
 
-                if (!what)
-                        continue;
-                if (health < CLUSTER_DEGRADED)
-                        health = CLUSTER_DEGRADED;
-                if (k < sizeof(why))
-                        k += (size_t) snprintf(why + k,
-                                               sizeof(why) - k,
-                                               "%sshard %" PRIu64 " %s",
-                                               k > 0 ? ", " : "",
-                                               n->shards[i].shard,
-                                               what);
+                if (what)
+                        findings_add(f,
+                                     CLUSTER_DEGRADED,
+                                     "shard %" PRIu64 " %s",
+                                     n->shards[i].shard,
+                                     what);
         }
-        (void) snprintf(dest, n_dest, "%s%s%s", names[health], why[0] ? ": " : "", why);
-        return health;
+}
+
+/* Returns "healthy", "degraded: node 3 is down, …" or "no quorum: …" as a new string, or NULL. */
+static char *describe_state(const struct findings *f, bool is_screen) {
+        static const char *const names[] = {
+                [CLUSTER_HEALTHY] = "healthy",
+                [CLUSTER_DEGRADED] = "degraded: ",
+                [CLUSTER_NO_QUORUM] = "no quorum: ",
+        };
+
+        return mem_asprintf("%s%s%s",
+                            names[f->health],
+                            f->dest,
+                            is_screen && f->n_omitted > 0 ? " (see --json)" : "");
 }
 
 static struct output *shard_rows(const struct drmq_node_info *n) {
@@ -264,6 +269,10 @@ add_node(struct output *o, const struct drmq_node_info *n, struct summary *s, co
         output_number(o, n->auto_create);
         output_number(o, n->n_snapshots);
         output_number(o, n->snapshot_bytes);
+        if (n->resident_bytes > 0)
+                output_number(o, n->resident_bytes);
+        else
+                output_none(o);
         output_number(o, s->no_quorum_usec);
         output_number(o, s->n_below_majority);
         output_list(o, shard_rows(n));
@@ -271,50 +280,96 @@ add_node(struct output *o, const struct drmq_node_info *n, struct summary *s, co
         output_list(o, TAKE_PTR(s->members));
 }
 
-static int summarise(const struct view *v, struct summary *ret) {
+static int gather_settled(drmq_client *c, struct gathering **ret) {
+        for (unsigned i = 0;; i++) {
+                int r = gathering_new(c, /* only_shard= */ NULL, ret);
+
+                if (r < 0 || i == SETTLE_TRIES || (*ret)->has_silent || !members_are_settling(*ret))
+                        return r;
+                *ret = gathering_free(*ret);
+                (void) usleep(SETTLE_PAUSE_USEC);
+        }
+}
+
+static int summarise(const struct view *v, size_t n_problems_max, struct summary *ret) {
         _cleanup_(gathering_freep) struct gathering *g = NULL;
+        char *problems;
         int r;
 
-        r = gathering_new(v->client, /* only_shard= */ NULL, &g);
+        r = gather_settled(v->client, &g);
         if (r < 0)
                 return r;
 
-        ret->health = members_judge(g, g->node_id, ret->why, sizeof(ret->why));
+        problems = new (char, n_problems_max);
+        if (!problems)
+                return log_oom();
+        findings_init(&ret->findings, problems, n_problems_max);
+        members_find(g, g->node_id, &ret->findings);
+
+        ret->shards = new (struct shard_summary, g->n_shards + 1);
+        if (!ret->shards)
+                return log_oom();
+        for (; ret->n_shards < g->n_shards; ret->n_shards++)
+                ret->shards[ret->n_shards] = members_summarize(g, g->shards + ret->n_shards);
         ret->no_quorum_usec = no_quorum_usec(g);
         ret->n_below_majority = below_majority(g);
         ret->nodes = node_rows(g);
         ret->members = members_rows(g);
-        return 0;
+        return ret->nodes ? 0 : log_oom();
+}
+
+static int show_record(const struct view *v,
+                       const struct drmq_node_info *n,
+                       struct summary *s,
+                       const char *state) {
+        _cleanup_(output_freep) struct output *o = NULL;
+
+        if (output_new(node_columns, ELEMENTSOF(node_columns), OUTPUT_RECORD, &o) < 0)
+                return log_oom();
+        add_node(o, n, s, state);
+        return view_show(v, o);
+}
+
+static int show_screen(const struct drmq_node_info *n, const struct summary *s, const char *state) {
+        char durable[128];
+
+        return status_screen_show(&(const struct status_screen){
+                .state = state,
+                .durability = describe_sync(n->sync, durable, sizeof(durable)),
+                .node = n,
+                .nodes = s->nodes,
+                .shards = s->shards,
+                .n_shards = s->n_shards,
+        });
 }
 
 int status_show(char **args, size_t n_args, void *userdata) {
-        _cleanup_(output_freep) struct output *o = NULL;
         _cleanup_(summary_done) struct summary s = {};
+        _cleanup_(mem_freep) char *state = NULL;
         const struct view *v = userdata;
+        const bool is_screen =
+                v->form == OUTPUT_TABLE || (v->form == OUTPUT_AUTO && isatty(STDOUT_FILENO));
         const struct drmq_node_info *n;
-        enum cluster_health health;
-        char state[STATE_MAX + 16];
         int r;
 
         (void) args;
         (void) n_args;
 
-        r = summarise(v, &s);
+        r = summarise(v, is_screen ? STATUS_SCREEN_PROBLEMS_MAX : PROBLEMS_MAX, &s);
         if (r < 0)
                 return r;
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");
-        r = output_new(node_columns, ELEMENTSOF(node_columns), OUTPUT_RECORD, &o);
-        if (r < 0)
-                return log_oom();
 
-        health = describe_state(n, &s, state, sizeof(state));
-        add_node(o, n, &s, state);
-        r = view_show(v, o);
+        find_node_trouble(n, &s.findings);
+        state = describe_state(&s.findings, is_screen);
+        if (!state)
+                return log_oom();
+        r = is_screen ? show_screen(n, &s, state) : show_record(v, n, &s, state);
         if (r < 0)
                 return r;
-        switch (health) {
+        switch (s.findings.health) {
         case CLUSTER_NO_QUORUM:
                 return EXIT_UNREACHABLE;
         case CLUSTER_DEGRADED:
