@@ -157,3 +157,18 @@ fall_behind() {
         wait_until grep -q "Group g skipped 100 messages of $topic/0 (offsets 0 to 99)" "$BATS_TEST_TMPDIR/err"
         kill -0 "$worker"
 }
+
+@test "retention: the journal sums up a removal that affects many partitions" {
+        start_with_retention
+        drmqctl topics create wide --partitions 25
+        drmq-recv wide -g g -e
+        seq 0 24 | sed 's/.*/{"partition":&,"value":"x"}/' | drmq-send wide --json
+        seq 100 | drmq-send "$topic"
+        wait_until is_removed
+        [ "$(grep -c "Group g skipped 1 message of wide/" "$(drmqd_dir "$topic")/log")" -eq 20 ]
+        grep -q "Groups skipped 5 more messages on 5 partitions" "$(drmqd_dir "$topic")/log"
+
+        run_timeout drmq-recv wide -g g -e
+        expect 0
+        [ "$(grep -c "skipped 1 message of wide/" <<<"$stderr")" -eq 25 ]
+}

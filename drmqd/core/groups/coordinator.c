@@ -24,6 +24,7 @@
 #define PUT_OFF_USEC (1 * USEC_PER_SEC)
 /* What had no room in the log is said again after this. */
 #define AGAIN_USEC USEC_PER_SEC
+#define SEATS_CHECKED_MIN 16u
 
 /* An entry on its way, and who waits for it. */
 struct flight {
@@ -401,10 +402,18 @@ void seats_on_conn_gone(struct list *seats) {
         }
 }
 
-void seats_forget_absent(struct list *seats) {
-        LIST_FOREACH(seats, seat, struct seat, of_conn)
-                if (!seat->member)
+void seats_forget_absent(struct list *seats, size_t n_partitions) {
+        /* More seats are checked than the request can add, so absent ones do not accumulate. */
+        for (size_t i = 0; i < 2 * n_partitions + SEATS_CHECKED_MIN; i++) {
+                struct seat *seat = list_pop(seats, struct seat, of_conn);
+
+                if (!seat)
+                        return;
+                if (seat->member)
+                        list_append(seats, &seat->of_conn);
+                else
                         seat_free(seat);
+        }
 }
 
 /* ---- Leases ---- */
@@ -625,6 +634,9 @@ static void coordinator_say_paused(const struct coordinator *c, const struct gro
 }
 
 void coordinator_on_applied(struct coordinator *c) {
+        /* A member is listed once for each partition, but a wake-up makes its fetches check all of their
+         * partitions. This cache of member ids avoids the repeats. */
+        uint64_t woken[61] = {};
         struct member *m;
         struct group *g;
 
@@ -641,6 +653,9 @@ void coordinator_on_applied(struct coordinator *c) {
                                 break;
                         coordinator_extend(c, l); /* I3 */
                 }
+                if (woken[m->id % ELEMENTSOF(woken)] == m->id)
+                        continue;
+                woken[m->id % ELEMENTSOF(woken)] = m->id;
                 watches_wake(&c->shard->member_watches, m->id);
         }
         coordinator_watch_due(c);

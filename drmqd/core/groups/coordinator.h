@@ -104,7 +104,8 @@ void coordinator_recall(struct coordinator *c, struct member *m, bool is_all);
 /* All members that are connected by it are gone, but those that ask to join (member.joining): they are if
  * nobody is there for the answer. */
 void seats_on_conn_gone(struct list *seats);
-/* Some have left: forgets where they were. */
-void seats_forget_absent(struct list *seats);
+/* Frees seats whose members have left. The work is proportional to @n_partitions, the size of the request
+ * that joins or leaves, and the next call continues where this one stopped. */
+void seats_forget_absent(struct list *seats, size_t n_partitions);
 /* What was said of a lease counts from now on anew. */
 void coordinator_extend(struct coordinator *c, struct lease *l);

@@ -124,7 +124,7 @@ static void answer_join(struct group_call *call, const uint8_t *results) {
                 return;
         }
         if (call->request->conn) /* who was dismissed, and comes again, has another one */
-                seats_forget_absent(&call->request->conn->seats);
+                seats_forget_absent(&call->request->conn->seats, q->n_partition);
         for (size_t i = 0; i < q->n_partition; i++) {
                 const uint64_t id = q->partition[i]->partition_id;
                 const struct group *g =
@@ -674,7 +674,7 @@ static void leave_on_done(struct group_ask *ask, int error, const uint8_t *resul
                 return;
         }
         if (call->request->conn)
-                seats_forget_absent(&call->request->conn->seats);
+                seats_forget_absent(&call->request->conn->seats, call->n);
         request_answer(call->request, &answer, NULL, 0, NULL, 0);
 }
 
@@ -727,6 +727,7 @@ void handle_group_leave(struct request *r) {
         call->request = r;
         call->shard = s;
         call->coordinator = s->coordinator;
+        call->n = q->n_partition_id;
         coordinator_ask(s->coordinator, &call->ask, leave_on_done);
         for (size_t i = 0; i < q->n_partition_id; i++) {
                 const struct group *g =
