@@ -86,6 +86,21 @@ static uint64_t end_of(const struct drain *d, uint64_t partition_id) {
         return end ? end->offset : 0;
 }
 
+/* A handover can pass through several other members before it reaches this one. Returns how long none has
+ * taken place. */
+static usec_t
+usec_without_handover(struct drain *d, const struct drmq_group_info *groups, size_t n) {
+        const usec_t now = now_monotonic_usec();
+        uint64_t n_redelivered = 0;
+
+        for (size_t i = 0; i < n; i++)
+                n_redelivered += groups[i].n_redelivered;
+        if (n_redelivered != d->n_redelivered)
+                d->redelivered_usec = now;
+        d->n_redelivered = n_redelivered;
+        return now - d->redelivered_usec;
+}
+
 int drain_is_at_end(struct drain *d, usec_t idle_usec) {
         const struct drmq_group_info *groups, *paused = NULL;
         size_t n;
@@ -97,6 +112,7 @@ int drain_is_at_end(struct drain *d, usec_t idle_usec) {
         r = d->has_ends ? 0 : remember_ends(d, groups, n);
         if (r < 0)
                 return r;
+        idle_usec = MIN(idle_usec, usec_without_handover(d, groups, n));
 
         for (const struct drmq_group_info *g = groups; g < groups + n; g++) {
                 const uint64_t end = end_of(d, g->partition_id);

@@ -21,7 +21,9 @@ struct drain {
         struct drain_end *ends; /* of each partition at the first check, ordered by id */
         size_t n_ends;
         bool has_ends;
-        usec_t due_usec; /* no check is made before this time */
+        uint64_t n_redelivered;  /* by the group, at the last check */
+        usec_t redelivered_usec; /* when that number changed */
+        usec_t due_usec;         /* no check is made before this time */
         usec_t pause_usec;
 };
 
