@@ -126,7 +126,7 @@ watchdog_was_fed_until() { # MONOTONIC_MICROSECONDS
         wait_until logged drmqd@node1 'Configuration reloaded'
         run_timeout drmq-send after hello
         expect 1
-        says 'does not exist'
+        says 'no such topic'
         has_property drmqd@node1 MainPID "$pid"
 }
 
