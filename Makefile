@@ -145,6 +145,7 @@ help:
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
+	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
 	@echo 'make check-long           the crash tests, the simulator and the fuzzers at full volume'
 	@echo 'make check-threads        the library in several threads, under the thread sanitizer'
 	@echo 'make check-valgrind       the unit tests under valgrind'
@@ -155,7 +156,9 @@ help:
 	@echo 'make lint, make format    rules of the house; formatting applied'
 	@echo 'make bench                what tests/bench holds, to build/bench'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
+	@echo 'make dist                 the source tarball, build/drmq-$(VERSION).tar.gz'
 	@echo 'make install              DESTDIR= PREFIX=$(PREFIX)'
+	@echo 'make uninstall            remove the installed files (same variables); data and configuration stay'
 	@echo 'V=1 shows commands; DEVELOPER=1 adds -Werror; SANITIZE=address,undefined and COVERAGE=1 build below build/'
 
 clean:
@@ -163,7 +166,7 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format stop deb install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help format stop deb dist uninstall check-package install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -409,9 +412,11 @@ format:
 
 # ---- Install and run ----
 
-.PHONY: install install-built install-systemd run stop
+.PHONY: install install-built install-systemd uninstall run stop
 install: product install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
+
+functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
 
 # What is built, without a look at whether it is: what the tests install.
 install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
@@ -428,7 +433,7 @@ install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
 	  install -D -m 644 $$page $(DESTDIR)$(MANDIR)/man$${page##*.}/$${page##*/} || exit; done
 # `man drmq_producer_send` shows the page that has it.
 	for page in $(wildcard man/*.3); do \
-	  for name in $$(sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p' $$page); do \
+	  for name in $$($(functions_in_page) $$page); do \
 	    [ "man/$$name.3" = $$page ] || echo ".so man3/$${page##*/}" > $(DESTDIR)$(MANDIR)/man3/$$name.3 || exit; \
 	  done; done
 
@@ -447,6 +452,20 @@ install-systemd: $(completions)
 	install -D -m 644 systemd/drmq-sysusers.conf $(DESTDIR)$(SYSUSERSDIR)/drmq.conf
 	install -D -m 644 systemd/drmq-tmpfiles.conf $(DESTDIR)$(TMPFILESDIR)/drmq.conf
 
+installed_files = $(tools:%=$(BINDIR)/%) $(INCLUDEDIR)/drmq.h \
+  $(addprefix $(LIBDIR)/,libdrmq.so.0 libdrmq.so libdrmq.a pkgconfig/libdrmq.pc) \
+  $(foreach page,$(notdir $(wildcard man/*.[1-8])),$(MANDIR)/man$(subst .,,$(suffix $(page)))/$(page)) \
+  $(patsubst %,$(MANDIR)/man3/%.3,$(shell $(functions_in_page) man/*.3)) \
+  $(addprefix $(EXAMPLEDIR)/,$(notdir $(wildcard man/examples/*) $(filter-out systemd/drmq-%,$(wildcard systemd/*.conf)))) \
+  $(addprefix $(UNITDIR)/,$(notdir $(wildcard systemd/*@.*))) \
+  $(SYSTEMDDIR)/catalog/drmq.catalog $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf \
+  $(tools:%=$(BASHCOMPLETIONDIR)/%) $(tools:%=$(ZSHCOMPLETIONDIR)/_%) $(tools:%=$(FISHCOMPLETIONDIR)/%.fish)
+
+uninstall:
+	$(quiet)rm -fv $(addprefix $(DESTDIR),$(installed_files))
+	$(quiet)rmdir $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
+	$(if $(DESTDIR),,systemd/apply.sh --uninstalled)
+
 run: $(addprefix $(B)/bin/,$(tools))
 	$(quiet)tests/lib/deps.sh build
 	$(quiet)DRMQ_BUILD='$(abspath $(B))' $(if $(NODES),tests/lib/run-cluster.sh $(NODES),tests/lib/run-demo.sh)
@@ -456,9 +475,22 @@ stop:
 
 # ---- Packages ----
 
-.PHONY: deb
+.PHONY: deb dist check-package
 deb:
 	$(quiet)tests/lib/deps.sh build deb
 	$(quiet)debian/build.sh
+
+# The tracked files as they are in the working tree. The same files always give the same tarball.
+tarball := build/drmq-$(VERSION).tar.gz
+dist:
+	@mkdir -p build
+	$(quiet)tests/lib/sources.sh --tracked > $(tarball).files
+	$(quiet)tar --null --files-from=$(tarball).files --transform='s|^|drmq-$(VERSION)/|S' --owner=0 --group=0 --numeric-owner \
+	  --mode=u+w,go=u,go-w --mtime="$$(sed -n '/^ -- /{s/.*>  //p;q}' debian/changelog)" -I 'gzip -9n' -cf $(tarball).new
+	$(quiet)mv $(tarball).new $(tarball) && rm $(tarball).files && echo 'Wrote $(tarball).'
+
+check-package: deb
+	$(quiet)tests/lib/deps.sh check package
+	$(call run_tests,$(sort $(wildcard tests/package/*.bats)))
 
 -include $(shell find $(B)/obj $(P)/obj $(F)/obj -name '*.d' 2>/dev/null)

@@ -23,7 +23,7 @@ flock 9
 
 # Of the tests, the Makefile needs only deps.sh.
 { tests/lib/sources.sh | grep -zv '^tests/' && printf 'tests/lib/deps.sh\0'; } >"$work/files"
-inputs=$({ xargs -0 sha256sum <"$work/files" && echo "${DEVELOPER-} ${DEB_BUILD_OPTIONS-} ${CC-}"; } | sha256sum)
+inputs=$({ xargs -0 sha256sum <"$work/files" && env | sed -nE '/^(DEVELOPER=|CC=|DEB_)/p' | sort; } | sha256sum)
 
 # The stamp lists the inputs and the packages, so a deleted package is built again.
 stamp() {

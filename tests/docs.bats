@@ -1,13 +1,11 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Follows the README and the guides from top to bottom, in a fresh copy of the source tree. Every ```sh block of a page runs
-# in one shell, which has its own network, /run and processes, and stops at the first command that fails.
-#
-# Four commands are not run as written. apt-get has no network here, `make check` would start this test again, `make install`
-# gets a DESTDIR, and systemctl only checks that its unit was installed.
+# Follows the README and the guides from top to bottom, in a fresh copy of the source tree. To keep this fast,
+# `make install` stands in for the packages; tests/package runs the README with real ones.
 
 load lib/drmq
+load lib/follow
 
 root=$BATS_TEST_DIRNAME/..
 
@@ -21,32 +19,6 @@ setup() {
         skip_where_it_lacks
         cd "$BATS_FILE_TMPDIR/clone" || return
         rm -rf build/run
-}
-
-follow() { # PAGE
-        local script=$BATS_TEST_TMPDIR/script
-
-        cat >"$script" <<'END'
-set -eo pipefail
-trap 'echo "Failed: $BASH_COMMAND" >&2' ERR
-mount -t tmpfs none /run
-ip link set lo up
-sudo() { "$@"; }
-apt-get() { :; }
-make() { if [ "$*" = check ]; then command make -n check >/dev/null; else command make "$@"; fi; }
-systemctl() { local unit=${*: -1}; [ -e "$DESTDIR/usr/local/lib/systemd/system/${unit%@*}@.service" ]; }
-END
-        sed -n '/^```sh$/,/^```$/{/^```/!p}' "$1" >>"$script"
-
-        # The environment is a new user's. Optimization would only make the build slower.
-        run timeout --kill-after=5 400 env -i PATH="${PATH#"$DRMQ_BUILD/bin:"}:/usr/sbin" HOME="$BATS_TEST_TMPDIR" \
-                TMPDIR="$BATS_TEST_TMPDIR" DESTDIR="$BATS_TEST_TMPDIR/root" CFLAGS='-O0 -g0' MAKEFLAGS=-j2 \
-                unshare -rmnpf --kill-child --mount-proc bash "$script" </dev/null 3>&-
-        [ "$status" -eq 0 ] || { tail -n 30 <<<"$output" >&2 && return 1; }
-}
-
-shows() { # TEXT
-        grep -qF -- "$1" <<<"$output" || { echo "Not printed: $1" >&2 && return 1; }
 }
 
 @test "README" {

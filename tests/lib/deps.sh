@@ -4,13 +4,14 @@
 # deps.sh [--only-check] SET... — installs the Debian packages of the sets that are missing; says nothing where all are there.
 #   build   what compiles the tree        check   what `make check` runs        more   fuzzing, lint, valgrind, crash tests
 #   systemd   what `make check-systemd` needs in addition to check
-#   deb     tools for `make deb`
+#   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
 set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev)
 check=(bats curl iproute2 jq perl systemd strace)
 deb=(build-essential debhelper)
+package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
         nftables user-mode-linux)
 systemd=(systemd-container dbus libnss-systemd procps sudo)
@@ -23,10 +24,11 @@ for arg in "$@"; do
         build) packages+=("${build[@]}") ;;
         check) packages+=("${check[@]}") ;;
         deb) packages+=("${deb[@]}") ;;
+        package) packages+=("${package[@]}") ;;
         more) packages+=("${more[@]}") ;;
         systemd) packages+=("${systemd[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|deb|more|systemd..." >&2
+                echo "usage: deps.sh [--only-check] build|check|deb|package|more|systemd..." >&2
                 exit 2
                 ;;
         esac
@@ -39,8 +41,8 @@ fi
 
 installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' "${packages[@]}" 2>/dev/null | sed -n 's/^installed //p' || true)
 missing=()
-for package in "${packages[@]}"; do
-        grep -qxF "$package" <<<"$installed" || missing+=("$package")
+for name in "${packages[@]}"; do
+        grep -qxF "$name" <<<"$installed" || missing+=("$name")
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
 

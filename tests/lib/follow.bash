@@ -1,0 +1,37 @@
+# shellcheck shell=bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# Follows a page of the documentation in the current directory, which must be a copy of the source tree. All ```sh blocks of
+# the page run in one shell, which has its own network, /run and processes, and stops at the first command that fails.
+# follow-prelude.bash replaces the commands that cannot run there.
+
+# Packages without optimization, debug information or compression.
+quick_packages=(DEB_BUILD_OPTIONS='noopt nostrip' DEB_CFLAGS_APPEND=-g0 DPKG_DEB_COMPRESSOR_TYPE=none)
+
+# follow PAGE [BLOCKS] — runs the page, or only its first BLOCKS blocks, and leaves what it printed in $output.
+# With REAL_PACKAGES=1, `make deb` builds the packages and the commands run from their contents.
+follow() {
+        local script=$BATS_TEST_TMPDIR/script
+
+        cp "${BASH_SOURCE[0]%/*}/follow-prelude.bash" "$script"
+        awk -v last="${2:-1000}" '/^```/ { inside = $0 == "```sh" && ++n <= last; next } inside' "$1" >>"$script"
+
+        # The environment is a new user's. Optimization would only make the build slower.
+        run timeout --kill-after=5 400 env -i PATH="${PATH#"$DRMQ_BUILD/bin:"}:/usr/sbin" HOME="$BATS_TEST_TMPDIR" \
+                TMPDIR="$BATS_TEST_TMPDIR" DESTDIR="$BATS_TEST_TMPDIR/root" CFLAGS='-O0 -g0' MAKEFLAGS=-j2 \
+                "${quick_packages[@]}" REAL_PACKAGES="${REAL_PACKAGES-}" \
+                unshare -rmnpf --kill-child --mount-proc bash "$script" </dev/null 3>&-
+        [ "$status" -eq 0 ] || { tail -n 30 <<<"$output" >&2 && return 1; }
+}
+
+shows() { # TEXT
+        grep -qF -- "$1" <<<"$output" || { echo "Not printed: $1" >&2 && return 1; }
+}
+
+# The README's first block builds and installs the packages and starts a node. The second sends and receives.
+follow_first_example() {
+        REAL_PACKAGES=1 follow README.md 2
+        shows 'Built the packages'
+        shows "$(seq 1000000 | sha256sum)"
+        shows healthy
+}

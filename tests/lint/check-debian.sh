@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+. "$(dirname "$0")/tap.bash"
+need shellcheck
+
+{ debian/check-sources.sh 2>&1 || true; } | rule "debian/ has the version and the symbols of the sources"
+{ shellcheck --format=gcc debian/*.postinst debian/*.prerm debian/*.postrm || true; } | rule "shellcheck finds nothing in maintainer scripts"
+
+finish
