@@ -309,3 +309,18 @@ TEST(a_shard_whose_nodes_are_all_away_has_its_rows) {
         output_free(o);
         gathering_free(g);
 }
+
+TEST(an_empty_replica_of_a_wiped_node_does_not_mean_no_quorum) {
+        static const uint64_t ids[] = { 1, 2, 3 };
+        struct gathering *g;
+
+        begin(3, 2);
+        says(1, 0, "follower", 2, 5);
+        wanted_on(1, ids, ELEMENTSOF(ids));
+        says(1, 1, "follower", 0, 0);
+        says(3, 1, "leader", 3, 7);
+        g = gather();
+        ASSERT_FALSE(g->is_first_only);
+        ASSERT_EQ(g->shards[1].leader_node_id, 3);
+        gathering_free(g);
+}
