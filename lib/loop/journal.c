@@ -3,6 +3,9 @@
  * The journal as a sink of log records. They are written to its socket here, in its native protocol:
  * sd_journal_sendv(3) waits for as long as the journal takes nothing, and one that hangs would take the node
  * with it. What it does not take at once is counted, and the next record that it takes says so.
+ *
+ * An error may be the last message of the process, so it has two more routes, and neither blocks: a new
+ * socket, and then stderr. The kernel keeps both queues for the journal after the process has exited.
  */
 #define SD_JOURNAL_SUPPRESS_LOCATION /* it would be that of this file */
 
@@ -19,6 +22,7 @@
 #include <unistd.h>
 
 #include "base/bytes.h"
+#include "base/fs.h"
 
 #define SOCKET_PATH "/run/systemd/journal/socket"
 /* MESSAGE, PRIORITY, SYSLOG_IDENTIFIER, MESSAGE_ID, the node, and what the record brings. */
@@ -65,7 +69,7 @@ static int open_journal(void) {
 }
 
 /* Return: 0; -EAGAIN it takes nothing now; -EMSGSIZE too long for a datagram; another negative errno. */
-static int send_parts(const struct iovec *parts, size_t n) {
+static int send_parts(int fd, const struct iovec *parts, size_t n) {
         const struct sockaddr_un address = { .sun_family = AF_UNIX, .sun_path = SOCKET_PATH };
         struct iovec pieces[PARTS_MAX * 5];
         le64_t sizes[PARTS_MAX];
@@ -96,8 +100,6 @@ static int send_parts(const struct iovec *parts, size_t n) {
                 message.msg_iovlen = (size_t) (piece - pieces);
         }
 
-        const int fd = open_journal();
-
         return fd < 0 || sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -errno : 0;
 }
 
@@ -123,7 +125,34 @@ static int send_missing(unsigned n_lost) {
         parts[n++] = part(identifier);
         if (node_field[0])
                 parts[n++] = part(node_field);
-        return send_parts(parts, n);
+        return send_parts(open_journal(), parts, n);
+}
+
+/* Writes the record to the journal's stream, which has its own queue but carries no fields. */
+static bool send_to_stderr(const struct log_record *record) {
+        char line[TEXT_BYTES_MAX];
+        size_t n;
+
+        (void) snprintf(line, sizeof(line), "<%d>%s", record->level, record->text);
+        for (n = 0; line[n]; n++)
+                if ((unsigned char) line[n] < ' ')
+                        line[n] = ' ';
+        line[n++] = '\n';
+        return send(STDERR_FILENO, line, n, MSG_DONTWAIT | MSG_NOSIGNAL) > 0;
+}
+
+/* Sends an error that the usual socket did not accept. Unread records count against the buffer of the
+ * socket that sent them, so a new socket has room until the journal's own queue is full. */
+static bool send_urgently(const struct log_record *record, const struct iovec *parts, size_t n) {
+        _cleanup_(fd_closep) int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+
+        return send_parts(fd, parts, n) >= 0 || send_to_stderr(record);
+}
+
+static _Thread_local char last_error[512];
+
+const char *journal_last_error(void) {
+        return last_error[0] ? last_error : NULL;
 }
 
 static void send_record(const struct log_record *record, _unused_ void *userdata) {
@@ -150,16 +179,19 @@ static void send_record(const struct log_record *record, _unused_ void *userdata
         for (const char *const *f = record->fields; f && *f && n < (int) PARTS_MAX; f++)
                 parts[n++] = part(*f);
 
+        if (record->level <= LOG_ERR)
+                (void) snprintf(last_error, sizeof(last_error), "%s", record->text);
+
         n_lost = atomic_exchange(&n_missing, 0);
         if (n_lost > 0 && send_missing(n_lost) == -EAGAIN) {
-                n_missing += n_lost + 1;
-                return;
-        }
-        r = send_parts(parts, (size_t) n);
-        if (r == -EAGAIN)
-                n_missing++;
-        else if (r == -EMSGSIZE || r == -ENOBUFS)
+                n_missing += n_lost;
+                r = -EAGAIN;
+        } else
+                r = send_parts(open_journal(), parts, (size_t) n);
+        if (r == -EMSGSIZE || r == -ENOBUFS)
                 (void) sd_journal_sendv(parts, n); /* as a file; there is nobody left to tell */
+        else if (r < 0 && !(record->level <= LOG_ERR && send_urgently(record, parts, (size_t) n)))
+                n_missing++;
 }
 
 int journal_set_sink(void) {

@@ -245,6 +245,47 @@ TEST(a_journal_that_hangs_stops_nobody) {
         end_journal(fd);
 }
 
+TEST(an_error_reaches_a_journal_whose_socket_is_full) {
+        static char entry[65536];
+        const int saved_stderr = dup(STDERR_FILENO);
+        const unsigned n_errors = 5000;
+        int stream[2], fd, n_bytes = 1;
+        bool is_file;
+        size_t n;
+
+        ASSERT_OK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, stream));
+        ASSERT_OK(dup2(stream[1], STDERR_FILENO));
+        fd = be_journal();
+        log_setup("x", LOG_INFO);
+        ASSERT_EQ(journal_set_sink(), 1);
+        ASSERT_NULL(journal_last_error());
+
+        /* With the smallest buffer, the sink's socket is full before the journal's queue is. */
+        ASSERT_OK(setsockopt(sink_fd, SOL_SOCKET, SO_SNDBUF, &n_bytes, sizeof(n_bytes)));
+        for (unsigned i = 0; i < 100; i++)
+                log_info("Filler");
+        log_event(LOG_ERR, DRMQ_MESSAGE_START_FAILED, FIELDS(FIELD_ERROR(EIO)), "First");
+
+        /* These fill the queue and then the stream, and must not block. */
+        for (unsigned i = 0; i < n_errors; i++)
+                log_error("Next\nerror");
+        ASSERT_OK(dup2(saved_stderr, STDERR_FILENO));
+        ASSERT_STREQ(journal_last_error(), "Next\nerror");
+
+        do
+                n = receive(fd, entry, sizeof(entry), &is_file);
+        while (has_line(entry, n, "MESSAGE=Filler"));
+        ASSERT_TRUE(has_line(entry, n, "MESSAGE=First"));
+        ASSERT_TRUE(has_line(entry, n, "DRMQ_ERROR=EIO"));
+        ASSERT_EQ(recv(stream[0], entry, 14, MSG_DONTWAIT), 14);
+        ASSERT_MEM(entry, "<3>Next error\n", 14);
+
+        end_journal(fd);
+        close(stream[0]);
+        close(stream[1]);
+        close(saved_stderr);
+}
+
 TEST(a_terminal_is_no_journal) {
         unsetenv("JOURNAL_STREAM");
         ASSERT_EQ(journal_set_sink(), 0);
