@@ -207,9 +207,16 @@ static bool session_is_patient(const struct session *s) {
         return n == 1 || s->n_attempts > n;
 }
 
+/* Returns true if the failed connection had been waiting in the listen queue of a socket that is open but
+ * not served. That is how a node looks while systemd restarts it, or while it recovers its log. */
+static bool session_was_queued(const struct session *s, int error) {
+        return s->state == SESSION_GREETING && (error == -ETIMEDOUT || error == -ECONNRESET) &&
+               io_now(s->io) >= usec_add(s->heard_usec, SESSION_GREETING_SOON_USEC);
+}
+
 /* The stream is gone or was never there: next address, at once or after a pause. */
 static void session_fail(struct session *s, int error) {
-        bool was_up = s->state == SESSION_STANDS;
+        bool was_up = s->state == SESSION_STANDS, was_queued = session_was_queued(s, error);
         usec_t now = io_now(s->io), pause = 0;
 
         bootstrap_result(&s->bootstrap, error, s->stream);
@@ -240,6 +247,8 @@ static void session_fail(struct session *s, int error) {
                 session_tell(s, SESSION_DOWN);
                 return;
         }
+        if (was_queued)
+                s->tried_usec = usec_add(now, pause);
         if (s->n_connections == 0 && session_is_patient(s) &&
             bootstrap_is_exhausted(&s->bootstrap) &&
             now >= usec_add(s->tried_usec, SESSION_PATIENCE_USEC)) {

@@ -39,7 +39,7 @@
  * when the request is with the socket, or no more of it is taken. */
 #define SESSION_SILENCE_USEC (20 * USEC_PER_SEC)
 /* Until the first connection stands: after that long SESSION_UNREACHABLE is told. Later only
- * deadlines count. */
+ * deadlines count. The time starts again after an attempt that waited in a listen queue. */
 #define SESSION_PATIENCE_USEC (2 * USEC_PER_SEC)
 /* Bytes that wait for the socket: past this the session is full, at or below half of it drained. */
 #define SESSION_OUT_BYTES_MAX ((size_t) 4 << 20)

@@ -371,13 +371,44 @@ TEST(a_node_that_never_greets_is_left) {
         scene_begin(&s, 1);
         asked_begin(&a, &s);
         s.node.is_deaf = true;
-        ASSERT_OK(ask_status(&a, USEC_INFINITY));
-        scene_run(&s, SESSION_GREETING_USEC * 3);
+        ASSERT_OK(ask_status(&a, 60 * USEC_PER_SEC));
+        scene_run(&s, 59 * USEC_PER_SEC);
+        ASSERT_EQ(a.n_done, 0);
+        scene_run(&s, 2 * USEC_PER_SEC);
         ASSERT_EQ(a.n_done, 1);
         ASSERT_ERROR(a.result, ENOTCONN);
         ASSERT_NOT_NULL(strstr(a.text, "timed out"));
         asked_end(&a);
         scene_end(&s);
+}
+
+TEST(a_first_call_waits_while_the_socket_is_open_but_not_served) {
+        for (unsigned i = 0; i < 2; i++) {
+                const bool comes_back = i == 0;
+                struct scene s;
+                struct asked a;
+
+                scene_begin(&s, 1);
+                asked_begin(&a, &s);
+                s.node.is_deaf = true;
+                ASSERT_OK(ask_status(&a, USEC_INFINITY));
+                scene_run(&s, 14 * USEC_PER_SEC);
+
+                /* The socket is closed. A restart opens a new one a moment later. */
+                sim_port_unlisten(sim_process_port(s.node.process));
+                ASSERT_GT(sim_port_break(sim_process_port(s.node.process)), 0);
+                scene_run(&s, USEC_PER_SEC);
+                ASSERT_EQ(a.n_done, 0);
+                s.node.is_deaf = false;
+                if (comes_back)
+                        node_listen(&s.node);
+
+                scene_run(&s, 5 * USEC_PER_SEC);
+                ASSERT_EQ(a.n_done, 1);
+                ASSERT_EQ(a.result, comes_back ? 0 : -ENOTCONN);
+                asked_end(&a);
+                scene_end(&s);
+        }
 }
 
 /* A peer that answers any greeting with bytes of its own. */
