@@ -68,7 +68,7 @@ static int connect_node(const struct tool *t, drmq_client **ret) {
                 if (!first)
                         return log_oom();
         }
-        r = connect_new(first, t->timeout_usec, &c);
+        r = connect_new_node(first, t->timeout_usec, &c);
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;
         interruptible = c;

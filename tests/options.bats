@@ -183,7 +183,7 @@ each_tool() {
         expect 0
 }
 
-@test "without -b: the only socket of \$XDG_RUNTIME_DIR/drmq, several are named" {
+@test "without -b: the only socket of \$XDG_RUNTIME_DIR/drmq, or the first of one cluster" {
         unset DRMQ_BROKERS
         export XDG_RUNTIME_DIR=$BATS_TEST_TMPDIR
         mkdir "$BATS_TEST_TMPDIR/drmq"
@@ -192,9 +192,31 @@ each_tool() {
         expect 0
         ln -s "$(drmqd_dir)/socket" "$BATS_TEST_TMPDIR/drmq/two.sock"
         run_apart drmqctl status
+        expect 0
+        run_apart drmq-send picked hello
+        expect 0
+        # A snapshot is stored on one node, so the user must name it.
+        run_apart drmq-snapshot list
         expect 2
-        says 'one\.sock'
-        says 'two\.sock'
+        says 'choose one with -b: .*one\.sock,.*two\.sock'
+}
+
+@test "without -b: local nodes that are not known to be in one cluster are an error" {
+        unset DRMQ_BROKERS
+        start_drmqd_as other
+        export XDG_RUNTIME_DIR=$BATS_TEST_TMPDIR
+        mkdir "$BATS_TEST_TMPDIR/drmq"
+        ln -s "$(drmqd_dir)/socket" "$BATS_TEST_TMPDIR/drmq/one.sock"
+        ln -s "$(drmqd_dir other)/socket" "$BATS_TEST_TMPDIR/drmq/two.sock"
+        run_apart drmqctl status
+        different="$status $stderr"
+        kill -STOP "$(cat "$(drmqd_dir other)/pid")"
+        run_apart drmq-send --timeout 1s misdirected hello
+        stop_drmqd other KILL
+
+        expect 2
+        says 'Cannot identify the cluster of .*two\.sock'
+        [[ $different == "2 "*"that belong to different clusters; choose one with -b: "*one.sock,*two.sock ]]
 }
 
 @test "status 5: nobody reachable, in every tool" {

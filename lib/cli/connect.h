@@ -16,13 +16,16 @@ static inline _unused_ void drmq_client_freep(drmq_client **c) {
 
 /**
  * connect_new() - the client of a tool; nothing is connected yet
- * @brokers:      as drmq_client_new() takes it; NULL: the default
+ * @brokers:      as drmq_client_new() takes it; NULL: the default. If that finds several local
+ *                nodes, each is asked for its cluster, and the first is used if all have the same.
  * @timeout_usec: how long a call may take; USEC_INFINITY: for ever
  *
  * Return: 0; -EINVAL no list of addresses, or there are several sockets to choose from: wrong
  * usage, logged; else a negative errno, logged.
  */
 int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret);
+/* Like connect_new(), for work on one particular node: several local nodes are always an error. */
+int connect_new_node(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 
 /* Logs "what: why" for a call of @c that gave @r < 0. Returns @r. */
 int connect_error(const drmq_client *c, int r, const char *format, ...) _printf_(3, 4);
