@@ -273,6 +273,7 @@ $(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/d
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
 $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
+$(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
@@ -340,7 +341,7 @@ systemd_suites := $(filter-out $(if $(from_build),%/packages.bats),$(sort $(wild
 .PHONY: check-systemd deps-systemd
 deps-systemd: deps-check
 	@tests/lib/deps.sh systemd
-check-systemd: deps-systemd $(if $(from_build),all,deb)
+check-systemd: deps-systemd $(if $(from_build),product,deb)
 	$(call run_tests,$(systemd_suites),DRMQ_INSTALL='$(DRMQ_INSTALL)')
 
 # CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
@@ -394,6 +395,7 @@ $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
+$(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 
 .PHONY: fuzz
 fuzz: deps-more $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
@@ -440,8 +442,8 @@ install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
 # Units, user, folders, catalog: nothing of it is built.
 install-systemd: $(completions)
 	install -d $(DESTDIR)$(UNITDIR)
-	sed 's|@BINDIR@|$(BINDIR)|' systemd/drmqd@.service > $(DESTDIR)$(UNITDIR)/drmqd@.service
-	install -m 644 systemd/drmqd@.socket $(DESTDIR)$(UNITDIR)/
+	for unit in $(notdir $(wildcard systemd/*@.*)); do \
+	  sed 's|@BINDIR@|$(BINDIR)|' systemd/$$unit > $(DESTDIR)$(UNITDIR)/$$unit && chmod 644 $(DESTDIR)$(UNITDIR)/$$unit || exit; done
 	install -d $(DESTDIR)$(BASHCOMPLETIONDIR) $(DESTDIR)$(ZSHCOMPLETIONDIR) $(DESTDIR)$(FISHCOMPLETIONDIR)
 	install -m 644 $(tools:%=$(C)/bash/%) $(DESTDIR)$(BASHCOMPLETIONDIR)/
 	install -m 644 $(tools:%=$(C)/zsh/_%) $(DESTDIR)$(ZSHCOMPLETIONDIR)/

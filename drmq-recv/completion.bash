@@ -6,10 +6,10 @@ _drmq_recv() {
         local cur prev args
 
         _drmq_begin "-g --group --exec -P --parallel --to --take --lease --tries --backoff --from --partition --read-from -n --count --idle -f --format --commit-interval --dir -b \
-                --brokers --timeout"
+                --brokers --timeout --stop-timeout --config"
 
         case $prev in
-        -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | -n | --count | --idle | -f | --format | --commit-interval | --timeout)
+        -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --stop-timeout)
                 return
                 ;;
         --to)
@@ -22,6 +22,10 @@ _drmq_recv() {
                 ;;
         --read-from)
                 _drmq_offer any leader
+                return
+                ;;
+        --config)
+                _drmq_files
                 return
                 ;;
         --dir)
@@ -38,7 +42,7 @@ _drmq_recv() {
                 _drmq_offer -g --group= --exec= -P --parallel= --to= --keep-headers --no-commit --peek --take= --lease= --tries= --backoff= \
                         --single --from= --partition= --read-from= -e --exit-at-end -n --count= --idle= \
                         --fail-if-empty -0 --null -f --format= --json --framed --commit-interval= --dir= \
-                        --uncommitted --progress -b --brokers= --timeout= -h --help --version
+                        --stop-timeout= --config= --uncommitted --progress -b --brokers= --timeout= -h --help --version
                 return
         fi
 

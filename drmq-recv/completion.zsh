@@ -9,6 +9,8 @@ _arguments -s -S \
         '(-P --parallel)'{-P+,--parallel=}'[with --exec\: run up to N commands at once (default 1)]:n: ' \
         '--to=[with --exec\: send each command'\''s output to TOPIC as one message]:topic:_drmq_topics' \
         '--keep-headers[with --to\: give the output the headers of the input message]' \
+        '--stop-timeout=[with --exec\: after SIGINT or SIGTERM, end commands that still run after TIME]:time: ' \
+        '--config=[read the topics, group and command from FILE; see drmq-worker(5)]:file:_files' \
         '--no-commit[with -g\: do not acknowledge; another program does that with the lease that --json prints]' \
         '--peek[with -g\: show GROUP'\''s unacknowledged messages without consuming them]' \
         '--take=[with -g\: prefetch up to N messages per partition]:n: ' \
@@ -16,7 +18,7 @@ _arguments -s -S \
         '--tries=[with -g\: dead-letter a message after N failed attempts (default 5)]:n: ' \
         '--backoff=[with -g\: retry delay, which doubles from MIN up to MAX (default 1s\:5min)]:min[\:max]: ' \
         '--single[read as a standalone consumer; with -g\: resume at GROUP'\''s committed offset and commit progress]' \
-        '--from=[where to start\: beginning (default), end, an offset, -N for the last N messages, or a time]:where:(beginning end today yesterday)' \
+        '--from=[where to start\: beginning (default), end, a time, an offset, or -N for the last N messages]:where:(beginning end today yesterday)' \
         '--partition=[read only these partitions]:nm: ' \
         '--read-from=[replica to read from\: any (default), leader, or a node id]:node:(any leader)' \
         '(-e --exit-at-end)'{-e,--exit-at-end}'[exit at the current end of the topics instead of waiting for new messages]' \

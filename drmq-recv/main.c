@@ -3,7 +3,9 @@
 /* drmq-recv: messages out of topics. Options, and the subscriptions of who reads alone; the work is in
  * receiver.c, in share.c for consumer groups, and in format.c. */
 
+#include <limits.h>
 #include <stdio.h>
+#include <systemd/sd-daemon.h>
 
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -16,6 +18,7 @@
 #include "drmq-recv/directory.h"
 #include "drmq-recv/receiver.h"
 #include "drmq-recv/share.h"
+#include "drmq-recv/worker-file.h"
 
 enum {
         ARG_SINGLE = OPTION_LONG(0),
@@ -32,6 +35,8 @@ enum {
         ARG_EXEC,
         ARG_TO,
         ARG_KEEP_HEADERS,
+        ARG_STOP_TIMEOUT,
+        ARG_CONFIG,
         ARG_TAKE,
         ARG_LEASE,
         ARG_TRIES,
@@ -46,6 +51,11 @@ enum {
 /* Of drmq_member_set_lease() and drmq_member_set_backoff(). */
 #define LEASE_MAX_USEC (12 * USEC_PER_HOUR)
 #define BACKOFF_MAX_USEC (5 * USEC_PER_MINUTE)
+/* drmq-worker@.service has a TimeoutStopSec= that is longer than this maximum. */
+#define STOP_TIMEOUT_MAX_USEC USEC_PER_HOUR
+#define STOP_TIMEOUT_OF_FILE_USEC USEC_PER_MINUTE
+/* The time between SIGTERM and SIGKILL for a command that exceeds --stop-timeout. */
+#define STOP_KILL_USEC (5 * USEC_PER_SEC)
 
 static const struct option_spec options[] = {
         { 'g',
@@ -68,6 +78,16 @@ static const struct option_spec options[] = {
           "keep-headers",
           NULL,
           "with --to: give the output the headers of the input message",
+          false },
+        { ARG_STOP_TIMEOUT,
+          "stop-timeout",
+          "TIME",
+          "with --exec: after SIGINT or SIGTERM, end commands that still run after TIME",
+          false },
+        { ARG_CONFIG,
+          "config",
+          "FILE",
+          "read the topics, group and command from FILE; see drmq-worker(5)",
           false },
         { ARG_NO_COMMIT,
           "no-commit",
@@ -103,7 +123,7 @@ static const struct option_spec options[] = {
         { ARG_FROM,
           "from",
           "WHERE",
-          "where to start: beginning (default), end, an offset, -N for the last N messages, or a time",
+          "where to start: beginning (default), end, a time, an offset, or -N for the last N messages",
           false },
         { ARG_PARTITION, "partition", "N[,M...]", "read only these partitions", false },
         { ARG_READ_FROM,
@@ -163,7 +183,7 @@ static const struct option_spec options[] = {
 
 static const struct program program = {
         .name = "drmq-recv",
-        .usage = "[OPTION]... TOPIC...",
+        .usage = "[OPTION]... TOPIC...\n--config FILE [OPTION]...",
         .summary = "Print the messages of each TOPIC from the beginning, then wait for more. With\n"
                    "-g, the members of a consumer group share the messages, each message is\n"
                    "acknowledged once it has been processed, and TOPIC may be a pattern.",
@@ -193,6 +213,10 @@ static struct receiver_config arg_config = {
 
 /* With -g, and without --single. */
 static struct share_config arg_share = { .worker.n_jobs = 1 };
+
+static const char *arg_file_path;
+static struct worker_file arg_file;
+static usec_t arg_stop_usec; /* 0: no limit */
 
 static const char *arg_dir;
 static bool arg_uncommitted;
@@ -280,6 +304,16 @@ static int parse_lease(const struct options *o, const char *value) {
         if (r >= 0 &&
             (arg_share.lease_usec < USEC_PER_SEC || arg_share.lease_usec > LEASE_MAX_USEC))
                 return options_error(o, "Option --lease: '%s' is not between 1s and 12h", value);
+        return r;
+}
+
+static int parse_stop_timeout(const struct options *o, const char *value) {
+        int r;
+
+        r = options_duration(o, value, &arg_stop_usec);
+        if (r >= 0 && (arg_stop_usec < USEC_PER_MSEC || arg_stop_usec > STOP_TIMEOUT_MAX_USEC))
+                return options_error(
+                        o, "Option --stop-timeout: '%s' is not between 1ms and 1h", value);
         return r;
 }
 
@@ -380,6 +414,11 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_KEEP_HEADERS:
                 arg_share.worker.keeps_headers = true;
                 return 0;
+        case ARG_STOP_TIMEOUT:
+                return parse_stop_timeout(o, value);
+        case ARG_CONFIG:
+                arg_file_path = value;
+                return 0;
         case ARG_TAKE:
                 return parse_number(o, value, WINDOW_MAX, &arg_share.window);
         case ARG_LEASE:
@@ -447,6 +486,8 @@ static int check_group_options(const struct options *o) {
 
         if (arg_share.worker.keeps_headers && !arg_share.worker.to)
                 return options_error(o, "--keep-headers needs --to");
+        if (arg_stop_usec > 0 && !arg_share.worker.command)
+                return options_error(o, "--stop-timeout needs --exec");
         if (arg_peek)
                 return check_peek_options(o);
         if (!arg_share.worker.command && (options_has(o, 'P') || arg_share.worker.to))
@@ -511,6 +552,89 @@ static int check_topic(const struct options *o, const char *topic) {
         return 0;
 }
 
+static int set_topics(const struct options *o, char **topics, size_t n) {
+        if (n == 0)
+                return options_error(o, "No topic given");
+        for (size_t i = 0; i < n; i++) {
+                int r = check_topic(o, topics[i]);
+
+                if (r < 0)
+                        return r;
+                for (size_t j = 0; j < i; j++)
+                        if (streq(topics[i], topics[j]))
+                                return options_error(o, "Topic %s is named twice", topics[i]);
+        }
+        arg_topics = topics;
+        arg_n_topics = n;
+        return 0;
+}
+
+static bool is_address_list(const char *text) {
+        struct address *addresses;
+        size_t n;
+
+        if (parse_address_list(text, /* default_port= */ 1, &addresses, &n) < 0)
+                return false;
+        address_array_free(addresses, n);
+        return true;
+}
+
+/* Applies one key of the file, unless the command line has set the same thing. */
+static int apply_setting(struct options *o, enum worker_key key) {
+        static const int ids[WORKER_N_KEYS] = {
+                [WORKER_GROUP] = 'g',
+                [WORKER_COMMAND] = ARG_EXEC,
+                [WORKER_PARALLELISM] = 'P',
+                [WORKER_BROKERS] = 'b',
+                [WORKER_FROM] = ARG_FROM,
+                [WORKER_TRIES] = ARG_TRIES,
+                [WORKER_BACKOFF] = ARG_BACKOFF,
+                [WORKER_LEASE] = ARG_LEASE,
+                [WORKER_TO] = ARG_TO,
+                [WORKER_KEEP_HEADERS] = ARG_KEEP_HEADERS,
+                [WORKER_STOP_TIMEOUT] = ARG_STOP_TIMEOUT,
+        };
+        const char *value = arg_file.settings[key].value;
+        bool is_on = true;
+
+        if (key == WORKER_TOPIC)
+                return o->n_args > 0 ? 0 : set_topics(o, arg_file.topics, arg_file.n_topics);
+        if (key == WORKER_BROKERS && !is_address_list(value))
+                return options_error(
+                        o, "'%s' is not a list of addresses (host:port,unix:/path)", value);
+        if (key == WORKER_KEEP_HEADERS && parse_bool(value, &is_on) < 0)
+                return options_error(o, "'%s' is not yes or no", value);
+        if (key == WORKER_KEEP_HEADERS && is_on && !arg_share.worker.to)
+                return options_error(o, "Headers can be kept only if the key 'to' is set");
+        if (!is_on || options_has(o, ids[key]))
+                return 0;
+        options_select(o, ids[key]);
+        return parse_option(o, ids[key], value);
+}
+
+static int apply_file(struct options *o) {
+        char origin[PATH_MAX + 64];
+        int r;
+
+        r = worker_file_load(&arg_file, arg_file_path);
+        /* The topics come last, because their check needs the other keys. */
+        for (size_t i = 1; r >= 0 && i <= WORKER_N_KEYS; i++) {
+                const enum worker_key key = (WORKER_TOPIC + i) % WORKER_N_KEYS;
+                const struct worker_setting *s = &arg_file.settings[key];
+
+                if (!s->value)
+                        continue;
+                (void) snprintf(
+                        origin, sizeof(origin), "%s:%u: %s", arg_file_path, s->line, s->key);
+                o->origin = origin;
+                r = apply_setting(o, key);
+        }
+        o->origin = NULL;
+        if (arg_stop_usec == 0)
+                arg_stop_usec = STOP_TIMEOUT_OF_FILE_USEC;
+        return r;
+}
+
 static int parse_argv(int argc, char **argv) {
         struct options o;
         const char *value;
@@ -525,19 +649,10 @@ static int parse_argv(int argc, char **argv) {
         if (id < 0)
                 return id;
 
-        if (o.n_args == 0)
-                return options_error(&o, "No topic given");
-        for (size_t i = 0; i < o.n_args; i++) {
-                r = check_topic(&o, o.args[i]);
-                if (r < 0)
-                        return r;
-                for (size_t j = 0; j < i; j++)
-                        if (streq(o.args[i], o.args[j]))
-                                return options_error(&o, "Topic %s is named twice", o.args[i]);
-        }
-        arg_topics = o.args;
-        arg_n_topics = o.n_args;
-        return check_options(&o);
+        r = arg_file_path ? apply_file(&o) : 0;
+        if (r >= 0 && !arg_topics)
+                r = set_topics(&o, o.args, o.n_args);
+        return r < 0 ? r : check_options(&o);
 }
 
 /* Who follows waits for a topic that is still to come; who reads to an end has misspelt it. */
@@ -622,8 +737,17 @@ static int run_directory(void) {
 }
 
 static int run_shared(void) {
+        const int r = arg_stop_usec > 0 ? interrupt_repeat(arg_stop_usec, STOP_KILL_USEC) : 0;
+
+        if (r < 0)
+                return log_error_errno(r, "Cannot create the timer for --stop-timeout: %m");
+        /* The settings are valid. The service is ready even if no node is reachable yet. */
+        if (arg_file_path)
+                (void) sd_notify(/* unset_environment= */ 1, "READY=1");
+
         arg_share.format = &arg_format;
         arg_share.group = arg_group;
+        arg_share.is_from_file = arg_file_path;
         arg_share.exit_at_end = arg_exit_at_end;
         arg_share.topics = (struct subscription_config){
                 .topics = arg_topics,
@@ -710,5 +834,6 @@ int main(int argc, char **argv) {
         c = TAKE_PTR(client);
         drmq_client_free(c);
         format_done(&arg_format);
+        worker_file_done(&arg_file);
         return r;
 }

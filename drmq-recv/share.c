@@ -452,9 +452,16 @@ static int say_goodbye(struct share *s) {
         return r;
 }
 
+/* Whether the settings conflict with a topic or with the group, so that a restart would fail again. */
+static bool is_conflict(int r) {
+        return r == -EINVAL || r == -EXDEV || r == -EBUSY || r == -ENAMETOOLONG;
+}
+
 static int status(const struct share *s, int r) {
         if (s->worker && worker_is_broken(s->worker))
-                return EXIT_FAILED;
+                return s->config->is_from_file ? EXIT_USAGE : EXIT_FAILED;
+        if (s->config->is_from_file && is_conflict(r))
+                return EXIT_USAGE;
         if (r == -EPIPE) /* who reads has enough */
                 return EXIT_DONE;
         if (r < 0) {

@@ -29,6 +29,7 @@ struct share_config {
         usec_t idle_usec;            /* USEC_INFINITY: waits for ever */
         bool exit_at_end;
         bool fail_if_empty;
+        bool is_from_file; /* --config: settings that cannot work give EXIT_USAGE */
         enum progress_when progress;
 };
 

@@ -8,10 +8,13 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/eventfd.h>
+#include <time.h>
 #include <unistd.h>
 
 static struct {
-        volatile sig_atomic_t n, last, is_held;
+        volatile sig_atomic_t n, last, is_held, has_timer;
+        timer_t timer;
+        struct itimerspec repeat;
         int fd;
         void (*on_signal)(unsigned n);
 } interrupt = { .fd = -EBADF };
@@ -22,6 +25,8 @@ static void handle(int signal_number) {
         interrupt.last = signal_number;
         interrupt.n = interrupt.n + 1;
         (void) eventfd_write(interrupt.fd, 1); /* full means readable all the same */
+        if (interrupt.n == 1 && interrupt.has_timer)
+                (void) timer_settime(interrupt.timer, 0, &interrupt.repeat, NULL);
         if (interrupt.on_signal && (interrupt.n > 1 || !interrupt.is_held))
                 interrupt.on_signal((unsigned) interrupt.n);
         errno = saved_errno;
@@ -43,6 +48,22 @@ int interrupt_setup(void (*on_signal)(unsigned n)) {
         sa.sa_handler = SIG_IGN;
         if (sigaction(SIGPIPE, &sa, NULL) < 0)
                 return -errno;
+        return 0;
+}
+
+static struct timespec timespec_of(usec_t usec) {
+        return (struct timespec){ .tv_sec = (time_t) (usec / USEC_PER_SEC),
+                                  .tv_nsec = (long) (usec % USEC_PER_SEC * 1000) };
+}
+
+int interrupt_repeat(usec_t first_usec, usec_t interval_usec) {
+        struct sigevent event = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGTERM };
+
+        if (timer_create(CLOCK_MONOTONIC, &event, &interrupt.timer) < 0)
+                return -errno;
+        interrupt.repeat.it_value = timespec_of(first_usec);
+        interrupt.repeat.it_interval = timespec_of(interval_usec);
+        interrupt.has_timer = true;
         return 0;
 }
 
@@ -91,8 +112,7 @@ int interrupt_wait(int fd, int other, usec_t timeout_usec) {
                 { .fd = other, .events = POLLIN },
                 { .fd = interrupt_fd(), .events = POLLIN },
         };
-        struct timespec ts = { .tv_sec = (time_t) (timeout_usec / USEC_PER_SEC),
-                               .tv_nsec = (long) (timeout_usec % USEC_PER_SEC * 1000) };
+        struct timespec ts = timespec_of(timeout_usec);
         int r;
 
         r = ppoll(polls, ELEMENTSOF(polls), timeout_usec == USEC_INFINITY ? NULL : &ts, NULL);

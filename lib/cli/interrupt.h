@@ -19,6 +19,9 @@ int interrupt_setup(void (*on_signal)(unsigned n));
 /* While it is held, the first signal is counted, and on_signal() is not called: what is short and
  * must end whole. */
 void interrupt_hold(bool on);
+/* Once the first signal has come, a timer sends the second after @first_usec, and another after each
+ * @interval_usec. Both must be positive. Returns 0, or the error of timer_create(2). */
+int interrupt_repeat(usec_t first_usec, usec_t interval_usec);
 /* How many signals came so far. */
 unsigned interrupt_count(void);
 /* Which one came last; 0: none. */

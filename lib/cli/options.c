@@ -66,6 +66,13 @@ int options_error(const struct options *o, const char *format, ...) {
         (void) vsnprintf(text, sizeof(text), format, ap);
         va_end(ap);
 
+        if (o->origin) {
+                const char *colon = strncmp(text, "Option ", strlen("Option ")) == 0
+                                            ? strstr(text, ": ")
+                                            : NULL;
+
+                return log_error_errno(-EINVAL, "%s: %s", o->origin, colon ? colon + 2 : text);
+        }
         log_error("%s; see %s --help", text, o->program->name);
         return -EINVAL;
 }
@@ -109,6 +116,12 @@ static int print_help(struct options *o) {
         return help_print(o->program, words, n_words);
 }
 
+void options_select(struct options *o, int id) {
+        o->current = spec_by_id(o, id);
+        assert(o->current);
+        o->is_seen[o->current - o->program->options] = true;
+}
+
 int options_next(struct options *o, const char **ret_value) {
         int id;
 
@@ -126,9 +139,7 @@ int options_next(struct options *o, const char **ret_value) {
                 return 0;
         }
 
-        o->current = spec_by_id(o, id);
-        assert(o->current);
-        o->is_seen[o->current - o->program->options] = true;
+        options_select(o, id);
 
         if (id == 'h')
                 return print_help(o);

@@ -75,6 +75,8 @@ struct options {
         const struct option_spec *current; /* what options_next() gave last */
         char **args; /* set at the end: what is no option; borrows from argv */
         size_t n_args;
+        /* If set, the values come from a file. Errors then name this place instead of an option. */
+        const char *origin;
 };
 
 /* @p, @argv: borrows for the life of @o. */
@@ -89,6 +91,9 @@ void options_init(struct options *o, const struct program *p, int argc, char **a
  * -ENOMEM it could not be printed.
  */
 int options_next(struct options *o, const char **ret_value);
+
+/* Makes @id the current option, as if options_next() had returned it. */
+void options_select(struct options *o, int id);
 
 /* What main() leaves with when options_next(), or its own checks with options_error(), gave @r <
  * 0. */
