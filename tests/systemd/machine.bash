@@ -29,7 +29,7 @@ reset_machine() {
         [ -n "${BATS_TEST_COMPLETED:-}" ] || journal -n 40 -o short-precise --no-hostname
         find /etc/systemd/system -name 'drmq*@*' -prune -exec rm -r {} +
         systemctl kill --signal=CONT 'drmq*.service' 2>/dev/null || true
-        systemctl stop 'drmq-*@*'
+        systemctl -q stop 'drmq-*@*'
         systemctl -q stop 'drmqd@*'
         systemctl reset-failed
         systemctl daemon-reload
@@ -90,6 +90,25 @@ crash() {
         wait_until has_property "$1" SubState running
 }
 
+is_healthy() {
+        drmqctl status >/dev/null 2>&1
+}
+
+# Starts node1, node2 and node3 as one cluster, and sets $DRMQ_BROKERS. The first start must not wait for the others.
+start_cluster() {
+        local n
+
+        for n in 1 2 3; do
+                configure "node$n" '[node]' "id=$n" "listen=127.0.0.1:909$n" \
+                        '[cluster]' peers=1:127.0.0.1:9091,2:127.0.0.1:9092,3:127.0.0.1:9093
+        done
+        export DRMQ_BROKERS=127.0.0.1:9091,127.0.0.1:9092,127.0.0.1:9093
+        systemctl start drmqd@node1
+        wait_until has_property drmqd@node1 StatusText 'Waiting for other nodes*'
+        systemctl start drmqd@node2 drmqd@node3
+        wait_until is_healthy
+}
+
 # has_exposure_at_most UNIT TENTHS - also checks that systemd finds no mistake in the unit.
 has_exposure_at_most() {
         local report status=0
@@ -102,18 +121,18 @@ has_exposure_at_most() {
         diff /dev/null <(printf %s "$report")
 }
 
-# start_load TOPIC BROKERS - sends and receives consecutive numbers until check_load. Both tools run as units, so
-# reset_machine ends them after a failure.
+# start_load TOPIC BROKERS [RATE] - sends and receives consecutive numbers until check_load. Both tools run as units,
+# so reset_machine ends them after a failure.
 start_load() {
         local file=$BATS_TEST_TMPDIR/$1
 
         echo "$2" >"$file.brokers"
         drmqctl -b "$2" topics create "$1"
         systemd-run -q -u "drmq-sender@$1" -p StandardOutput="file:$file.acknowledged" -p StandardError="file:$file.send-errors" \
-                bash -c "exec drmq-send -b $2 $1 --offsets --rate 5000 < <(seq 1000000000 2>/dev/null)"
+                bash -c "exec drmq-send -b $2 $1 --offsets --rate ${3:-5000} < <(seq 1000000000 2>/dev/null)"
         systemd-run -q -u "drmq-receiver@$1" -p StandardOutput="file:$file.received" -p StandardError="file:$file.recv-errors" \
                 drmq-recv -b "$2" "$1"
-        await_progress "$1"
+        wait_until has_lines "$file.received" 1
 }
 
 # await_progress TOPIC... - waits until the load has got more messages through.

@@ -146,20 +146,8 @@ watchdog_was_fed_until() { # MONOTONIC_MICROSECONDS
         [ "$(journal -t drmqd -o cat | grep -c 'Listening on 127.0.0.1:9092 (kept from the previous run)')" -eq 5 ]
 }
 
-is_healthy() {
-        drmqctl status >/dev/null 2>&1
-}
-
 @test "three instances form a cluster that loses nothing while each restarts and crashes" {
-        for n in 1 2 3; do
-                configure "node$n" '[node]' "id=$n" "listen=127.0.0.1:909$n" \
-                        '[cluster]' peers=1:127.0.0.1:9091,2:127.0.0.1:9092,3:127.0.0.1:9093
-        done
-        export DRMQ_BROKERS=127.0.0.1:9091,127.0.0.1:9092,127.0.0.1:9093
-        systemctl start drmqd@node1
-        wait_until has_property drmqd@node1 StatusText 'Waiting for other nodes*'
-        systemctl start drmqd@node2 drmqd@node3
-        wait_until is_healthy
+        start_cluster
         [ "$(drmqctl nodes | wc -l)" -eq 3 ]
 
         start_load numbers "$DRMQ_BROKERS"

@@ -1,0 +1,108 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmq-snapshot@.service and drmq-snapshot@.timer under a real systemd.
+
+load machine
+
+unit=drmq-snapshot@node1.service
+backups=/var/lib/drmq-backups/node1
+
+setup_file() {
+        install_drmq
+}
+
+setup() {
+        systemctl start drmqd@node1
+        seq 1000 | drmq-send numbers
+}
+
+teardown() {
+        reset_machine
+}
+
+n_backups() { # [DIRECTORY]
+        find "${1:-$backups}" -name 'backup-*' | wc -l
+}
+
+@test "the timer is daily and makes up for a missed backup, which restores the node" {
+        mkdir -p /var/lib/systemd/timers
+        touch -d '3 days ago' /var/lib/systemd/timers/stamp-drmq-snapshot@node1.timer
+        # The random delay would apply to the missed backup too.
+        mkdir /etc/systemd/system/drmq-snapshot@node1.timer.d
+        printf '[Timer]\nRandomizedDelaySec=0\n' >/etc/systemd/system/drmq-snapshot@node1.timer.d/override.conf
+        systemctl enable --now drmq-snapshot@node1.timer
+        has_property drmq-snapshot@node1.timer TimersCalendar '*OnCalendar=\*-\*-\* 00:00:00*'
+        wait_until logged "$unit" "Archive: $backups/backup-"
+        [ "$(stat -c '%U %a' "$backups"/*)" = 'drmq 600' ]
+        [ -z "$(drmq-snapshot list)" ]
+
+        systemctl stop drmqd@node1
+        rm -r /var/lib/drmq/node1
+        drmq-snapshot restore "$backups"/* --data-dir /var/lib/drmq/node1
+        systemctl start drmqd@node1
+        all_of numbers | cmp - <(seq 1000)
+}
+
+@test "the service keeps the last seven backups, and a drop-in changes the number and the directory" {
+        for n in {1..8}; do
+                systemctl start "$unit"
+                [ "$n" -gt 1 ] || first=$(echo "$backups"/*)
+        done
+        [ "$(n_backups)" -eq 7 ]
+        [ ! -e "$first" ]
+
+        install -d -o drmq /srv/backups/node1
+        override "$unit" 'Environment=KEEP=2 DIRECTORY=/srv/backups/node1'
+        run ! systemctl start "$unit"
+        logged "$unit" 'Read-only file system'
+        override "$unit" ReadWritePaths=/srv/backups/node1
+        for n in 1 2 3; do
+                systemctl start "$unit"
+        done
+        [ "$(n_backups /srv/backups/node1)" -eq 2 ]
+}
+
+@test "a full disk, a corrupt log or a stopped node fails the service and leaves the last backup" {
+        mkdir -p "$backups"
+        mount -t tmpfs -o size=1M tmpfs "$backups"
+        override "$unit" Environment=KEEP=1
+        systemctl start "$unit"
+        good=$(sha256sum "$backups"/*)
+        expect_failure() { # PATTERN
+                run ! systemctl start "$unit"
+                logged "$unit" "$1"
+                [ "$(sha256sum "$backups"/backup-*)" = "$good" ]
+        }
+
+        head -c 2M /dev/urandom | drmq-send large --file /dev/stdin
+        expect_failure 'No space left on device'
+        mount -o remount,size=20M "$backups"
+
+        log=$(find /var/lib/drmq/node1/shard-1 -name '*.log' | sort | head -n 1)
+        place=$(grep -aobF 500 "$log" | head -n 1)
+        printf X | dd of="$log" bs=1 seek="${place%%:*}" conv=notrunc status=none
+        expect_failure 'log is corrupt'
+
+        systemctl stop drmqd@node1
+        expect_failure 'cannot reach'
+        has_property drmqd@node1 ActiveState inactive
+        umount "$backups"
+}
+
+@test "each node of a cluster is backed up through its own socket" {
+        systemctl stop drmqd@node1
+        rm -r /var/lib/drmq/node1
+        start_cluster
+        seq 1000 | drmq-send numbers
+        systemctl start drmq-snapshot@node{1,2,3}.service
+        for n in 1 2 3; do
+                drmq-snapshot inspect --json "/var/lib/drmq-backups/node$n"/* | jq -e ".node == $n"
+                drmq-snapshot restore "/var/lib/drmq-backups/node$n"/* --data-dir "$BATS_TEST_TMPDIR/$n"
+                all_of numbers --dir "$BATS_TEST_TMPDIR/$n" | cmp - <(seq 1000)
+        done
+}
+
+@test "the backup's exposure is at most 1.0" {
+        has_exposure_at_most "$unit" 10
+}
