@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * CRC-32C, by the SSE4.2 instruction or by tables. Not for other polynomials.
+ * CRC-32C, by the SSE4.2 or ARMv8 instructions or by tables. Not for other polynomials.
  *
  * In the text below a checksum register is a polynomial over GF(2) of degree < 32 (bit 31 holds
  * x^0: reflected), and P is Castagnoli's. Bytes are worked into a register without the inversion at
@@ -19,6 +19,8 @@
 
 #if defined(__x86_64__)
 #include <immintrin.h>
+#elif defined(__aarch64__)
+#include <sys/auxv.h>
 #endif
 
 #include "base/bytes.h"
@@ -149,6 +151,40 @@ _hardware_ uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
 
 bool crc32c_has_hardware(void) {
         return __builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul");
+}
+
+#elif defined(__aarch64__)
+
+/* The instructions are optional in ARMv8.0. Inline assembly enables them without a compiler flag;
+ * GCC and Clang disagree on the target attribute that the intrinsics need. */
+uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
+        const uint8_t *bytes = p;
+        uint32_t c = ~crc;
+
+        assert(p || n == 0);
+
+#pragma GCC unroll 4
+        for (; n >= 8; n -= 8, bytes += 8)
+                __asm__(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1"
+                        : "+r"(c)
+                        : "r"(le64_load(bytes)));
+        for (; n > 0; n--, bytes++)
+                __asm__(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1"
+                        : "+r"(c)
+                        : "r"((uint32_t) *bytes));
+
+        return ~c;
+}
+
+static bool has_instructions;
+
+/* Runs once at load time, because getauxval() is too slow to call for every checksum. */
+__attribute__((constructor)) static void detect_instructions(void) {
+        has_instructions = getauxval(AT_HWCAP) & HWCAP_CRC32;
+}
+
+bool crc32c_has_hardware(void) {
+        return has_instructions;
 }
 
 #else

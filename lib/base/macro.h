@@ -9,6 +9,10 @@
  * asserted.
  */
 
+#if __SIZEOF_POINTER__ < 8
+#error "DRMQ does not support 32-bit systems. Build it for a 64-bit one, such as x86-64 or arm64."
+#endif
+
 #include <assert.h>
 #include <errno.h>
 #include <stdbool.h>

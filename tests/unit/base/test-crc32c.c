@@ -93,7 +93,7 @@ TEST(tables_are_right) {
 
 TEST(hardware_is_right) {
         if (!crc32c_has_hardware())
-                test_skip("no SSE4.2 and PCLMULQDQ");
+                test_skip("no SSE4.2 and PCLMULQDQ, or no ARMv8 CRC32");
         check(crc32c_hardware);
 }
 
