@@ -47,6 +47,7 @@
 #define DRMQ_MESSAGE_LOSS_ACCEPTED "1d94534e813102999de223706c9403ab"
 #define DRMQ_MESSAGE_DISK_FULL "bc0dc16cb437470c81eb59c5287830b9"
 #define DRMQ_MESSAGE_DISK_SPACE "194bb73f29e54b20a856a279d597205a"
+#define DRMQ_MESSAGE_COPY_ON_WRITE "5e0c7b1fa3d94c6e8b27f41d90a6c358"
 #define DRMQ_MESSAGE_LOG_DROPPED "89a33caf82b2439e85d6f6decf204d45"
 
 /* Other nodes: one is connected; it is not any more; it is refused, or refuses us; it sent entries

@@ -24,6 +24,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "io/storage.h"
 
 #define FILE_MODE 0640
 #define FOLDER_MODE 0750
@@ -437,6 +438,24 @@ static int posix_space(struct io *io, const char *path, uint64_t *ret_free, uint
         return 0;
 }
 
+static uint32_t posix_sector_size(struct io_file *file) {
+        return storage_sector_size(file_of(file)->fd);
+}
+
+static int posix_disable_cow(struct io *io, const char *path) {
+        _cleanup_(fd_closep) int fd = -EBADF;
+
+        fd = openat(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        return fd < 0 ? -errno : storage_disable_cow(fd);
+}
+
+static const char *posix_cow_name(struct io *io, const char *path) {
+        _cleanup_(fd_closep) int fd = -EBADF;
+
+        fd = openat(base_of(io)->root_fd, path, O_RDONLY | O_CLOEXEC);
+        return fd < 0 ? NULL : storage_cow_name(fd);
+}
+
 /* Timers. */
 
 int io_base_timer_set(struct io *io, struct io_timer *t, usec_t deadline_usec) {
@@ -498,6 +517,9 @@ static const struct io_ops base_ops = {
         .list = posix_list,
         .sync_dir = posix_sync_dir,
         .space = posix_space,
+        .sector_size = posix_sector_size,
+        .disable_cow = posix_disable_cow,
+        .cow_name = posix_cow_name,
         .timer_set = io_base_timer_set,
         .timer_cancel = posix_timer_cancel,
 };
@@ -514,7 +536,7 @@ int io_base_init(struct io_base *b, const char *root) {
         }
 
         b->ops = base_ops;
-        b->io.ops = &b->ops;
+        b->io = (struct io){ .ops = &b->ops };
         b->root_fd = fd;
         b->pass_usec = 0;
         heap_init(&b->timers);

@@ -138,7 +138,29 @@ int io_sync_dir(struct io *io, const char *path) {
 }
 
 int io_space(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total) {
-        return io->ops->space(io, path, ret_free, ret_total);
+        int r;
+
+        r = io->ops->space(io, path, ret_free, ret_total);
+        if (r < 0 || *ret_total > 0)
+                return r;
+
+        *ret_free = 0;
+        return -ENODATA;
+}
+
+uint32_t io_sector_size(struct io_file *f) {
+        if (f->io->sector_bytes > 0)
+                return f->io->sector_bytes;
+
+        return f->io->ops->sector_size ? f->io->ops->sector_size(f) : IO_SECTOR_BYTES;
+}
+
+int io_disable_cow(struct io *io, const char *path) {
+        return io->ops->disable_cow ? io->ops->disable_cow(io, path) : 0;
+}
+
+const char *io_cow_name(struct io *io, const char *path) {
+        return io->ops->cow_name ? io->ops->cow_name(io, path) : NULL;
 }
 
 void io_submit(struct io *io, enum io_lane lane, struct io_job *job) {

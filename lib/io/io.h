@@ -21,6 +21,8 @@
  *      failed sync nothing at all is known of the file, and a second sync proves nothing: the
  *      caller stops.
  *  C5  Without a sync a 512-byte sector is on disk as it was, or as it was written, never mixed.
+ *      If io_sector_size() is larger, an interrupted write can also destroy the rest of each
+ *      physical sector that it touches.
  *  C6  Paths are absolute, or relative to where the implementation was made. Lists of names are
  *      sorted by byte.
  */
@@ -39,6 +41,7 @@ struct io_timer;
 struct address;
 
 #define IO_SECTOR_BYTES 512u
+#define IO_SECTOR_BYTES_MAX 4096u
 
 /* An open file; implementations embed it. The count belongs to the loop; a job borrows from who
  * submitted it. */
@@ -144,6 +147,10 @@ struct io_ops {
         int (*list)(struct io *io, const char *path, char ***ret_names, size_t *ret_n);
         int (*sync_dir)(struct io *io, const char *path);
         int (*space)(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total);
+        /* These three may be NULL: sectors have 512 bytes, and files are overwritten in place. */
+        uint32_t (*sector_size)(struct io_file *f);
+        int (*disable_cow)(struct io *io, const char *path);
+        const char *(*cow_name)(struct io *io, const char *path);
 
         void (*submit)(struct io *io, enum io_lane lane, struct io_job *job);
         void (*cancel)(struct io *io, struct io_job *job);
@@ -165,6 +172,8 @@ struct io_ops {
 
 struct io {
         const struct io_ops *ops;
+        /* Overrides io_sector_size(); 0: ask the device. Set it before the first job is submitted. */
+        uint32_t sector_bytes;
 };
 
 /* Time and chance. */
@@ -205,8 +214,16 @@ int io_rmdir(struct io *io, const char *path);
 int io_list(struct io *io, const char *path, char ***ret_names, size_t *ret_n);
 char **io_names_free(char **names, size_t n);
 int io_sync_dir(struct io *io, const char *path);
-/* Bytes of the file system that holds @path: free to us, and in all. */
+/* Bytes of the file system that holds @path: free to us, and in all. Returns -ENODATA, and 0 for
+ * both, if the file system reports no size, like an unlimited tmpfs. */
 int io_space(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total);
+/* The physical sector size of the file's device: IO_SECTOR_BYTES or IO_SECTOR_BYTES_MAX. Blocks. */
+uint32_t io_sector_size(struct io_file *f);
+/* Asks the file system to overwrite in place the files that are created below the directory @path
+ * from now on. Returns 0 also if the file system has no such setting. */
+int io_disable_cow(struct io *io, const char *path);
+/* Returns the name of the file system if it needs free space to overwrite @path, else NULL. */
+const char *io_cow_name(struct io *io, const char *path);
 
 /* Jobs. io_cancel(): the job is the caller's again and done() will not be called; where it is
  * running this waits for its end. Nothing where the job is not submitted. */

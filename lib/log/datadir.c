@@ -488,6 +488,38 @@ static int check_shards(struct datadir *d, const struct tracer *tracer, char **r
         return r;
 }
 
+/* Warns once if overwrites need free space. On btrfs that is a property of each file, and a shard can be
+ * on another file system, so this checks `node` and the hard state of each shard. */
+static int warn_if_cow(const struct datadir *d, const struct tracer *tracer) {
+        for (size_t i = 0; i <= d->node.n_shards; i++) {
+                _cleanup_(mem_freep) char *path = NULL;
+                const char *name;
+
+                path = i == 0 ? path_in(d, "node")
+                              : mem_asprintf("%s/" SHARD_PREFIX "%" PRIu64 "/" HARDSTATE_FILE_NAME,
+                                             d->path,
+                                             d->node.shards[i - 1]);
+                if (!path)
+                        return -ENOMEM;
+                name = io_cow_name(d->io, path);
+                if (!name)
+                        continue;
+
+                trace(tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_COPY_ON_WRITE,
+                      FIELDS(FIELD_FILE(path)),
+                      "%s needs free space to overwrite %s, so a full disk can stop the node. %s",
+                      name,
+                      path,
+                      streq(name, "btrfs")
+                              ? "Copy the data with cp -a --reflink=never to a new directory that has chattr +C"
+                              : "Reserve space for the node, or use ext4 or XFS");
+                break;
+        }
+        return 0;
+}
+
 int datadir_open(struct io *io,
                  const char *path,
                  uint64_t node_id,
@@ -538,10 +570,14 @@ int datadir_open(struct io *io,
                         return r;
         }
 
+        if (!has_node) /* before anything is created; a failure only leads to the warning at start */
+                (void) io_disable_cow(io, path);
         r = clear_incoming(d);
         if (r < 0)
                 return r;
         r = has_node ? io_sync_dir(io, path) : make_node(d, node_id);
+        if (r >= 0)
+                r = warn_if_cow(d, tracer);
         if (r < 0)
                 return r;
 

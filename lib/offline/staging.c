@@ -147,6 +147,7 @@ static int take_root(struct staging *s) {
                 return r;
 
         s->is_ours = true;
+        (void) io_disable_cow(s->io, s->root); /* if this fails, the daemon warns at start */
         r = clear_root(s);
         if (r >= 0)
                 r = io_mkdir(s->io, s->work);
