@@ -88,6 +88,7 @@ struct config {
         char *peers;        /* "2:host:port,3:host:port" */
         char *join;         /* "host:port,host:port" */
         char *secret_file;
+        uint64_t sector_bytes; /* 0: ask the device */
 
         /* The core's part. Its names are set by the shell when it opens the broker. */
         struct broker_config broker;

@@ -464,6 +464,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                 .userdata = s,
         };
         b.tracer = &s->tracer;
+        io_loop_io(s->loop)->sector_bytes = (uint32_t) c->sector_bytes;
 
         r = broker_new(io_loop_io(s->loop), &b, &broker_events, s, &s->broker, &what);
         if (r == -ECANCELED) {

@@ -181,7 +181,7 @@ serve() {
         drmqctl log dump data --json | jq -e -s 'map(select(.kind == "produce")) | map(.slices[0].messages) | add == 20'
         [ "$(drmqctl log dump data --shard 1 | cut -f 1 | sort -u)" = 1 ]
         [ "$(drmqctl log dump data --shard 1 --from 3 | head -n 1 | cut -f 2)" = 3 ]
-        drmqctl log dump data --groups | grep -qP '^1\tgroup\t4096\tentries 1-1 '
+        drmqctl log dump data --groups | grep -qP '^1\tgroup\t(4096|7680)\tentries 1-1 '
         run_timeout drmqctl log dump data --shard 9
         expect 1
         says 'has no shard 9'

@@ -14,6 +14,7 @@ void appender_init(struct appender *a, struct segment *s) {
         *a = (struct appender){
                 .file = io_file_ref(s->file),
                 .salt = s->header.salt,
+                .sector_bytes = io_sector_size(s->file),
                 .pos = s->end_pos,
                 .zeroed_pos = s->zeroed_pos,
                 .durable_index = s->last_index,
@@ -95,13 +96,16 @@ static int make_room(struct appender *a, size_t n) {
 /* @e: NULL, an empty group. */
 static int write_group(struct appender *a, const struct entry *e) {
         _cleanup_(mem_freep) uint8_t *p = NULL;
-        size_t n_entry = 0, n;
+        size_t n_entry = 0, n_group, n;
+        struct group_header header;
+        uint8_t *group;
         int r;
 
         r = e ? entry_size(e, &n_entry) : 0;
         if (r < 0)
                 return r;
-        n = (size_t) group_padded_bytes(GROUP_HEADER_BYTES + n_entry);
+        n_group = (size_t) group_padded_bytes(GROUP_HEADER_BYTES + n_entry);
+        n = (size_t) (group_end_pos(a->pos, n_group, a->sector_bytes) - a->pos);
         p = mem_alloc0(n);
         if (!p)
                 return -ENOMEM;
@@ -109,22 +113,22 @@ static int write_group(struct appender *a, const struct entry *e) {
         if (r < 0)
                 return r;
 
+        group = p + (n - n_group);
         if (e)
-                entry_encode(e, a->salt, p + GROUP_HEADER_BYTES);
-        memset(p, 0xff, GROUP_HEADER_BYTES); /* not zero: the header has no sector of its own */
-        group_header_encode(
-                &(const struct group_header){
-                        .first_index = e ? e->index : a->durable_index + 1,
-                        .last_index = e ? e->index : a->durable_index,
-                        .last_term = e ? e->term : a->durable_term,
-                        .durable_index = a->durable_index,
-                        .durable_term = a->durable_term,
-                        .commit_index = a->commit_index,
-                        .length_bytes = (uint32_t) (GROUP_HEADER_BYTES + n_entry),
-                        .n_zero_sectors = count_zero_sectors(p, n),
-                },
-                a->salt,
-                p);
+                entry_encode(e, a->salt, group + GROUP_HEADER_BYTES);
+        memset(group, 0xff, GROUP_HEADER_BYTES); /* not zero: the header has no sector of its own */
+        header = (struct group_header){
+                .first_index = e ? e->index : a->durable_index + 1,
+                .last_index = e ? e->index : a->durable_index,
+                .last_term = e ? e->term : a->durable_term,
+                .durable_index = a->durable_index,
+                .durable_term = a->durable_term,
+                .commit_index = a->commit_index,
+                .length_bytes = (uint32_t) (GROUP_HEADER_BYTES + n_entry),
+                .n_zero_sectors = count_zero_sectors(group, n_group),
+        };
+        group_header_encode(&header, a->salt, group);
+        group_padding_encode(&header, a->durable_term, a->salt, p, n - n_group);
 
         r = io_pwrite(a->file, p, n, a->pos);
         if (r >= 0)

@@ -17,6 +17,7 @@ struct segment;
 struct appender {
         struct io_file *file; /* shares */
         uint32_t salt;
+        uint32_t sector_bytes;
         uint64_t pos;
         uint64_t zeroed_pos;
         uint64_t durable_index; /* of what stands before it */

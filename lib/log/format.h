@@ -41,6 +41,9 @@
  *    56    8  term of the durable index                             "
  *    64    …  entries, each on an 8-byte boundary
  *
+ * On a device with 4096-byte sectors, up to seven empty group writes precede a group write, in the
+ * same write call, so that it ends on a sector boundary. Readers treat them like any other.
+ *
  * Entry
  *     0    4  salted checksum of bytes 4..39, the slice headers, and of each batch its first 21
  *             bytes (what the batch's own checksum leaves out); of other kinds: of the whole body

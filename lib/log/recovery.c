@@ -66,6 +66,8 @@ struct scan {
         struct recovered *out;
         struct segment *segment;
         const struct tracer *tracer;
+        const char *dir;
+        uint64_t entries_end_pos; /* the end of the last good group that has entries */
         uint64_t durable_index;   /* D */
         uint64_t last_good_index; /* the highest whose entry was read and is good */
         bool is_named;            /* a group header has said what was durable and committed */
@@ -77,7 +79,9 @@ struct scan {
                 bool is_known;
                 uint64_t durable_index; /* named by a header there */
                 uint64_t last_index;    /* of those headers; 0: there is none */
-                uint64_t nonzero_pos;   /* behind the last sector that is not zero */
+                /* The headers are not just the rest of one padded write that was never reported. */
+                bool shows_loss;
+                uint64_t nonzero_pos; /* behind the last sector that is not zero */
         } ahead;
         bool is_cut; /* bad is unfinished, and what is good behind it may be there without it */
         /* Bad bytes with nothing good behind them so far. */
@@ -200,6 +204,7 @@ static int look_ahead(struct scan *s, uint64_t pos) {
                                 MAX(s->ahead.durable_index,
                                     BUG(TRUST_LATER) ? g.first_index - 1 : g.durable_index);
                         s->ahead.last_index = last_index = g.last_index;
+                        s->ahead.shows_loss |= g.is_weak || g.first_index > s->bad.first_index;
                         pos += group_padded_bytes(g.length_bytes);
                 } else {
                         if (place == PLACE_FOOTER && footer.last_index >= last_index)
@@ -310,6 +315,8 @@ static int scan_group(struct scan *s, const struct group_header *g, uint64_t pos
                 s->out->report.weak_index = g->last_index;
         if (r > 0) {
                 segment_note_group(segment, g->first_index, pos);
+                if (g->last_index >= g->first_index)
+                        s->entries_end_pos = end;
                 s->is_named = true;
                 s->out->named_durable_index = g->durable_index;
                 s->out->named_commit_index = g->commit_index;
@@ -385,8 +392,17 @@ static int scan_file(struct scan *s) {
 /* Nothing is behind the end of the log, neither on the disk nor in the page cache: what a failed
  * sync left there would come to disk with the page that the next group is written to. */
 static int zero_tail(struct scan *s, uint64_t from_pos) {
+        const uint64_t sector_pos = from_pos - from_pos % io_sector_size(s->segment->file);
         uint64_t end_pos;
         int r;
+
+        /* Neither the zeroes nor the next group may be written to a sector that holds entries. */
+        if (s->entries_end_pos > sector_pos && s->out->report.n_damaged_regions == 0) {
+                assert(from_pos == s->segment->end_pos);
+                r = recovery_align_end(s->segment, s->dir, s->out->named_commit_index);
+                if (r <= 0)
+                        return r;
+        }
 
         r = window_find_cached_end(s->segment->file, from_pos, s->window.size, &end_pos);
         if (r < 0)
@@ -492,16 +508,6 @@ static int scan_judge_tail(struct scan *s) {
         }
 
         /* I2: cut. What the group's good entries added to the index goes too. */
-        r = zero_tail(s, s->bad.pos);
-        if (r < 0)
-                return r;
-
-        report->cut_index = next_index;
-        if (s->bad.has_header && s->bad.group.is_weak)
-                report->lost_index = s->bad.group.last_index;
-        if (s->is_cut)
-                report->lost_index = s->ahead.last_index;
-        trace_cut(s);
         index_builder_cut(s->out->builder, s->bad.pos);
         if (s->bad.has_header) {
                 segment->last_index = next_index - 1;
@@ -511,10 +517,21 @@ static int scan_judge_tail(struct scan *s) {
                 segment->end_pos = s->bad.pos;
                 s->last_good_index = s->bad.last_good_index;
         }
+        r = zero_tail(s, s->bad.pos);
+        if (r < 0)
+                return r;
+
+        report->cut_index = next_index;
+        if (s->bad.has_header && s->bad.group.is_weak)
+                report->lost_index = s->bad.group.last_index;
+        if (s->is_cut && s->ahead.shows_loss)
+                report->lost_index = s->ahead.last_index;
+        trace_cut(s);
         return 0;
 }
 
 static int scan_newest(struct recovered *out,
+                       const char *dir,
                        const struct tracer *tracer,
                        uint64_t durable_index,
                        bool follows_good,
@@ -524,6 +541,7 @@ static int scan_newest(struct recovered *out,
                 .out = out,
                 .segment = segment,
                 .tracer = tracer,
+                .dir = dir,
                 .durable_index = durable_index,
                 .last_good_index = MAX(follows_good ? segment->last_index : 0, checkpoint_index),
         };
@@ -691,13 +709,24 @@ static struct segment *newest(const struct recovered *out) {
         return out->n_segments > 0 ? out->segments[out->n_segments - 1] : NULL;
 }
 
+/* Ends a closed file after its footer, which was read from the disk itself. If the footer shares a
+ * sector with entries, it is not written again. */
+static int end_after_footer(const struct segment *s) {
+        const uint64_t size = s->end_pos + SEGMENT_FOOTER_BYTES;
+
+        if (s->end_pos % io_sector_size(s->file) != 0 && s->zeroed_pos == size)
+                return 0;
+
+        return segment_close(s->file, &s->footer, s->header.salt);
+}
+
 /* The newest file was closed: ends it behind its footer and makes the one that follows. */
 static int open_successor(struct recovered *out, struct io *io, const char *dir, uint64_t shard) {
         _cleanup_(segment_unrefp) struct segment *next = NULL;
         struct segment *s = newest(out);
         int r;
 
-        r = segment_close(s->file, &s->footer, s->header.salt);
+        r = end_after_footer(s);
         if (r < 0)
                 return r;
         s->zeroed_pos = s->end_pos + SEGMENT_FOOTER_BYTES;
@@ -880,6 +909,7 @@ static int run(struct io *io,
                 if (out->n_segments > 1)
                         s->last_time_ms = out->segments[out->n_segments - 2]->last_time_ms;
                 r = scan_newest(out,
+                                dir,
                                 tracer,
                                 MAX(checkpoint_index, indices[n - 1] - 1),
                                 /* follows_good= */ r > 0,

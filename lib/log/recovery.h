@@ -39,6 +39,9 @@
  * A tail that is damaged stays as it is, and nothing may be appended to it: what index and offsets
  * would come next is not known.
  *
+ * A log that was written for smaller sectors than the device has can end inside a sector that holds
+ * entries. Its newest file is replaced by a padded copy, unless the log is corrupt.
+ *
  * A file that was closed last (a crash between its footer and the next header) gets its successor
  * here.
  *
@@ -127,6 +130,18 @@ int recovery_find_term(
         struct io *io, const char *dir, uint64_t shard, uint64_t index, uint64_t *ret_term);
 
 /**
+ * recovery_align_end() - replace an open segment by a copy that ends on a sector boundary
+ * @s: not yet shared with any reader; refers to the copy afterwards
+ * @commit_index: the commit index to record in the padding
+ *
+ * The copy has the next generation and only zeroes after its end. It is synced and then renamed, so a
+ * crash leaves one of the two files intact.
+ *
+ * Return: 0; 1 nothing has changed, because there is no room or the file cannot be read whole; -EIO, ….
+ */
+int recovery_align_end(struct segment *s, const char *dir, uint64_t commit_index);
+
+/**
  * recovery_truncate() - drop all behind an index
  * @last_index: what stays; @term: its term
  *
@@ -137,6 +152,9 @@ int recovery_find_term(
  * the next generation, open again. Where there is no room for a copy, and no other link, it becomes
  * one of the next generation itself, and is cut like an open one: who still reads it finds zeroes
  * behind the cut, where nothing was committed.
+ *
+ * On a device with sectors above 512 bytes, an open file is also replaced by a copy if the cut is
+ * inside a group write or inside a sector. The copy is padded to end on a sector boundary.
  *
  * Return: 0; -EIO, -ENOSPC, …: the intent stands.
  */

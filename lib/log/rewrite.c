@@ -231,6 +231,7 @@ int shard_log_adopt(struct shard_log *l, struct recovered *found, size_t n_kept)
 
         trim_later(l);
         s = shard_log_newest(l);
+        l->sector_bytes = s ? io_sector_size(s->file) : LOG_SECTOR_BYTES;
         l->plan = (struct log_plan){};
         if (s)
                 l->plan = (struct log_plan){

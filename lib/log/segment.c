@@ -31,6 +31,8 @@
 #define LOOK_BYTES (64u << 10)
 
 static_assert(SEGMENT_HEADER_BYTES % LOG_SECTOR_BYTES == 0, "groups begin on a sector");
+static_assert(SEGMENT_HEADER_BYTES % IO_SECTOR_BYTES_MAX == 0,
+              "no group shares the header's sector");
 static_assert(SEGMENT_FOOTER_BYTES == LOG_SECTOR_BYTES, "a footer does not tear");
 static_assert(GROUP_HEADER_BYTES <= LOG_SECTOR_BYTES, "a group's header does not tear");
 static_assert(GROUP_HEADER_BYTES % 8 == 0, "entries begin on a boundary");
@@ -575,6 +577,26 @@ int group_header_decode(const uint8_t p[static GROUP_HEADER_BYTES],
 
         *ret = g;
         return 0;
+}
+
+void group_padding_encode(const struct group_header *next,
+                          uint64_t previous_term,
+                          uint32_t salt,
+                          uint8_t *p,
+                          size_t n) {
+        struct group_header empty = *next;
+
+        assert(n % LOG_SECTOR_BYTES == 0);
+
+        empty.last_index = next->first_index - 1;
+        empty.last_term = previous_term;
+        empty.commit_index = MIN(next->commit_index, empty.last_index);
+        empty.length_bytes = GROUP_HEADER_BYTES;
+        empty.n_zero_sectors = 0;
+
+        memset(p, 0, n);
+        for (size_t at = 0; at < n; at += LOG_SECTOR_BYTES)
+                group_header_encode(&empty, salt, p + at);
 }
 
 uint32_t count_zero_sectors(const uint8_t *p, size_t n) {

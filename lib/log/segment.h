@@ -179,6 +179,13 @@ static inline uint64_t group_padded_bytes(uint64_t length_bytes) {
         return ALIGN_TO(length_bytes, LOG_SECTOR_BYTES);
 }
 
+/* Where a group write of @length_bytes ends if it is appended at @pos: on a boundary of the device's
+ * sectors, so that the next write does not touch its last sector. The space between @pos and the
+ * group's header is filled by group_padding_encode(). */
+static inline uint64_t group_end_pos(uint64_t pos, uint64_t length_bytes, uint32_t sector_bytes) {
+        return ALIGN_TO(pos + group_padded_bytes(length_bytes), (uint64_t) sector_bytes);
+}
+
 struct segment *segment_ref(struct segment *s);
 struct segment *segment_unref(struct segment *s);
 DEFINE_CLEANUP(struct segment *, segment_unref)
@@ -199,6 +206,21 @@ void group_header_encode(const struct group_header *g,
 int group_header_decode(const uint8_t p[static GROUP_HEADER_BYTES],
                         uint32_t salt,
                         struct group_header *ret);
+
+/**
+ * group_padding_encode() - fill @n bytes at @p with empty group writes
+ * @next: the header of the group write that follows them
+ * @previous_term: the term of the entry before next->first_index
+ * @n: a multiple of LOG_SECTOR_BYTES; may be 0
+ *
+ * Empty group writes are valid in every version of the format, whereas zeroes would end the log. They
+ * precede the group, because readers take a header after a group as proof that it was written whole.
+ */
+void group_padding_encode(const struct group_header *next,
+                          uint64_t previous_term,
+                          uint32_t salt,
+                          uint8_t *p,
+                          size_t n);
 
 /* Whole sectors of @n bytes at @p (a multiple of LOG_SECTOR_BYTES) that are all zero. */
 uint32_t count_zero_sectors(const uint8_t *p, size_t n);

@@ -49,6 +49,7 @@ struct group {
         uint64_t n_entries;
         bool must_sync;               /* who the members are is not lost with messages */
         uint64_t pos;                 /* where it goes */
+        uint32_t sector_bytes;        /* padding at pos makes it end on a multiple of this */
         bool rolls;                   /* it is the first of a new segment … */
         struct segment_header header; /* … which begins with this */
 };
@@ -170,7 +171,8 @@ struct shard_log {
         const struct shard_log_events *events;
         void *userdata;
         bool off_loop;
-        bool leaves_zeroes; /* behind footers (trim.c) */
+        bool leaves_zeroes;    /* behind footers (trim.c) */
+        uint32_t sector_bytes; /* io_sector_size() of the newest segment */
 
         /* Ascending; the newest is open, all before it are closed. A damaged file
          * may be missing in between: then indices are. Never empty. */
@@ -250,7 +252,7 @@ struct shard_log {
 };
 
 static inline uint64_t group_end(const struct group *g) {
-        return g->pos + group_padded_bytes(g->size);
+        return group_end_pos(g->pos, g->size, g->sector_bytes);
 }
 
 /* The newest segment; NULL: no file is good. */

@@ -7,6 +7,8 @@
  *  I2  Bad bytes that may belong to what stays stay.
  *  I3  Cut short anywhere and begun again, it ends at the same: the cut is found by the entries
  *      that stay.
+ *  I4  On a device with sectors above 512 bytes, a sector that holds entries that stay is rewritten
+ *      only if the file cannot be copied.
  */
 #include "log/recovery.h"
 
@@ -27,6 +29,7 @@ struct cut {
         uint64_t group_pos; /* the group write of which group_bytes stay; 0: none is cut in two */
         size_t group_bytes;
         struct group_header group;
+        bool copy_is_optional; /* the file can also be cut in place */
 };
 
 static void cut_done(struct cut *c) {
@@ -81,8 +84,8 @@ static int cut_group(struct cut *c, const struct group_header *g, uint64_t pos, 
 
         c->is_found = true;
         c->end_pos = pos + group_padded_bytes(at);
+        c->group = *g;
         if (index < g->last_index || !bytes_are_zero(p + n, n_padded - n)) {
-                c->group = *g;
                 c->group_pos = pos;
                 c->group_bytes = at;
         }
@@ -202,10 +205,33 @@ static int rewrite_group(struct cut *c, struct io_file *file, uint64_t last_inde
         return io_pwrite(file, bytes, n, c->group_pos);
 }
 
-/* A copy of what stays takes the file's place, open again. Return: 0; 1 there is no room for it, and nothing
- * has changed. */
+/* Fills the copy with empty group writes from the cut up to @end_pos. They can name all entries as
+ * durable, because the copy is synced before it gets its name. */
+static int
+pad_copy(const struct cut *c, struct io_file *file, uint64_t last_index, uint64_t end_pos) {
+        const size_t n = (size_t) (end_pos - c->end_pos);
+        const struct group_header next = {
+                .first_index = last_index + 1,
+                .durable_index = last_index,
+                .durable_term = c->term,
+                .commit_index = c->group.commit_index,
+        };
+        uint8_t padding[IO_SECTOR_BYTES_MAX];
+
+        if (n == 0)
+                return 0;
+
+        group_padding_encode(&next, c->term, c->segment->header.salt, padding, n);
+        return io_pwrite(file, padding, n, c->end_pos);
+}
+
+/* A copy of what stays takes the file's place, open again, and c->segment refers to it. Return: 0; 1 there is
+ * no room for it, or it is optional and the file cannot be read whole: nothing has changed. */
 static int replace_file(struct cut *c, struct io *io, const char *dir, uint64_t last_index) {
-        const uint64_t zeroed_pos = c->end_pos + ZERO_STEP_BYTES_MIN;
+        const uint64_t end_pos =
+                c->is_found ? ALIGN_TO(c->end_pos, (uint64_t) io_sector_size(c->segment->file))
+                            : c->end_pos;
+        const uint64_t zeroed_pos = end_pos + ZERO_STEP_BYTES_MIN;
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
         _cleanup_(mem_freep) char *path = NULL;
         struct segment_header header = c->segment->header;
@@ -237,11 +263,51 @@ static int replace_file(struct cut *c, struct io *io, const char *dir, uint64_t 
         }
 
         r = rewrite_group(c, file, last_index);
+        if (r >= 0)
+                r = pad_copy(c, file, last_index, end_pos);
+        if (r < 0)
+                return r;
+        if (c->copy_is_optional && c->window.has_unreadable) {
+                /* The copy would make a read error permanent. */
+                r = io_unlink(io, path);
+                return r < 0 ? r : 1;
+        }
+
+        header.generation++;
+        r = segment_begin(io, file, &header, dir, path, c->segment->path);
         if (r < 0)
                 return r;
 
-        header.generation++;
-        return segment_begin(io, file, &header, dir, path, c->segment->path);
+        io_file_unref(c->segment->file);
+        c->segment->file = TAKE_PTR(file);
+        c->segment->header = header;
+        c->segment->end_pos = end_pos;
+        c->segment->zeroed_pos = zeroed_pos;
+        return 0;
+}
+
+int recovery_align_end(struct segment *s, const char *dir, uint64_t commit_index) {
+        _cleanup_(cut_done) struct cut cut = {
+                .segment = segment_ref(s),
+                .is_found = true,
+                .term = s->last_term,
+                .end_pos = s->end_pos,
+                .group.commit_index = commit_index,
+                .copy_is_optional = true,
+        };
+        struct io *io = s->file->io;
+        int r;
+
+        r = window_open(&cut.window, io, s->path);
+        return r < 0 ? r : replace_file(&cut, io, dir, s->last_index);
+}
+
+/* Whether cutting in place would violate I4, now or with the next append. */
+static bool cut_shares_sector(const struct cut *c) {
+        const uint32_t sector_bytes = io_sector_size(c->segment->file);
+
+        return sector_bytes > LOG_SECTOR_BYTES && c->is_found &&
+               (c->group_pos > 0 || c->end_pos % sector_bytes != 0);
 }
 
 /* Makes a closed file one that may be cut where it is: of the next generation, so that no index of what it was
@@ -291,12 +357,15 @@ int recovery_truncate(
         r = io_stat(io, cut.segment->path, &st);
         if (r < 0)
                 return r;
-        if (cut.segment->is_closed || st.n_links > 1) {
+        cut.copy_is_optional = !cut.segment->is_closed && st.n_links <= 1;
+        if (!cut.copy_is_optional || cut_shares_sector(&cut)) {
                 r = replace_file(&cut, io, dir, last_index);
                 if (r <= 0)
                         return r;
-                if (st.n_links > 1)
-                        return -ENOSPC; /* it is somebody else's too */
+        }
+        if (st.n_links > 1)
+                return -ENOSPC; /* it is somebody else's too */
+        if (cut.segment->is_closed) {
                 r = reopen_file(&cut);
                 if (r < 0)
                         return r;

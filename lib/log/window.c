@@ -52,9 +52,10 @@ static int window_fill(struct window *w, struct io_file *file) {
         /* I2: page by page, so that no more is lost than cannot be read. */
         for (size_t i = 0; i < w->n; i += PAGE_BYTES) {
                 n = io_pread(file, w->data + i, PAGE_BYTES, w->pos + i, /* flags= */ 0);
-                if (n == -EIO)
+                if (n == -EIO) {
                         memset(w->data + i, 0xff, PAGE_BYTES);
-                else if (n < 0)
+                        w->has_unreadable = true;
+                } else if (n < 0)
                         return (int) n;
         }
 

@@ -25,6 +25,7 @@ struct window {
         uint64_t pos;
         size_t n;
         uint64_t n_bytes_read;
+        bool has_unreadable; /* a page was given as 0xff bytes */
 };
 
 /* @w: zero-initialised. All is read past the cache until window_find_synced(). */

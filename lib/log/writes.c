@@ -14,6 +14,8 @@
  *      zeroed and synced.
  *  J5  A truncation runs alone: no other job of the log is under way meanwhile.
  *  J6  What is written and not synced is in the newest file alone: a roll syncs.
+ *  J7  Every write ends on a boundary of the device's sectors, so no later write touches a sector
+ *      that holds its entries.
  */
 #include "log/shard-log.h"
 
@@ -28,7 +30,7 @@
 #define ACCEPTED_TIMES 4u
 /* While space is short messages leave so much of what is zeroed to what a node needs to go on: the
  * entry that begins a term, checkpoint marks, topics. */
-#define SPARE_ROOM_BYTES (UINT64_C(64) << 10)
+#define SPARE_ROOM_SECTORS UINT64_C(128)
 
 /* ---- Groups ---- */
 
@@ -50,11 +52,12 @@ static int group_reserve(struct group *g, size_t n) {
 
         n_allocated = ALIGN_TO(MAX(n, MAX(g->n_allocated * 2, (size_t) GROUP_ALLOCATE_BYTES_MIN)),
                                PAGE_BYTES);
-        memory = mem_alloc(n_allocated + PAGE_BYTES);
+        memory = mem_alloc(IO_SECTOR_BYTES_MAX + n_allocated + PAGE_BYTES);
         if (!memory)
                 return -ENOMEM;
 
-        data = (uint8_t *) ALIGN_TO((uintptr_t) memory, PAGE_BYTES);
+        /* start_group() puts the padding before data. */
+        data = (uint8_t *) ALIGN_TO((uintptr_t) memory + IO_SECTOR_BYTES_MAX, PAGE_BYTES);
         if (g->size > 0)
                 memcpy(data, g->data, g->size);
         mem_free(g->memory);
@@ -66,7 +69,8 @@ static int group_reserve(struct group *g, size_t n) {
 
 /* Room for a group of so many bytes, and for a footer behind it. */
 static bool fits_segment(const struct shard_log *l, uint64_t pos, size_t n) {
-        return pos + group_padded_bytes(n) + SEGMENT_FOOTER_BYTES <= l->config.segment_bytes;
+        return group_end_pos(pos, n, l->sector_bytes) + SEGMENT_FOOTER_BYTES <=
+               l->config.segment_bytes;
 }
 
 /* Whether @n more bytes belong into @g. Of what others have already more is written at a time: a replica
@@ -134,6 +138,7 @@ static int begin_group(struct shard_log *l, size_t n, bool rolls, struct group *
                 l->n_rolls++;
         }
         g->pos = l->plan.pos;
+        g->sector_bytes = l->sector_bytes;
         l->plan.is_used = true;
         l->plan.pos = group_end(g);
 
@@ -161,17 +166,18 @@ has_zeroed_room(const struct shard_log *l, enum entry_kind kind, size_t n, bool 
         unsigned n_rolls = l->n_rolls;
 
         if (g && group_takes(l, g, n, is_accepted))
-                end = g->pos + group_padded_bytes(g->size + n);
+                end = group_end_pos(g->pos, g->size + n, l->sector_bytes);
         else if (plan_rolls(l, n)) {
-                end = SEGMENT_HEADER_BYTES + group_padded_bytes(GROUP_HEADER_BYTES + n);
+                end = group_end_pos(SEGMENT_HEADER_BYTES, GROUP_HEADER_BYTES + n, l->sector_bytes);
                 n_rolls++;
         } else
-                end = l->plan.pos + group_padded_bytes(GROUP_HEADER_BYTES + n);
+                end = group_end_pos(l->plan.pos, GROUP_HEADER_BYTES + n, l->sector_bytes);
 
         zeroed_pos = n_rolls == 0                   ? shard_log_newest(l)->zeroed_pos
                      : n_rolls == 1 && l->next_file ? l->next_zeroed_pos
                                                     : 0;
-        return end + SEGMENT_FOOTER_BYTES + (kind == ENTRY_PRODUCE ? SPARE_ROOM_BYTES : 0) <=
+        return end + SEGMENT_FOOTER_BYTES +
+                       (kind == ENTRY_PRODUCE ? SPARE_ROOM_SECTORS * l->sector_bytes : 0) <=
                zeroed_pos;
 }
 
@@ -349,6 +355,7 @@ static void finish_roll(struct shard_log *l) {
 /* Adds what was written to the open segment's index. */
 static int index_group(struct shard_log *l, const struct group *g) {
         const uint32_t salt = shard_log_newest(l)->header.salt;
+        const uint64_t header_pos = group_end(g) - group_padded_bytes(g->size);
         size_t at = GROUP_HEADER_BYTES;
 
         while (at < g->size) {
@@ -361,7 +368,7 @@ static int index_group(struct shard_log *l, const struct group *g) {
                 if (r < 0)
                         return r; /* no memory; or it changed under us */
 
-                r = index_builder_add(l->builder, &e, g->pos + at);
+                r = index_builder_add(l->builder, &e, header_pos + at);
                 if (r < 0)
                         return r;
                 at += n;
@@ -548,7 +555,7 @@ static void on_group_done(struct io_job *job, int r) {
 
         l->stats.n_groups++;
         l->stats.n_group_entries += g->n_entries;
-        l->stats.bytes_since_open += group_padded_bytes(g->size);
+        l->stats.bytes_since_open += w->n_bytes;
         if (w->syncs)
                 note_sync(l, usec_sub(now, w->begun_usec));
 
@@ -579,6 +586,8 @@ static void start_group(struct shard_log *l, struct group *g) {
         struct group_write *w = &l->write;
         struct segment *s = shard_log_newest(l);
         const size_t n_padded = (size_t) group_padded_bytes(g->size);
+        const size_t n_bytes = (size_t) (group_end(g) - g->pos);
+        uint8_t *const begin = g->data - (n_bytes - n_padded);
         struct group_header header = {
                 .first_index = g->first_index,
                 .last_index = g->last_index,
@@ -611,19 +620,21 @@ static void start_group(struct shard_log *l, struct group *g) {
         memset(g->data, 0xff, GROUP_HEADER_BYTES); /* the header's sector is never zero */
         header.n_zero_sectors = count_zero_sectors(g->data, n_padded);
         group_header_encode(&header, s->header.salt, g->data);
+        group_padding_encode(
+                &header, s->last_term, s->header.salt, begin, n_bytes - n_padded); /* J7 */
 
         list_remove(&g->link);
         l->writing = g;
         w->file = s->file;
-        w->data = g->data;
-        w->n_bytes = n_padded;
+        w->data = begin;
+        w->n_bytes = n_bytes;
         w->pos = g->pos;
         w->begun_usec = io_now(l->io);
         w->named_durable_index = header.durable_index;
         w->named_commit_index = header.commit_index;
-        w->job.n_bytes = w->next    ? MAX(n_padded, (size_t) LARGE_JOB_BYTES)
-                         : w->syncs ? n_padded + (size_t) l->unsynced_bytes
-                                    : n_padded;
+        w->job.n_bytes = w->next    ? MAX(n_bytes, (size_t) LARGE_JOB_BYTES)
+                         : w->syncs ? n_bytes + (size_t) l->unsynced_bytes
+                                    : n_bytes;
         w->job.off_loop = l->off_loop;
         io_submit(l->io, IO_LANE_LOG, &w->job);
 }
@@ -636,7 +647,7 @@ static void start_roll(struct shard_log *l) {
 
         if (l->roll_index == 0 || l->n_rolls > 0 || l->truncate_is_pending ||
             io_job_is_pending(&l->zero.job) ||
-            l->next_zeroed_pos < SEGMENT_HEADER_BYTES + LOG_SECTOR_BYTES + SEGMENT_FOOTER_BYTES)
+            l->next_zeroed_pos < SEGMENT_HEADER_BYTES + l->sector_bytes + SEGMENT_FOOTER_BYTES)
                 return;
 
         r = begin_group(l, 0, /* rolls= */ true, &g);

@@ -139,7 +139,7 @@ received_more() { # NODE
 }
 
 @test "a disk that rots on one node is mended by the others, whatever was hit" {
-        start
+        start --set log.sector_size=512 # the positions below assume no padding
         seq 100000 | drmq-send numbers
         cluster_wait_healthy
         local n=1 at file

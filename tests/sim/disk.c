@@ -12,6 +12,7 @@
  *                 left it, apart from the data (space that a size gained without data is zero). Of
  *                 each folder: what was done up to some point in order, nothing behind it; a
  *                 rename, between two folders too, is done or not done.
+ *                 After sim_disk_set_large_sectors() the same holds for sectors of 4096 bytes.
  *   crash_at      Before, after, or (writes) in the middle of one changing operation; then one
  *                 of the two above.
  *   EIO of a sync Of what was unsynced any sectors reach the disk. The rest is clean from then
@@ -158,6 +159,8 @@ struct sim_disk {
         uint64_t n_ops, n_syncs, n_syncs_failed, n_allocated_bytes;
 
         uint64_t capacity_bytes;
+        uint32_t sector_bytes;
+        bool destroys_sectors;
         struct sim_disk_faults faults;
         struct list rules;
 
@@ -399,14 +402,15 @@ static void inode_sync(struct inode *i) {
  * Decides what of the unsynced changes is on disk, and forgets them. A sector that has left out a
  * change takes none after it: its bits in @stopped.
  */
-static void inode_settle(struct inode *i, struct random *random) {
+static void inode_settle(struct inode *i, struct random *random, bool destroys) {
+        const uint64_t sector = i->disk->sector_bytes;
         struct image *durable = &i->durable;
         uint64_t end = MAX(durable->size, i->cached.size), n_sectors;
         bool *stopped, size_stopped = false;
 
         LIST_FOREACH(&i->changes, c, struct change, link)
                 end = MAX(end, MAX(c->pos + c->n, c->size_after));
-        n_sectors = end / IO_SECTOR_BYTES + 1;
+        n_sectors = end / sector + 1;
         stopped = must(calloc(n_sectors, sizeof(*stopped)));
 
         LIST_FOREACH(&i->changes, c, struct change, link) {
@@ -419,8 +423,8 @@ static void inode_settle(struct inode *i, struct random *random) {
                         _MODE_MAX
                 } mode = random_below(random, _MODE_MAX);
                 unsigned keep_of_8 = (unsigned) random_between(random, 1, 7);
-                uint64_t first = c->pos / IO_SECTOR_BYTES,
-                         last = (c->pos + c->n - 1) / IO_SECTOR_BYTES, cut, n_kept = 0;
+                uint64_t first = c->pos / sector, last = (c->pos + c->n - 1) / sector, cut,
+                         n_kept = 0;
 
                 if (c->size_after != c->size_before || c->is_truncate) {
                         size_stopped = size_stopped || random_chance(random, 1, 2);
@@ -434,13 +438,15 @@ static void inode_settle(struct inode *i, struct random *random) {
 
                 cut = random_between(random, first, last);
                 for (uint64_t s = first; s <= last; s++) {
-                        uint64_t from = MAX(c->pos, s * IO_SECTOR_BYTES);
-                        uint64_t to = MIN(c->pos + c->n, (s + 1) * IO_SECTOR_BYTES);
+                        uint64_t from = MAX(c->pos, s * sector);
+                        uint64_t to = MIN(c->pos + c->n, (s + 1) * sector);
                         bool keep = mode == WHOLE || (mode == FRONT && s < cut) ||
                                     (mode == BACK && s >= cut);
 
                         if (mode == SECTORS)
                                 keep = random_chance(random, keep_of_8, 8);
+                        if (!keep && !stopped[s] && destroys && random_chance(random, 1, 2))
+                                image_put(durable, NULL, sector, s * sector);
                         if (!keep)
                                 stopped[s] = true;
                         n_kept += !stopped[s];
@@ -947,7 +953,7 @@ static int disk_fdatasync(struct io_file *file) {
                 /* Sizes are settled too: what the cache says may then be more than there is. */
                 sim_count(d->trace, SIM_COUNT_SYNCS_FAILED);
                 d->n_syncs_failed++;
-                inode_settle(f->inode, &d->random);
+                inode_settle(f->inode, &d->random, /* destroys= */ false);
                 f->n_told = ++f->inode->n_syncs_failed;
                 return r;
         }
@@ -1245,12 +1251,17 @@ static int disk_space(struct io *io, const char *path, uint64_t *ret_free, uint6
         return 0;
 }
 
+static uint32_t disk_sector_size(struct io_file *file) {
+        return file_of(file)->sio->disk->sector_bytes;
+}
+
 #define FILE_OPS                                                                                   \
         .open = disk_open, .close = disk_close, .pread = disk_pread, .pwrite = disk_pwrite,        \
         .fdatasync = disk_fdatasync, .truncate = disk_truncate, .allocate = disk_allocate,         \
         .size = disk_size, .lock = disk_lock, .stat = disk_stat, .rename = disk_rename,            \
         .link = disk_link, .unlink = disk_unlink, .mkdir = disk_mkdir, .rmdir = disk_rmdir,        \
-        .list = disk_list, .sync_dir = disk_sync_dir, .space = disk_space
+        .list = disk_list, .sync_dir = disk_sync_dir, .space = disk_space,                         \
+        .sector_size = disk_sector_size
 
 const struct io_ops sim_disk_file_ops = { FILE_OPS };
 
@@ -1319,6 +1330,7 @@ static struct sim_disk *disk_new_bare(uint64_t seed) {
         d->sio = (struct sim_io){ .io.ops = &alone_ops, .disk = d };
         d->name = must_strdup("disk");
         d->wall_ms = WALL_MS_FIRST;
+        d->sector_bytes = IO_SECTOR_BYTES;
         random_init(&d->random, seed);
         list_init(&d->inodes);
         list_init(&d->acts);
@@ -1347,6 +1359,8 @@ int sim_disk_clone(const struct sim_disk *from, uint64_t seed, struct sim_disk *
 
         d->next_inode = from->next_inode;
         d->capacity_bytes = from->capacity_bytes;
+        d->sector_bytes = from->sector_bytes;
+        d->destroys_sectors = from->destroys_sectors;
         d->used_bytes = from->used_bytes;
         d->now_usec = from->now_usec;
         d->wall_ms = from->wall_ms;
@@ -1483,7 +1497,7 @@ void sim_disk_power_cut(struct sim_disk *d) {
                 i->n_refs++; /* none goes while we walk */
 
         LIST_FOREACH(&d->inodes, i, struct inode, link) {
-                inode_settle(i, &d->random);
+                inode_settle(i, &d->random, d->destroys_sectors);
                 d->used_bytes += round_to_pages(i->durable.size);
                 d->used_bytes -= round_to_pages(i->cached.size);
                 image_copy(&i->cached, &i->durable);
@@ -1578,6 +1592,11 @@ unsigned sim_disk_fail_clear(struct sim_disk *d) {
 
 void sim_disk_set_faults(struct sim_disk *d, const struct sim_disk_faults *f) {
         d->faults = *f;
+}
+
+void sim_disk_set_large_sectors(struct sim_disk *d, bool destroys) {
+        d->sector_bytes = IO_SECTOR_BYTES_MAX;
+        d->destroys_sectors = destroys;
 }
 
 void sim_disk_set_capacity(struct sim_disk *d, uint64_t capacity_bytes) {

@@ -133,6 +133,11 @@ struct sim_disk_faults {
 };
 void sim_disk_set_faults(struct sim_disk *d, const struct sim_disk_faults *f);
 
+/* Gives the disk physical sectors of IO_SECTOR_BYTES_MAX: a power cut keeps or drops each of them as a
+ * whole. If @destroys, a sector that was being written can also lose all of its previous contents,
+ * and then reads as zeroes. */
+void sim_disk_set_large_sectors(struct sim_disk *d, bool destroys);
+
 /* Bytes that files may take, by whole pages of their sizes; 0: without limit (what is reported then
  * is 1 TiB). */
 void sim_disk_set_capacity(struct sim_disk *d, uint64_t capacity_bytes);

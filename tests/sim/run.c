@@ -81,7 +81,7 @@ static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
 
 /* ---- What kind of run it is ---- */
 
-static void set_up_servers(struct run *run) {
+static void set_up_servers(struct run *run, uint64_t seed) {
         struct random *r = &run->random;
         struct broker_config c;
 
@@ -113,6 +113,9 @@ static void set_up_servers(struct run *run) {
 
                 sim_server_init(s, i + 1, run->world, run->verdict, random_u64(r));
                 sim_server_set_peers(s, run->n_servers);
+                /* With every third seed, every other node has 4096-byte sectors. */
+                if (seed % 3 == 0 && i % 2 == 0)
+                        sim_disk_set_large_sectors(s->disk, /* destroys= */ true);
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
@@ -375,7 +378,7 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         run->n_servers = (unsigned) PICK(&run->random, 1, 1, 1, 3, 3, 3, 3, 5, 5, 7);
         if (o->n_servers > 0)
                 run->n_servers = o->n_servers;
-        set_up_servers(run);
+        set_up_servers(run, o->seed);
 
         run->clients = (struct sim_clients){
                 .world = run->world,
