@@ -112,6 +112,8 @@ prepare_root() {
                 "${root:?}"/usr/local/{bin/drmq*,lib/libdrmq*,lib/systemd/system/drmq*}
         # Container images keep packages from starting services and from installing documentation.
         rm -f "$root/usr/sbin/policy-rc.d" "$root"/etc/dpkg/dpkg.cfg.d/{docker*,excludes}
+        # Otherwise each run of dpkg spends seconds on indexing the machine's man pages.
+        rm -f "$root/var/lib/man-db/auto-update"
 
         printf '[Unit]\nRequires=basic.target\nAfter=basic.target\n' >"$root/etc/systemd/system/drmq-test.target"
         for unit in systemd-{firstboot,random-seed,timesyncd,udevd}.service systemd-udevd-{control,kernel}.socket; do

@@ -129,7 +129,7 @@ start_load() {
         echo "$2" >"$file.brokers"
         drmqctl -b "$2" topics create "$1"
         systemd-run -q -u "drmq-sender@$1" -p StandardOutput="file:$file.acknowledged" -p StandardError="file:$file.send-errors" \
-                bash -c "exec drmq-send -b $2 $1 --offsets --rate ${3:-5000} < <(seq 1000000000 2>/dev/null)"
+                bash -c "exec drmq-send -b $2 $1 --offsets < <(perl /src/tests/systemd/count.pl ${3:-5000})"
         systemd-run -q -u "drmq-receiver@$1" -p StandardOutput="file:$file.received" -p StandardError="file:$file.recv-errors" \
                 drmq-recv -b "$2" "$1"
         wait_until has_lines "$file.received" 1
