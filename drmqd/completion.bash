@@ -5,14 +5,14 @@
 _drmqd() {
         local cur prev args
 
-        _drmq_begin "--config --node --node-id --data-dir --port --listen --advertise --peers --join --set"
+        _drmq_begin "--config --node --node-id --data-dir --port --listen --advertise --peers --join --set --reload"
 
         case $prev in
         --config)
                 _drmq_files
                 return
                 ;;
-        --node | --node-id | --port | --listen | --advertise | --peers | --join)
+        --node | --node-id | --port | --listen | --advertise | --peers | --join | --reload)
                 return
                 ;;
         --data-dir)
@@ -27,7 +27,7 @@ _drmqd() {
 
         if [[ $cur == -* ]]; then
                 _drmq_offer --config= --node= --node-id= --data-dir= --port= --listen= --advertise= --peers= \
-                        --join= --set= --check-config --debug -h --help --version
+                        --join= --set= --check-config --reload= --debug -h --help --version
                 return
         fi
 

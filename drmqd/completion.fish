@@ -15,6 +15,7 @@ complete -c drmqd -l peers -x -d 'bootstrap a cluster with these nodes; N is the
 complete -c drmqd -l join -x -d 'join an existing cluster through one of these nodes'
 complete -c drmqd -l set -x -a '(__drmq_ask drmqctl config show)=' -d 'set a configuration key; may be repeated'
 complete -c drmqd -l check-config -d 'list the configuration files, report problems and exit'
+complete -c drmqd -l reload -x -a '(__fish_complete_pids)' -d 'make a running node reload, and wait for the result'
 complete -c drmqd -l debug -d 'log debug messages too'
 complete -c drmqd -s h -l help -d 'show this help'
 complete -c drmqd -l version -d 'show the version'

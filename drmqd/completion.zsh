@@ -15,6 +15,7 @@ _arguments -s -S \
         '*--join=[join an existing cluster through one of these nodes]:addresses: ' \
         '*--set=[set a configuration key; may be repeated]:key:{_drmq_keys -S =}' \
         '--check-config[list the configuration files, report problems and exit]' \
+        '--reload=[make a running node reload, and wait for the result]:pid:_pids' \
         '--debug[log debug messages too]' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]'

@@ -12,8 +12,10 @@
 #include "base/logging.h"
 #include "cli/options.h"
 #include "drmqd/config-names.h"
+#include "drmqd/reload.h"
 #include "drmqd/shell.h"
 #include "loop/journal.h"
+#include "loop/notify.h"
 
 enum {
         OPTION_NODE = OPTION_LONG(0),
@@ -29,6 +31,7 @@ enum {
         OPTION_CHECK_CONFIG = OPTION_LONG(10),
         OPTION_PEERS = OPTION_LONG(11),
         OPTION_JOIN = OPTION_LONG(12),
+        OPTION_RELOAD = OPTION_LONG(13),
 };
 
 static const struct option_spec option_specs[] = {
@@ -79,6 +82,11 @@ static const struct option_spec option_specs[] = {
           NULL,
           "list the configuration files, report problems and exit",
           false },
+        { OPTION_RELOAD,
+          "reload",
+          "PID",
+          "make a running node reload, and wait for the result",
+          false },
         { OPTION_DEBUG, "debug", NULL, "log debug messages too", false },
 #ifdef DRMQ_PLANTED_BUGS
         { OPTION_PLANT, "plant", "BUG", "enable a planted bug (test builds only)", false },
@@ -100,6 +108,7 @@ static struct config_argument *arg_arguments;
 static size_t arg_n_arguments, arg_n_allocated;
 static const char *arg_file;
 static bool arg_check;
+static uint64_t arg_reload_pid;
 
 /* The options that are keys. */
 static const struct key_option {
@@ -209,6 +218,8 @@ static int parse_option(const struct options *o, int id, const char *value) {
         case OPTION_CHECK_CONFIG:
                 arg_check = true;
                 return 0;
+        case OPTION_RELOAD:
+                return options_uint(o, value, 1, INT32_MAX, &arg_reload_pid);
         case OPTION_PLANT:
                 return bug_plant(value) < 0 ? options_error(o, "No such bug: \"%s\"", value) : 0;
         default:
@@ -240,6 +251,8 @@ static int parse_argv(int argc, char **argv) {
                 return options_error(&o,
                                      "--peers and --join cannot be combined: use --peers to "
                                      "bootstrap a new cluster, or --join to join an existing one");
+        if (arg_reload_pid > 0 && (arg_n_arguments > 0 || arg_file || arg_check))
+                return options_error(&o, "--reload cannot be combined with other options");
         if (o.n_args > 0)
                 return options_error(&o, "No arguments are expected: \"%s\"", o.args[0]);
 
@@ -265,6 +278,9 @@ static int run(int argc, char **argv) {
                        : r == -EINVAL  ? EX_USAGE
                        : r == -EIO     ? EX_IOERR
                                        : EX_OSERR;
+
+        if (arg_reload_pid > 0)
+                return reload_request((pid_t) arg_reload_pid);
 
         sources = (struct config_sources){
                 .file = arg_file,
@@ -311,6 +327,9 @@ int main(int argc, char **argv) {
         (void) mallopt(M_TRIM_THRESHOLD, 16 << 20);
 
         r = run(argc, argv);
+        /* "systemctl status" keeps this line after the messages have scrolled out of view. */
+        if (r != EX_OK && !arg_check && arg_reload_pid == 0 && journal_last_error())
+                (void) notify_status("Failed: %s", journal_last_error());
         arguments_done();
         return r;
 }

@@ -16,6 +16,7 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "drmqd/config-cluster.h"
+#include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
 #include "drmqd/status-line.h"
@@ -366,9 +367,10 @@ static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si,
         int r;
 
         (void) source;
-        (void) si;
-        if (s->is_stopping)
+        if (s->is_stopping) {
+                reload_respond(si, -ESHUTDOWN);
                 return 0;
+        }
 
         if (s->is_ready)
                 notify_reloading();
@@ -389,6 +391,7 @@ static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si,
                           r == -EINVAL ? "the new configuration is invalid" : strerrordesc_np(-r));
         if (s->is_ready)
                 notify_ready();
+        reload_respond(si, MIN(r, 0));
         return 0;
 }
 
@@ -440,6 +443,22 @@ static const char *open_error_hint(int r, bool is_explained, bool has_peers) {
         }
 }
 
+/* The unit's sandbox makes most of the file system read-only, and hides the home directories.
+ * Returns advice if that may have caused the error, or else an empty string. */
+static const char *sandbox_hint(int r, const char *dir) {
+        static const char *const homes[] = { "/home/", "/root/", "/run/user/" };
+
+        if (!notify_is_on() || (r != -EROFS && r != -EACCES && r != -ENOENT))
+                return "";
+        for (size_t i = 0; i < ELEMENTSOF(homes); i++)
+                if (strncmp(dir, homes[i], strlen(homes[i])) == 0)
+                        return "; the unit's sandbox hides home directories: choose another "
+                               "location, or set ProtectHome=read-only and ReadWritePaths= with "
+                               "\"systemctl edit\"";
+        return "; the directory must exist and belong to the unit's user, and outside "
+               "/var/lib/drmq/NAME it must be added to ReadWritePaths= with \"systemctl edit\"";
+}
+
 static int shell_open(struct shell *s, usec_t started_usec) {
         _cleanup_(mem_freep) char *what = NULL;
         struct config *c = s->config;
@@ -477,11 +496,12 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_START_FAILED,
                           FIELDS(FIELD_FILE(c->data_dir), FIELD_ERROR(r)),
-                          "Cannot open data directory %s: %s%s%s",
+                          "Cannot open data directory %s: %s%s%s%s",
                           c->data_dir,
                           what ? what : "",
                           what && hint ? ": " : "",
-                          hint ? hint : "");
+                          hint ? hint : "",
+                          sandbox_hint(r, c->data_dir));
                 return open_error_status(r);
         }
 
@@ -571,6 +591,11 @@ static int shell_start(struct shell *s) {
                 return start_failed(r, "Cannot set a timer");
 
         r = sockets_open(s->loop, s->config, s->passed, s->n_passed, on_accept, s, &s->sockets);
+        if (r == -ECANCELED) {
+                notify_stopping();
+                log_info("Stopped while waiting for an address");
+                return EX_OK;
+        }
         if (r != EX_OK)
                 return r;
         r = check_reach(s, is_to_be_member(s->config));

@@ -2,6 +2,7 @@
 /* Which socket serves which address, and who holds it besides us. */
 #include "drmqd/sockets.h"
 
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sysexits.h>
@@ -16,6 +17,13 @@
 #define SOCKET_DIR "/run/drmq"
 /* What sockets are stored by: this, and their address as it is configured. */
 #define STORED_PREFIX "drmqd-tcp-"
+/* All Unix sockets are stored under this name. The stored copy only lets clients queue while no daemon
+ * runs. The next start closes it, because the socket unit or the daemon binds the path again. */
+#define STORED_UNIX "drmqd-unix"
+/* How long one start waits for an address. With more than 6 s, the restarts that follow never reach the
+ * unit's limit of ten starts a minute. */
+#define ADDRESS_WAIT_USEC (10 * USEC_PER_SEC)
+#define ADDRESS_RETRY_NSEC (200L * 1000 * 1000)
 /* How long the manager may take to let go of sockets. */
 #define MANAGER_USEC (5 * USEC_PER_SEC)
 
@@ -38,7 +46,7 @@ struct opening {
 };
 
 static bool name_is_stored(const char *name) {
-        return strncmp(name, STORED_PREFIX, strlen(STORED_PREFIX)) == 0;
+        return strncmp(name, STORED_PREFIX, strlen(STORED_PREFIX)) == 0 || streq(name, STORED_UNIX);
 }
 
 /* By what a socket at that address is stored, new string; NULL: no memory. */
@@ -56,6 +64,8 @@ static void add(struct sockets *s, struct listener *l, const char *how) {
 
         log_info("Listening on %s%s", listener_name(l), how);
         s->listeners[s->n++] = l;
+        if (listener_port(l) == 0)
+                notify_store(listener_fd(l), STORED_UNIX);
 }
 
 static void passed_done(struct passed *p) {
@@ -166,6 +176,26 @@ static void drop_stale(struct opening *o) {
 
 /* Sockets of our own */
 
+/* Returns true if a service manager runs the daemon and the error may end when the network is up. */
+static bool is_temporary(int error) {
+        return notify_is_on() && (error == -EADDRNOTAVAIL || error == -ENXIO);
+}
+
+static const char *listen_error(int error) {
+        return error == -ENXIO           ? "unknown host name"
+               : error == -EADDRNOTAVAIL ? "no network interface has this address"
+                                         : strerrordesc_np(-error);
+}
+
+static const char *listen_hint(int error) {
+        if (error == -EADDRINUSE)
+                return "; another process is listening there (choose another port with --port or "
+                       "node.listen)";
+        if (error == -EROFS && notify_is_on())
+                return "; if the unit's sandbox is the cause, add the directory to ReadWritePaths=";
+        return "";
+}
+
 static int listen_failed(const struct address *a, int error) {
         _cleanup_(mem_freep) char *name = format_address(a);
 
@@ -174,14 +204,43 @@ static int listen_failed(const struct address *a, int error) {
                   FIELDS(FIELD_PEER(name), FIELD_ERROR(error)),
                   "Cannot listen on %s: %s%s",
                   name ? name : "an address",
-                  error == -ENXIO ? "unknown host name" : strerrordesc_np(-error),
-                  error == -EADDRINUSE
-                          ? "; another process is listening there (use --port to choose "
-                            "another port)"
-                          : "");
+                  listen_error(error),
+                  listen_hint(error));
+        if (is_temporary(error))
+                return EX_TEMPFAIL;
         return error == -EACCES || error == -EPERM ? EX_NOPERM
                : error == -ENOMEM                  ? EX_OSERR
                                                    : EX_UNAVAILABLE;
+}
+
+/* Calls listener_new(), and retries temporary errors for ADDRESS_WAIT_USEC. Returns -ECANCELED if SIGTERM
+ * or SIGINT arrives meanwhile; the caller has blocked both. */
+static int listen_or_wait(struct opening *o, const struct address *a, struct listener **ret) {
+        const usec_t deadline_usec = usec_add(now_monotonic_usec(), ADDRESS_WAIT_USEC);
+        const struct timespec pause = { .tv_nsec = ADDRESS_RETRY_NSEC };
+        _cleanup_(mem_freep) char *name = NULL;
+        sigset_t stop;
+        int r;
+
+        r = listener_new(o->loop, a, o->on_accept, o->userdata, ret);
+        if (!is_temporary(r))
+                return r;
+
+        name = format_address(a);
+        if (!name)
+                return -ENOMEM;
+        log_info("Waiting for address %s: %s", name, listen_error(r));
+        notify_progress(2 * ADDRESS_WAIT_USEC, "Waiting for address %s: %s", name, listen_error(r));
+
+        sigemptyset(&stop);
+        sigaddset(&stop, SIGTERM);
+        sigaddset(&stop, SIGINT);
+        while (is_temporary(r) && now_monotonic_usec() < deadline_usec) {
+                if (sigtimedwait(&stop, NULL, &pause) > 0)
+                        return -ECANCELED;
+                r = listener_new(o->loop, a, o->on_accept, o->userdata, ret);
+        }
+        return r;
 }
 
 /* Keeps it with the manager, if there is one and the address can be a name. */
@@ -202,7 +261,9 @@ static int open_configured(struct opening *o) {
                                                 : " (passed by the service manager)";
 
                 if (!o->configured[k]) {
-                        r = listener_new(o->loop, a, o->on_accept, o->userdata, &o->configured[k]);
+                        r = listen_or_wait(o, a, &o->configured[k]);
+                        if (r == -ECANCELED)
+                                return r;
                         if (r < 0)
                                 return listen_failed(a, r);
                         o->is_ours[k] = true;

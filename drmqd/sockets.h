@@ -8,7 +8,8 @@
  *
  * A passed socket at a configured address is used instead of one of our own; others that were passed
  * are served too. TCP sockets of ours are stored with the manager, so that between two lives of the
- * daemon the kernel takes connections for it.
+ * daemon the kernel takes connections for it. Unix sockets are stored for the same purpose, but are
+ * not used again.
  */
 
 #include "drmqd/config.h"
@@ -31,7 +32,8 @@ struct sockets {
  * @ret:    sockets_close() after a failure too
  *
  * Return: an exit status as in sysexits(3): 0; EX_UNAVAILABLE an address is in use; EX_NOPERM;
- * EX_OSERR. What happened has been logged.
+ * EX_OSERR; EX_TEMPFAIL under a service manager, an address is still missing after a wait. What
+ * happened has been logged. -ECANCELED: SIGTERM or SIGINT, which must be blocked, ended that wait.
  */
 int sockets_open(struct io_loop *loop,
                  struct config *c,

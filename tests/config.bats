@@ -418,6 +418,30 @@ secret_is_refused() {
         drmqctl status --json | jq -e '.sync == "group"'
 }
 
+@test "--reload waits for the result of the reload" {
+        start
+        pid=$(cat "$(drmqd_dir n)/pid")
+        printf '[topics]\npartitions=5\n' >"$etc/$(node_name).conf"
+        run_timeout drmqd --reload "$pid"
+        expect 0
+        silent
+        log_has 'Configuration reloaded: 1 key has changed'
+
+        printf '[topics]\npartitions=many\n' >"$etc/$(node_name).conf"
+        run_timeout drmqd --reload "$pid"
+        expect 78
+        says 'the configuration is invalid'
+
+        run_timeout drmqd --reload "$pid" --debug
+        expect 64
+        run_timeout drmqd --reload 0
+        expect 64
+        # Linux never assigns this PID.
+        run_timeout drmqd --reload 2147483647
+        expect 69
+        says 'No such process'
+}
+
 @test "each key that a reload changes does what it says from then on" {
         local before name pair port reader half
 

@@ -79,9 +79,9 @@ instance_units() {
         [ -z "$output" ]
 }
 
-@test "the service is exposed to 2.0 at most, as systemd-analyze security counts" {
+@test "the service is exposed to 1.5 at most, as systemd-analyze security counts" {
         instance_units
-        run systemd-analyze security --offline=true --no-pager --threshold=20 "$dir/instance/drmqd@node1.service"
+        run systemd-analyze security --offline=true --no-pager --threshold=15 "$dir/instance/drmqd@node1.service"
         sed -n 's/.*Overall exposure/# Overall exposure/p' <<<"$output" >&3
         [ "$status" -eq 0 ]
 }
@@ -139,7 +139,7 @@ instance_units() {
         wait_said '.exited == 0'
         jq -r 'select(.notify).notify[] | split(" ")[0]' "$managed/said" | uniq >"$dir/order"
         # The way there may be told too.
-        grep -vE '^(EXTEND_TIMEOUT_USEC=|STATUS=Recovering)' "$dir/order" | diff - <(
+        grep -vE '^(FDSTORE=|FDNAME=|EXTEND_TIMEOUT_USEC=|STATUS=Recovering)' "$dir/order" | diff - <(
                 echo READY=1
                 echo STATUS=Role:
                 echo STOPPING=1
@@ -305,7 +305,7 @@ passed() {
                 echo "$signal" | drmq-send -b "$address" "$topic"
         done
         [ "$(grep -c "Listening on $address (kept from the previous run)" "$managed/stderr")" = 2 ]
-        said '.killed == 9 and .stored == 1'
+        said '.killed == 9 and .stored == 2'
 }
 
 @test "who connects between two lives waits, by TCP and by a Unix socket that is the manager's" {
@@ -361,7 +361,7 @@ passed() {
         drmqctl -b "$address" status
         restart 15
         grep -q "Listening on 0.0.0.0:${address##*:} (kept from the previous run)" "$managed/stderr"
-        said '.exited == 0 and .stored == 1' 2
+        said '.exited == 0 and .stored == 2' 2
 }
 
 @test "a manager that does not listen does not keep the node from starting, serving and stopping" {

@@ -23,7 +23,7 @@ teardown() {
 
         systemctl stop drmqd@node1
         has_property drmqd@node1 Result success
-        [ ! -e /run/drmq/node1.sock ]
+        wait_until test ! -e /run/drmq/node1.sock
         systemctl start drmqd@node1
         [ "$(all_of greetings -b 127.0.0.1:9092)" = hello ]
 }
