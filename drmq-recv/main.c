@@ -103,7 +103,7 @@ static const struct option_spec options[] = {
         { ARG_FROM,
           "from",
           "WHERE",
-          "where to start: beginning (default), end, an offset, -N for the last N messages, or a time",
+          "where to start: beginning (default), end, an offset, a time, or the last N messages (-N)",
           false },
         { ARG_PARTITION, "partition", "N[,M...]", "read only these partitions", false },
         { ARG_READ_FROM,
