@@ -21,8 +21,9 @@ setup() { cd "$BATS_TEST_TMPDIR" || return; }
 send() { run_timeout drmq-send "$topic" --json "$@"; }
 is_sent() { expect 0 && silent; }
 warns_once() { # PATTERN
-        # shellcheck disable=SC2154 # bats sets it
-        expect 0 && says "$1" && [ "${#stderr_lines[@]}" -eq 1 ]
+        expect 0
+        says "$1"
+        [ "${#stderr_lines[@]}" -eq 1 ]
 }
 holds() { # FORMAT EXPECTED [TOPIC]
         diff <(all_of "${3:-$topic}" -f "$1") <(printf %s "$2")
@@ -106,7 +107,8 @@ send_within() { # MEGABYTES
 @test "common departures from JSON are named" {
         is_named() { # TEXT PATTERN
                 send <<<"$1"
-                expect 1 && says "$2"
+                expect 1
+                says "$2"
         }
         is_named '{"value":{"a":-Infinity}}' 'byte 15: JSON has no NaN, Infinity'
         is_named '{"value":[1,]}' 'a comma must not follow the last item'

@@ -56,8 +56,10 @@ static void fuzz_addresses(const char *text) {
                         continue; /* with its port, "unix:9092", it reads as a path */
                 assert(printed && parse_address(printed, 1, &again) == 0);
                 assert(again.port == list[i].port);
-                assert(again.path ? streq(again.path, list[i].path)
-                                  : streq(again.host, list[i].host));
+                if (list[i].path)
+                        assert(again.path && streq(again.path, list[i].path));
+                else
+                        assert(again.host && list[i].host && streq(again.host, list[i].host));
         }
         address_array_free(list, n);
 }
