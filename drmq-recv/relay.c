@@ -8,13 +8,15 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "base/logging.h"
+#include "drmq-recv/copier.h"
 
 #define READ_BYTES ((size_t) 64 << 10)
 /* A pipe holds at most 1 MiB (pipe(7)). The limit stops a background process that keeps writing. */
 #define DRAIN_READS_MAX 17u
 #define BACKLOG_BYTES ((size_t) 1 << 20)
 #define EVENTS_MAX 16
-/* Background processes beyond this number lose their standard error. */
+/* Once background processes hold this many pipes, a copier takes them over. */
 #define DETACHED_MAX 128u
 
 int relay_init(struct relay *r) {
@@ -45,13 +47,34 @@ static bool has_backlog(const struct relay *r) {
         return r->outlet.error == 0 && outlet_backlog(&r->outlet) > 0;
 }
 
+/* Passes the pipes of background processes to a copier. Closing them would kill the writers with SIGPIPE. */
+static void start_copier(struct relay *r) {
+        struct pollfd pipes[DETACHED_MAX];
+        size_t n = 0;
+        int k;
+
+        LIST_FOREACH(&r->streams, s, struct relay_stream, link)
+                if (s->is_detached && s->fd >= 0)
+                        pipes[n++] = (struct pollfd){ .fd = s->fd, .events = POLLIN };
+        k = n > 0 ? copier_start(pipes, n) : 0;
+        if (k < 0)
+                log_warning("Background processes of commands lose their standard error: %s",
+                            strerror(-k));
+        LIST_FOREACH(&r->streams, s, struct relay_stream, link)
+                if (s->is_detached)
+                        stream_free(r, s);
+}
+
 void relay_done(struct relay *r) {
         LIST_FOREACH(&r->streams, s, struct relay_stream, link)
-                stream_free(r, s);
+                relay_drain(r, s);
         if (has_backlog(r))
                 (void) write_all(STDERR_FILENO,
                                  r->outlet.text.data + r->outlet.pos,
                                  outlet_backlog(&r->outlet));
+        start_copier(r);
+        LIST_FOREACH(&r->streams, s, struct relay_stream, link)
+                stream_free(r, s);
         outlet_done(&r->outlet);
         fd_close(r->epoll_fd);
 }
@@ -130,9 +153,10 @@ void relay_drain(struct relay *r, struct relay_stream *s) {
 struct relay_stream *relay_close(struct relay *r, struct relay_stream *s) {
         if (!s)
                 return NULL;
-        if (s->fd >= 0 && r->n_detached < DETACHED_MAX) {
+        if (s->fd >= 0) {
                 s->is_detached = true;
-                r->n_detached++;
+                if (++r->n_detached == DETACHED_MAX)
+                        start_copier(r);
         } else
                 stream_free(r, s);
         return NULL;
