@@ -8,7 +8,9 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/parse.h"
@@ -353,8 +355,13 @@ static const struct output_column letter_columns[] = {
         { NULL, "stderr_base64", OUTPUT_TEXT },
 };
 
+/* The index of EXIT. Scripts read VALUE as the last column, so a pipe gets none from here on. */
+#define PIPED_COLUMNS 12u
+
 struct show {
         const struct view *view;
+        const struct dead_topic *letters;
+        struct output_column columns[ELEMENTSOF(letter_columns)];
         struct output *output; /* what is not shown yet; NULL: nothing */
         size_t n_rows;
 };
@@ -442,20 +449,66 @@ static bool put_stderr(const struct show *s, const drmq_message *m) {
                put_base64(s->output, text, n_text);
 }
 
+struct raw_batch {
+        uint32_t partition;
+        uint64_t offset;
+        void *bytes;
+        size_t n_bytes;
+};
+
+static int take_raw_batch(const drmq_message *m, void *userdata) {
+        struct raw_batch *raw = userdata;
+        const void *value;
+
+        if (drmq_message_partition(m) != raw->partition)
+                return 0;
+        if (drmq_message_offset(m) != raw->offset)
+                return 1; /* retention has removed it */
+        value = drmq_message_value(m, &raw->n_bytes);
+        if (!value)
+                return 1;
+        raw->bytes = mem_dup(value, raw->n_bytes);
+        return raw->bytes ? 1 : log_oom();
+}
+
+/* Reads the value that @m refers to, if any. The caller frees ret->bytes. Return: >= 0; negative errno, logged. */
+static int read_raw_batch(const struct show *s, const drmq_message *m, struct raw_batch *ret) {
+        _cleanup_(mem_freep) uint64_t *first = NULL;
+        struct dead_topic t = *s->letters;
+
+        *ret = (struct raw_batch){ .partition = drmq_message_partition(m) };
+        if (!header_number(m, DEAD_HEADER_RAW_OFFSET, &ret->offset) ||
+            ret->partition >= t.n_partitions || ret->offset >= drmq_message_offset(m))
+                return 0;
+        t.first = first = mem_dup(t.end, t.n_partitions * sizeof(*first));
+        if (!first)
+                return log_oom();
+        first[ret->partition] = ret->offset;
+        return read_letters(s->view->client, &t, take_raw_batch, ret);
+}
+
 static int show_letter(const drmq_message *m, void *userdata) {
+        _cleanup_(mem_freep) void *raw_bytes = NULL;
         _cleanup_(mem_freep) char *why = header_text(m, DEAD_HEADER_WHY);
         struct show *s = userdata;
         const void *key, *value;
         size_t n_key, n_value;
         uint64_t died_ms;
+        struct raw_batch raw;
         struct output *o;
+        int r;
 
+        r = read_raw_batch(s, m, &raw);
+        raw_bytes = raw.bytes;
+        if (r < 0)
+                return r;
         if (!s->output &&
-            output_new(letter_columns, ELEMENTSOF(letter_columns), OUTPUT_ROWS, &s->output) < 0)
+            output_new(s->columns, ELEMENTSOF(s->columns), OUTPUT_ROWS, &s->output) < 0)
                 return log_oom();
         o = s->output;
         key = drmq_message_key(m, &n_key);
-        value = drmq_message_value(m, &n_value);
+        n_value = raw.n_bytes;
+        value = raw_bytes ? raw_bytes : drmq_message_value(m, &n_value);
         output_number(o, drmq_message_partition(m));
         output_number(o, drmq_message_offset(m));
         if (header_number(m, DEAD_HEADER_TIME, &died_ms))
@@ -491,10 +544,15 @@ static int find_letters(const struct view *v, char **args, struct dead_topic *t)
 
 int dlq_show(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
-        struct show s = { .view = userdata };
+        struct show s = { .view = userdata, .letters = &t };
         int r;
 
         (void) n_args;
+
+        memcpy(s.columns, letter_columns, sizeof(s.columns));
+        if (s.view->form == OUTPUT_PLAIN || (s.view->form == OUTPUT_AUTO && !isatty(STDOUT_FILENO)))
+                for (size_t i = PIPED_COLUMNS; i < ELEMENTSOF(s.columns); i++)
+                        s.columns[i].title = NULL;
 
         r = find_letters(s.view, args, &t);
         if (r == -ENOENT)
@@ -559,6 +617,23 @@ copy_headers(struct redrive *d, const drmq_message *m, bool is_kept, struct drmq
         return 0;
 }
 
+/* Replaces the value of @out, which is too large to send, with a reference to the letter that holds it. */
+static int
+ack_with_reference(struct redrive *d, const struct drmq_lease *lease, struct drmq_outgoing out) {
+        char offset[sizeof("18446744073709551615")];
+
+        (void) snprintf(offset, sizeof(offset), "%" PRIu64, lease->offset);
+        /* copy_headers() leaves room for one more. */
+        d->headers[out.n_headers++] = (struct drmq_header){
+                .name = DEAD_HEADER_RAW_OFFSET,
+                .value = offset,
+                .value_size = strlen(offset),
+        };
+        out.value = NULL;
+        out.value_size = 0;
+        return drmq_member_ack_with(d->member, lease, &out, 1);
+}
+
 /* Both are in one entry: the copy, and that it was made. An undecodable batch is not a message that a worker
  * could process. It is copied to the end of the dead-letter topic instead, where it stays visible. */
 static int send_back(struct redrive *d, const drmq_message *m, const struct drmq_lease *lease) {
@@ -581,6 +656,8 @@ static int send_back(struct redrive *d, const drmq_message *m, const struct drmq
         if (r < 0)
                 return log_oom();
         r = drmq_member_ack_with(d->member, lease, &out, 1);
+        if (r == -EMSGSIZE && is_kept)
+                r = ack_with_reference(d, lease, out);
         if (r == -ESTALE)
                 return 0; /* another redrive has it */
         if (r < 0)
@@ -790,9 +867,9 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
                             t.topic);
         if (interrupt_count() == 0 && d.n_kept == 0)
                 return EXIT_DONE;
-        log_error("%" PRIu64 " messages were redriven; the rest remain in the "
-                  "dead-letter topic",
-                  d.n_sent);
+        log_error("%" PRIu64 " %s redriven; the rest remain in the dead-letter topic",
+                  d.n_sent,
+                  plural(d.n_sent, "message was", "messages were"));
         return EXIT_PARTLY;
 }
 
@@ -811,8 +888,9 @@ int dlq_purge(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         r = view_confirm(v,
-                         "Delete %" PRIu64 " dead letters of group %s for topic %s?",
+                         "Delete %" PRIu64 " dead %s of group %s for topic %s?",
                          t.n_left,
+                         plural(t.n_left, "letter", "letters"),
                          args[0],
                          args[1]);
         if (r != 0)

@@ -88,8 +88,8 @@ DRMQ_HEADER___=u'
 @test "dlq show prints no control characters from standard error" {
         drmq-send "$topic" 'a\n\033[2J\302\233b\tc\n' '\377\000z'
         work 'printf "$(cat)" >&2; exit 100'
-        run_timeout drmqctl dlq show g "$topic"
-        [ "$(cut -f9- <<<"$output")" = $'100\ta  [2J  b c\n100\t??z' ]
+        run_timeout drmqctl dlq show g "$topic" --table
+        [[ $output == *' EXIT '*' STDERR'*' 100 '*'a  [2J  b c'*' 100 '*'??z' ]]
         [ "$(dead stderr_base64)" = $'null\n/wB6' ]
 }
 
@@ -112,4 +112,24 @@ DRMQ_HEADER___=u'
         wait_until grep -qx quiet "$dir/out"
         timeout 10 head -c 1000000 <&7 | cmp - <(head -c 1000000 /dev/zero)
         wait_until grep -qx noisy "$dir/out"
+}
+
+@test "in a pipe, the value is the last column of dlq show" {
+        drmq-send "$topic" job
+        work 'echo why >&2; exit 100'
+        [ "$(drmqctl dlq show g "$topic" | cut -f 8-)" = job ]
+}
+
+@test "background processes keep their standard error after the worker has exited" {
+        # More commands than the worker itself keeps pipes for. The lock holds their background processes back.
+        seq 130 | drmq-send "$topic"
+        exec {lock}>"$dir/lock"
+        flock "$lock"
+        # The substitution ends only if nothing holds the worker's standard output open.
+        out=$(timeout 20 drmq-recv "$topic" -g g -n 130 2>"$dir/err" 3>&- {lock}>&- \
+                --exec '{ flock -s "$dir/lock" true; echo late >&2; echo ok >>"$dir/done"; } >/dev/null &')
+        [ -z "$out" ]
+        exec {lock}>&-
+        wait_until has_lines "$dir/done" 130
+        wait_until has_lines "$dir/err" 130
 }

@@ -94,6 +94,23 @@ metric() {
         done
 }
 
+@test "redrive keeps an undecodable batch that exceeds the message size limit" {
+        drmqctl topics create "$topic"
+        head -c 9000000 /dev/urandom | send_batch 4 5
+        echo job | drmq-send "$topic"
+        run_timeout drmq-recv "$topic" -g g -e --exec 'exit 100'
+        wait_until has_letters 2
+
+        for _ in 1 2; do
+                run_timeout drmqctl dlq redrive g "$topic"
+                expect 7
+                says "1 undecodable batch cannot be redriven"
+                [ "$(all_of "$topic" --from 6)" = job ]
+                has_letters 1
+                letters | jq -r .value_base64 | base64 -d | cmp -i 16 - "$BATS_TEST_TMPDIR/batch"
+        done
+}
+
 start_with_retention() {
         start_drmqd_as "$topic" --set log.segment_size=1M --set log.max_bytes=3M
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket

@@ -17,6 +17,9 @@
 #define DEAD_HEADER_PARTITION "drmq-dead-partition"
 #define DEAD_HEADER_OFFSET "drmq-dead-offset"
 #define DEAD_HEADER_LAST_OFFSET "drmq-dead-last-offset" /* only with DEAD_WHY_UNDECODABLE */
+/* Set by a redrive if an undecodable batch is too large to copy: the offset of the letter that holds the raw
+ * bytes, in the same partition of the dead-letter topic. */
+#define DEAD_HEADER_RAW_OFFSET "drmq-dead-raw-offset"
 #define DEAD_HEADER_DELIVERIES "drmq-dead-deliveries"
 #define DEAD_HEADER_FAILURES "drmq-dead-failures"
 #define DEAD_HEADER_TIME "drmq-dead-time-ms"

@@ -9,12 +9,16 @@ use IO::Socket::UNIX;
 
 use constant { PRODUCE => 2, GREETING => "DRMQ\x01\x01\x00\x00", PRELUDE => 32, RESULT => 32 };
 
+my @steps = 0 .. 255;
+for my $c (@steps) {
+        $c = $c & 1 ? ($c >> 1) ^ 0x82f63b78 : $c >> 1 for 1 .. 8;
+}
+
 sub crc32c {
         my $c = 0xffffffff;
 
-        for (unpack 'C*', shift) {
-                $c ^= $_;
-                $c = $c & 1 ? ($c >> 1) ^ 0x82f63b78 : $c >> 1 for 1 .. 8;
+        for my $chunk (unpack '(a65536)*', shift) {
+                $c = $steps[($c ^ $_) & 255] ^ ($c >> 8) for unpack 'C*', $chunk;
         }
         return $c ^ 0xffffffff;
 }
