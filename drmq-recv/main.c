@@ -385,7 +385,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_LEASE:
                 return parse_lease(o, value);
         case ARG_TRIES:
-                return parse_number(o, value, UINT32_MAX, &arg_share.n_tries);
+                return parse_number(o, value, UINT32_MAX, &arg_share.worker.n_tries);
         case ARG_BACKOFF:
                 return parse_backoff(o, value);
         case ARG_PROGRESS:

@@ -396,8 +396,8 @@ static int configure(struct share *s) {
                 r = drmq_member_set_lease(m, c->lease_usec);
         if (r >= 0 && c->no_commit)
                 r = drmq_member_set_keep_leases(m, true);
-        if (r >= 0 && c->n_tries > 0)
-                r = drmq_member_set_tries(m, c->n_tries);
+        if (r >= 0 && c->worker.n_tries > 0)
+                r = drmq_member_set_tries(m, c->worker.n_tries);
         if (r >= 0 && c->backoff_min_usec > 0)
                 r = drmq_member_set_backoff(m, c->backoff_min_usec, c->backoff_max_usec);
         return r < 0 ? connect_error(s->client, r, "Cannot set up the group member") : 0;

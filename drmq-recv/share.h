@@ -21,7 +21,6 @@ struct share_config {
         struct subscription_config topics;
         uint32_t window;   /* --take; 0: automatic */
         usec_t lease_usec; /* these: 0: as the group has it */
-        uint32_t n_tries;
         usec_t backoff_min_usec, backoff_max_usec;
         bool no_commit;
         struct worker_config worker; /* command NULL: print */

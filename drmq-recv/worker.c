@@ -21,6 +21,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/list.h"
@@ -51,6 +52,10 @@
 /* When all processes of a service are stopped, the signal may reach a command this much earlier than the
  * worker. */
 #define STOP_GRACE_USEC (500 * USEC_PER_MSEC)
+/* A command that traps the signal can exit with any status, so other failures get a grace period too. To keep
+ * frequent failures fast, it is shorter, and the next one starts only after a pause. */
+#define FAILURE_GRACE_USEC (250 * USEC_PER_MSEC)
+#define FAILURE_GRACE_PAUSE_USEC (5 * USEC_PER_SEC)
 /* How often the process group of a stopped command is checked. */
 #define STOP_CHECK_USEC (20 * USEC_PER_MSEC)
 /* Descriptors that are needed in addition to two per job. */
@@ -63,7 +68,7 @@ struct job {
         int status; /* as waitpid(2) gives it */
         struct relay_stream *errors;
         usec_t started_usec;
-        usec_t stopped_usec; /* when a stop signal ended its shell, while pid is still set; else 0 */
+        usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
         bool is_busy;
         bool has_printed;
         bool is_too_large; /* to be a message */
@@ -91,8 +96,9 @@ struct worker {
         int child_fd; /* signalfd(2): a command has ended */
         sigset_t old_mask;
         struct job *jobs;
-        unsigned n_jobs, n_busy; /* n_jobs: fewer than asked for, where more do not start */
-        unsigned n_stopped;      /* jobs that have a stopped_usec */
+        unsigned n_jobs, n_busy;       /* n_jobs: fewer than asked for, where more do not start */
+        unsigned n_stopped;            /* jobs that have a grace_end_usec */
+        usec_t failure_grace_end_usec; /* of the latest grace period for other failures */
         usec_t job_usec;
         struct job *speaker;
         struct list ended; /* in their order */
@@ -269,8 +275,9 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
         if (w->n_silent > 0)
                 (void) snprintf(others,
                                 sizeof(others),
-                                " (%" PRIu64 " more failures not shown)",
-                                w->n_silent);
+                                " (%" PRIu64 " more %s not shown)",
+                                w->n_silent,
+                                plural(w->n_silent, "failure", "failures"));
         log_warning("Message %" PRIu64 " of %s/%" PRIu32 ", delivery %" PRIu32 ": the command %s%s",
                     j->lease.offset,
                     j->topic,
@@ -511,7 +518,6 @@ static int job_end(struct worker *w, struct job *j) {
         int n_left = 0, r = 1;
 
         w->guard.groups[j - w->jobs] = j->pid = 0;
-        w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
         /* During a shutdown, a command may have received the signal too, and may exit with any status. */
         j->is_excused = j->is_excused || interrupt_count() > 0;
         relay_drain(&w->relay, j->errors);
@@ -534,11 +540,34 @@ static bool is_stop_status(int wait_status) {
         return number == SIGTERM || number == SIGINT || number == SIGHUP;
 }
 
+/* Whether the job has failed and may have no attempt left. */
+static bool may_be_last_failure(const struct worker *w, const struct job *j) {
+        const int status = exit_status(j->status);
+
+        return status != 0 && status != STATUS_REJECT && status != STATUS_NOT_EXECUTABLE &&
+               status != STATUS_NOT_FOUND && j->lease.delivery >= w->config->n_tries;
+}
+
+/* Returns until when the job's result waits for a stop signal to reach the worker, or 0 for no wait. */
+static usec_t start_grace(struct worker *w, const struct job *j) {
+        const usec_t now = now_monotonic_usec();
+
+        if (is_stop_status(j->status))
+                return now + STOP_GRACE_USEC;
+        if (!may_be_last_failure(w, j))
+                return 0;
+        if (w->failure_grace_end_usec == 0 ||
+            now >= w->failure_grace_end_usec + FAILURE_GRACE_PAUSE_USEC)
+                w->failure_grace_end_usec = now + FAILURE_GRACE_USEC;
+        return now < w->failure_grace_end_usec ? w->failure_grace_end_usec : 0;
+}
+
 static int job_on_exit(struct worker *w, struct job *j, int status) {
         j->status = status;
-        if (!is_stop_status(status))
+        w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
+        j->grace_end_usec = start_grace(w, j);
+        if (j->grace_end_usec == 0)
                 return job_end(w, j);
-        j->stopped_usec = now_monotonic_usec();
         w->n_stopped++;
         return 0;
 }
@@ -551,13 +580,12 @@ static int worker_check_stopped(struct worker *w) {
                 struct job *j = &w->jobs[i];
                 int r;
 
-                if (j->stopped_usec == 0)
+                if (j->grace_end_usec == 0)
                         continue;
-                if (interrupt_count() > 0
-                            ? kill(-j->pid, 0) == 0
-                            : now_monotonic_usec() < j->stopped_usec + STOP_GRACE_USEC)
+                if (interrupt_count() > 0 ? is_stop_status(j->status) && kill(-j->pid, 0) == 0
+                                          : now_monotonic_usec() < j->grace_end_usec)
                         continue;
-                j->stopped_usec = 0;
+                j->grace_end_usec = 0;
                 w->n_stopped--;
                 r = job_end(w, j);
                 if (r < 0)
@@ -588,8 +616,9 @@ static int cannot_start(struct worker *w, const struct drmq_lease *lease, int er
         int r;
 
         if ((error == -EAGAIN || error == -ENOMEM || error == -EMFILE) && w->n_busy > 0) {
-                log_warning("No more than %u commands can run at once: %s",
+                log_warning("No more than %u %s can run at once: %s",
                             w->n_busy,
+                            plural(w->n_busy, "command", "commands"),
                             strerror(-error));
                 w->n_jobs = w->n_busy;
         } else {

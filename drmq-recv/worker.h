@@ -32,6 +32,7 @@ struct worker_config {
         const char *command;
         unsigned n_jobs;    /* at once: 1..JOBS_MAX */
         const char *to;     /* the topic that gets what is printed; NULL: the outlet */
+        uint32_t n_tries;   /* the limit of the group; 0 if unknown */
         bool keeps_headers; /* with to: the output gets the headers of its input */
 };
 

@@ -62,6 +62,20 @@ is_redelivered() {
         is_redelivered
 }
 
+@test "nor if that command traps the signal and exits with 1" {
+        begin "trap 'exit 1' TERM; $waits"
+        kill -TERM -- "-$shell"
+        timeout 10 sh -c 'while [ -e "/proc/$1" ]; do :; done; kill -TERM "$2"' - "$shell" "$worker"
+        worker_exits 0
+        is_redelivered
+}
+
+@test "frequent failures do not each wait for a stop signal" {
+        seq 400 | drmq-send "$topic"
+        run_timeout drmq-recv "$topic" -g g -e --tries 1 --exec false
+        expect 0
+}
+
 @test "the message is held until the programs that the shell started have cleaned up" {
         cat >"$dir/job" <<'EOF'
 trap 'echo >"$dir/cleaning"; read -r _ <"$dir/go"; echo cleaned; exit 1' TERM
