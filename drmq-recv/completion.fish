@@ -16,7 +16,7 @@ complete -c drmq-recv -l lease -x -d 'with -g: redeliver an unresponsive member\
 complete -c drmq-recv -l tries -x -d 'with -g: dead-letter a message after N failed attempts (default 5)'
 complete -c drmq-recv -l backoff -x -d 'with -g: retry delay, which doubles from MIN up to MAX (default 1s:5min)'
 complete -c drmq-recv -l single -d 'read as a standalone consumer; with -g: resume at GROUP\'s committed offset and commit progress'
-complete -c drmq-recv -l from -x -a 'beginning end today yesterday' -d 'where to start: beginning (default), end, an offset, -N for the last N messages, or a time'
+complete -c drmq-recv -l from -x -a 'beginning end today yesterday' -d 'where to start: beginning (default), end, an offset, a time, or the last N messages (-N)'
 complete -c drmq-recv -l partition -x -d 'read only these partitions'
 complete -c drmq-recv -l read-from -x -a 'any leader' -d 'replica to read from: any (default), leader, or a node id'
 complete -c drmq-recv -s e -l exit-at-end -d 'exit at the current end of the topics instead of waiting for new messages'

@@ -16,7 +16,7 @@ _arguments -s -S \
         '--tries=[with -g\: dead-letter a message after N failed attempts (default 5)]:n: ' \
         '--backoff=[with -g\: retry delay, which doubles from MIN up to MAX (default 1s\:5min)]:min[\:max]: ' \
         '--single[read as a standalone consumer; with -g\: resume at GROUP'\''s committed offset and commit progress]' \
-        '--from=[where to start\: beginning (default), end, an offset, -N for the last N messages, or a time]:where:(beginning end today yesterday)' \
+        '--from=[where to start\: beginning (default), end, an offset, a time, or the last N messages (-N)]:where:(beginning end today yesterday)' \
         '--partition=[read only these partitions]:nm: ' \
         '--read-from=[replica to read from\: any (default), leader, or a node id]:node:(any leader)' \
         '(-e --exit-at-end)'{-e,--exit-at-end}'[exit at the current end of the topics instead of waiting for new messages]' \

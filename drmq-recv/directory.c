@@ -16,6 +16,7 @@
 #include <sys/inotify.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/fs.h"
@@ -812,9 +813,11 @@ int directory_run(const struct directory_config *config) {
         else if (r < 0)
                 r = exit_code_of(r);
         else if (r == 0 && d.n_damaged > 0) {
-                log_error("%" PRIu64 " messages were read, %" PRIu64 " corrupt ranges were skipped",
+                log_error("%" PRIu64 " %s read, %" PRIu64 " corrupt %s skipped",
                           d.n,
-                          d.n_damaged);
+                          plural(d.n, "message was", "messages were"),
+                          d.n_damaged,
+                          plural(d.n_damaged, "range was", "ranges were"));
                 r = EXIT_FAILED;
         } else if (r == 0 && !has_all(&d))
                 r = EXIT_FAILED;

@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
@@ -272,10 +273,11 @@ static int status(const struct receiver *rc, int r) {
                 return rc->n > 0 && code == EXIT_FAILED ? EXIT_PARTLY : code;
         }
         if (rc->n_damaged > 0) {
-                log_error("%" PRIu64 " messages were received, %" PRIu64
-                          " corrupt ranges were skipped",
+                log_error("%" PRIu64 " %s received, %" PRIu64 " corrupt %s skipped",
                           rc->n,
-                          rc->n_damaged);
+                          plural(rc->n, "message was", "messages were"),
+                          rc->n_damaged,
+                          plural(rc->n_damaged, "range was", "ranges were"));
                 return EXIT_PARTLY;
         }
         return rc->n == 0 && rc->config->fail_if_empty ? EXIT_NOTHING : EXIT_DONE;

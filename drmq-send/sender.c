@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"
@@ -233,20 +234,26 @@ static int say_how_many(const struct drmq_producer_sums *sums, int r) {
         uint64_t n_unknown = sums->n_sent - sums->n_acknowledged;
 
         if (sums->n_acknowledged == 0) {
-                if (n_unknown > 0)
+                if (n_unknown == 1)
+                        log_error("The message is not known to be in the log");
+                else if (n_unknown > 0)
                         log_error("None of %" PRIu64 " messages is known to be in the log",
                                   n_unknown);
                 return exit_code_of(r);
         }
 
         if (n_unknown == 0)
-                log_error("%" PRIu64 " earlier messages are in the log", sums->n_acknowledged);
+                log_error("%" PRIu64 " earlier %s in the log",
+                          sums->n_acknowledged,
+                          plural(sums->n_acknowledged, "message is", "messages are"));
         else
-                log_error("%" PRIu64 " of %" PRIu64 " messages are in the log; the other %" PRIu64
-                          " were not acknowledged",
+                log_error("%" PRIu64 " of %" PRIu64 " messages %s in the log; the other %" PRIu64
+                          " %s not acknowledged",
                           sums->n_acknowledged,
                           sums->n_sent,
-                          n_unknown);
+                          plural(sums->n_acknowledged, "is", "are"),
+                          n_unknown,
+                          plural(n_unknown, "was", "were"));
         return EXIT_PARTLY;
 }
 

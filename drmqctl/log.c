@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/logging.h"
@@ -618,11 +619,13 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
         else if (r < 0)
                 r = fail(r, "salvage", args[0], what);
         else {
-                log_info("Salvaged %" PRIu64 " topics, %" PRIu64 " messages in "
-                         "%" PRIu64 " batches to %s",
+                log_info("Salvaged %" PRIu64 " %s, %" PRIu64 " %s in %" PRIu64 " %s to %s",
                          sums.n_topics,
+                         plural(sums.n_topics, "topic", "topics"),
                          sums.n_messages,
+                         plural(sums.n_messages, "message", "messages"),
                          sums.n_batches,
+                         plural(sums.n_batches, "batch", "batches"),
                          view->to);
                 if (sums.n_anew > 0)
                         log_warning("%" PRIu64 " partition(s) are empty: their shards had no "

@@ -88,3 +88,10 @@ survives_kills() { # COMMAND...
 }
 @test "drmqd rejects a killed restore, and it can be repeated" { survives_kills "${restore[@]}"; }
 @test "drmqd rejects a killed salvage, and it can be repeated" { survives_kills "${salvage[@]}"; }
+
+@test "a missing parent directory is reported with the path that was given" {
+        run_timeout "${restore[@]}" n1/n2
+        says 'at n1/n2: No such file'
+        run_timeout "${salvage[@]}" n1/n2
+        says 'at n1/n2: No such file'
+}

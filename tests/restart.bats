@@ -154,7 +154,7 @@ run_daemon_to_its_end() {
         run_timeout drmq-recv "$topic" -e
         expect 7
         says 'Corrupt data: .*1000'
-        says '2000 messages were received, 1 corrupt ranges were skipped'
+        says '2000 messages were received, 1 corrupt range was skipped'
         prints "$(seq 1000; seq 2001 3000)"
         run_timeout drmqctl status
         expect 1

@@ -49,6 +49,7 @@ is_healthy_somewhere() {
         cluster_until 20 grep -q 'Node 3 .*joined' "$cluster/3/log"
 
         cluster_until 30 is_healthy_somewhere
+        grep -E 'on nodes .*3 \(old incarnation, to be removed\)' "$cluster"/[123]/log
         cluster_kill 2
         jq -e '.replicas | length == 6 and all(.votes == "yes")' "$BATS_TEST_TMPDIR/status"
         drmq-send numbers 1001 --timeout 10s

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "client/sharer.h"
@@ -662,9 +663,12 @@ _public_ int drmq_member_flush(drmq_member *m) {
         if (n_stale == 0)
                 return 0;
         client_say(m->client,
-                   "%" PRIu64 " messages were acknowledged or returned after their leases ended; "
-                   "another member may have received them",
-                   n_stale);
+                   "%" PRIu64 " %s ended; another member may have received %s",
+                   n_stale,
+                   plural(n_stale,
+                          "message was acknowledged or returned after its lease",
+                          "messages were acknowledged or returned after their leases"),
+                   plural(n_stale, "it", "them"));
         return -ESTALE;
 }
 

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "api/api.h"
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "client/producer.h"
 
@@ -575,8 +576,11 @@ static int producer_flush_until(drmq_producer *p, usec_t deadline_usec) {
                 r = deadline_usec == 0 ? -ETIMEDOUT : client_run(p->client, deadline_usec);
                 if (r == -ETIMEDOUT) {
                         client_say(p->client,
-                                   "%" PRIu64 " messages are still in flight",
-                                   producer_n_pending(p->producer));
+                                   "%" PRIu64 " %s still in flight",
+                                   producer_n_pending(p->producer),
+                                   plural(producer_n_pending(p->producer),
+                                          "message is",
+                                          "messages are"));
                         return -EINPROGRESS;
                 }
                 if (r < 0)

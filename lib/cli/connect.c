@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/plural.h"
 #include "base/logging.h"
 
 static int several_sockets(void) {
@@ -71,7 +72,11 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
                 n_others++;
 
         if (n_others > 0)
-                (void) snprintf(others, sizeof(others), " and %zu more topics", n_others);
+                (void) snprintf(others,
+                                sizeof(others),
+                                " and %zu more %s",
+                                n_others,
+                                plural(n_others, "topic", "topics"));
         (void) snprintf(ret,
                         PAUSE_TEXT_MAX,
                         "Group %s is paused on %s%s (%s); resume it with: drmqctl groups resume "

@@ -230,7 +230,9 @@ bool batch_forget(struct pending_batch *b) {
             (io_now(io) < usec_add(b->sent_usec, PRODUCER_IDLE_USEC) &&
              io_wall_ms(io) - b->sent_ms < idle_ms))
                 return false;
-        batch_fail(b, -ETIMEDOUT, "no response for so long that a retry could create duplicates");
+        batch_fail(b,
+                   -ETIMEDOUT,
+                   "no response for 12 hours; not retrying, because that could create duplicates");
         return true;
 }
 

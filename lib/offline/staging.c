@@ -168,8 +168,9 @@ static char *describe(const struct staging *s, int error) {
         case -ENOTDIR:
                 return mem_asprintf("%s is not a directory", path);
         default:
-                return mem_asprintf(
-                        "Cannot create a data directory at %s: %s", path, strerrordesc_np(-error));
+                return mem_asprintf("Cannot create a data directory at %s: %s",
+                                    s->target,
+                                    strerrordesc_np(-error));
         }
 }
 

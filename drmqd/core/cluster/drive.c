@@ -577,7 +577,17 @@ drive_leader(struct drive *d, struct shard *s, struct view *v, const struct plan
         return hand_over(d, s, heir);
 }
 
-static void trace_members(const struct shard *s, const char *id, const char *what) {
+/* After a node has lost its disk, a shard can list it twice: once for each incarnation. */
+static const char *member_note(const struct drive *d, const struct raft_member *m) {
+        const struct cluster_node *n = cluster_node(cluster_of(d), m->node_id);
+
+        if (n && n->incarnation > 0 && n->incarnation != m->incarnation)
+                return " (old incarnation, to be removed)";
+        return m->flags & RAFT_VOTER ? "" : " (learner)";
+}
+
+static void
+trace_members(const struct drive *d, const struct shard *s, const char *id, const char *what) {
         const struct raft_membership *m = raft_membership(s->raft);
         char text[256] = "";
         int at = 0;
@@ -588,7 +598,7 @@ static void trace_members(const struct shard *s, const char *id, const char *wha
                                "%s%" PRIu64 "%s",
                                i > 0 ? ", " : "",
                                m->members[i].node_id,
-                               m->members[i].flags & RAFT_VOTER ? "" : " (learner)");
+                               member_note(d, m->members + i));
         trace(s->tracer,
               LOG_NOTICE,
               id,
@@ -632,7 +642,8 @@ static void drive_shard(struct drive *d, struct shard *s) {
         else
                 plan_shard(cluster_of(d), placement, current, &wanted);
         if (v->is_changing && v->changed_index != current->index)
-                trace_members(s,
+                trace_members(d,
+                              s,
                               DRMQ_MESSAGE_MEMBERS_CHANGED,
                               "finished its membership change and is now on");
         v->is_changing = false; /* else the log had no room for it */
@@ -657,7 +668,8 @@ static void drive_shard(struct drive *d, struct shard *s) {
         if (shard_change(s, &next) < 0)
                 return;
         if (v->changed_index != index)
-                trace_members(s,
+                trace_members(d,
+                              s,
                               DRMQ_MESSAGE_MEMBERS_CHANGING,
                               "is changing its membership and is currently on");
         v->is_changing = true;

@@ -57,7 +57,7 @@ static void log_loss(const struct broker *b, const struct shard *s, usec_t usec)
               LOG_WARNING,
               DRMQ_MESSAGE_QUORUM_LOST,
               FIELDS(FIELD_SHARD(s->number)),
-              "Shard %" PRIu64 " has no quorum and rejects writes: no leader for %s, "
+              "Shard %" PRIu64 " has no quorum, so writes wait or time out: no leader for %s, "
               "%u of %u voters reachable%s",
               s->number,
               format_outage(duration, usec),

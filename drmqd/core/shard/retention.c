@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
@@ -184,10 +185,11 @@ static void on_logged(struct waiter *w, int error) {
                               DRMQ_MESSAGE_LOG_DROPPED,
                               FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(r->to_index)),
                               "Retention is removing the entries of shard %" PRIu64
-                              " up to index %" PRIu64 ", with messages from %zu partitions",
+                              " up to index %" PRIu64 ", with messages from %zu %s",
                               s->number,
                               r->to_index,
-                              n_ends);
+                              n_ends,
+                              plural(n_ends, "partition", "partitions"));
                         retention_give_up(r); /* it is done */
                         retention_check(r);
                         return;

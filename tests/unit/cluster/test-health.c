@@ -138,8 +138,8 @@ TEST(loss_and_recovery_of_quorum_are_logged_once_on_leaders_and_followers) {
                 assert_health(left, /* is_200= */ false, "shard 0 has no leader");
                 ASSERT_EQ(j->n_lost, N_SHARDS);
                 ASSERT_EQ(j->n_restored, 0);
-                ASSERT_NOT_NULL(
-                        strstr(j->lost, "has no quorum and rejects writes: no leader for 3s"));
+                ASSERT_NOT_NULL(strstr(
+                        j->lost, "has no quorum, so writes wait or time out: no leader for 3s"));
 
                 cluster_fixture_run(&f, 30 * USEC_PER_SEC);
                 assert_health(left, /* is_200= */ true, "ok");
