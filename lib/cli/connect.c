@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/plural.h"
 
 #define CLUSTER_ID_BYTES 16u
 
@@ -137,7 +138,11 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
                 n_others++;
 
         if (n_others > 0)
-                (void) snprintf(others, sizeof(others), " and %zu more topics", n_others);
+                (void) snprintf(others,
+                                sizeof(others),
+                                " and %zu more %s",
+                                n_others,
+                                plural(n_others, "topic", "topics"));
         (void) snprintf(ret,
                         PAUSE_TEXT_MAX,
                         "Group %s is paused on %s%s (%s); resume it with: drmqctl groups resume "
