@@ -10,6 +10,7 @@
 #include <systemd/sd-event.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/fs.h"
@@ -160,9 +161,10 @@ static void tell_refused(struct shell *s) {
         log_event(LOG_WARNING,
                   DRMQ_MESSAGE_CONNECTION_REFUSED,
                   /* fields= */ NULL,
-                  "%" PRIu64 " connections were rejected: the limit of %" PRIu64
+                  "%" PRIu64 " %s rejected: the limit of %" PRIu64
                   " is reached (limits.connections)",
                   s->n_refused,
+                  plural(s->n_refused, "connection was", "connections were"),
                   s->config->broker.connections_max);
         s->n_refused = 0;
         s->refused_usec = usec_add(now, REFUSED_USEC);
@@ -204,12 +206,13 @@ static void on_broker_ready(void *userdata) {
         log_event(LOG_INFO,
                   DRMQ_MESSAGE_STARTED,
                   NULL,
-                  "Node %s is serving %" PRIu64 " topics from %s; startup replayed %" PRIu64
-                  " entries",
+                  "Node %s is serving %" PRIu64 " %s from %s; startup replayed %" PRIu64 " %s",
                   s->config->node_name,
                   summary.n_topics,
+                  plural(summary.n_topics, "topic", "topics"),
                   s->config->data_dir,
-                  summary.n_replayed);
+                  summary.n_replayed,
+                  plural(summary.n_replayed, "entry", "entries"));
         if (!summary.is_writable)
                 log_event(LOG_WARNING,
                           DRMQ_MESSAGE_CORRUPTION_FOUND,

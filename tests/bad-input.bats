@@ -411,3 +411,15 @@ is_kept_alive() { # PORT
         says '10 of 11 topics were created'
         stop_drmqd large
 }
+
+@test "counts of one are reported in the singular" {
+        run_timeout drmq-send singular --json <<<$'{"value":"a"}\n{'
+        says '1 earlier message is in the log'
+        grep 'Topic singular was created with 1 partition$' "$(drmqd_dir)/log"
+        start_drmqd_as one
+        drmq-send -b "unix:$(drmqd_dir one)/socket" t x
+        stop_drmqd one
+        start_drmqd_as one
+        stop_drmqd one
+        grep "is serving 1 topic from" "$(drmqd_dir one)/log"
+}

@@ -107,7 +107,7 @@ between() { # LOW N HIGH
         # 290, the witness, and as many of these as there is room for
         [ "$(hostile extra 30)" = 'refused 30' ] # some only after the time for a greeting
         [ $(($(metric drmq_connections_refused_total) - refused)) -eq 21 ]
-        [ "$(grep -c 'connections were rejected: the limit of 300 is reached' "$(drmqd_dir)/log")" -eq 1 ]
+        [ "$(grep -c ' rejected: the limit of 300 is reached' "$(drmqd_dir)/log")" -eq 1 ]
         echo >&"$crowd"
         wait "$client"
         grep -qx 'stood 290' "$BATS_TEST_TMPDIR/out"

@@ -401,8 +401,8 @@ passed() {
         drmqctl topics create "$topic" --partitions 3
         drmqctl topics alter "$topic" --partitions 5
         drmqctl topics delete "$topic" --yes
-        wait_journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was created: partitions 0 to 2\""
-        wait_journal TOPIC_EXTENDED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was extended: partitions 0 to 4\""
+        wait_journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was created with 3 partitions\""
+        wait_journal TOPIC_EXTENDED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was extended to 5 partitions\""
         wait_journal TOPIC_DELETED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was deleted\""
         tell signal 15
         wait_said '.exited == 0'
@@ -414,7 +414,7 @@ passed() {
         start_drmqd_as terminal
         drmqctl -b "unix:$BATS_FILE_TMPDIR/terminal/socket" topics create "$topic" --partitions 3
         stop_drmqd terminal
-        for text in 'Node 1 leads shard 1 in term 2' "Topic $topic was created: partitions 0 to 2"; do
+        for text in 'Node 1 leads shard 1 in term 2' "Topic $topic was created with 3 partitions"; do
                 grep -qx "drmqd: $text" "$BATS_FILE_TMPDIR/terminal/log"
         done
 }

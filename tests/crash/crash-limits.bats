@@ -134,7 +134,7 @@ memory_is_back() { # MIB
         [ "$(hostile extra 110 1)" = 'refused 100' ]
         crowd_goes $((crowd - 10))
         [ $(($(metric drmq_connections_refused_total) - refused)) -eq 100 ]
-        [ "$(grep -c "connections were rejected: the limit of $crowd is reached" "$(drmqd_dir)/log")" -eq 1 ]
+        [ "$(grep -c " rejected: the limit of $crowd is reached" "$(drmqd_dir)/log")" -eq 1 ]
 }
 
 @test "readers of half a gigabyte" {

@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/parse.h"
@@ -870,18 +871,20 @@ static void change_trace(const struct change *c) {
                               LOG_INFO,
                               id,
                               FIELDS(FIELD_TOPIC(c->names[i])),
-                              "Topic %s was %s: partitions 0 to %" PRIu32,
+                              "Topic %s was %s %" PRIu32 " %s",
                               c->names[i],
-                              is_extension(c->op) ? "extended" : "created",
-                              t->n_partitions - 1);
+                              is_extension(c->op) ? "extended to" : "created with",
+                              t->n_partitions,
+                              plural(t->n_partitions, "partition", "partitions"));
         }
         if (c->n_topics > TRACED_MAX)
                 trace(c->broker->tracer,
                       LOG_INFO,
                       id,
                       NULL,
-                      "The same request applied this change to %zu more topics",
-                      c->n_topics - TRACED_MAX);
+                      "The same request applied this change to %zu more %s",
+                      c->n_topics - TRACED_MAX,
+                      plural(c->n_topics - TRACED_MAX, "topic", "topics"));
 }
 
 static void change_on_done(struct waiter *w, int error) {
