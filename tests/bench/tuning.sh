@@ -19,6 +19,7 @@ variants=(
         "sync=10ms --set=log.sync=10ms"
         "sync=1s --set=log.sync=1s"
         "sync=never --set=log.sync=never"
+        "sector_size=512 --set=log.sector_size=512"
         "segment_size=8M --set=log.segment_size=8M"
         "segment_size=1G --set=log.segment_size=1G"
         "checkpoint_size=8M --set=log.checkpoint_size=8M"

@@ -9,12 +9,12 @@ set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev)
-check=(bats curl iproute2 jq perl systemd strace)
+check=(bats curl g++ iproute2 jq openssl perl procps systemd strace zstd)
 deb=(build-essential debhelper)
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
         nftables user-mode-linux btrfs-progs qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
-systemd=(systemd-container dbus libnss-systemd procps sudo)
+systemd=(systemd-container dbus libnss-systemd sudo)
 
 only_check=
 packages=()
