@@ -80,6 +80,22 @@ END
         expect_no_failed_attempt 1 2 3
 }
 
+@test "at shutdown the worker finishes before its node stops" {
+        worker "$blocks" tries=1
+        drmq-send orders 1
+        systemctl start "$unit"
+        wait_until has_lines "$home/started" 1
+        # A shutdown stops the services and their slices in one transaction.
+        systemctl stop --no-block 'system-drmq\x2dworker.slice' system-drmqd.slice
+        wait_until has_property "$unit" SubState stop-sigterm
+        has_property drmqd@node1 SubState running
+        touch "$home/go"
+        wait_until has_property drmqd@node1 ActiveState inactive
+        has_property "$unit" ActiveState inactive
+        systemctl start drmqd@node1
+        is_finished
+}
+
 # A unit that is going to be restarted is "activating", not "failed".
 expect_one_error() { # PATTERN
         wait_until has_property "$unit" ActiveState failed
