@@ -1,8 +1,8 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The units as systemd's own tools judge them, and the daemon under a manager that plays systemd's part: what it says,
-# which sockets it takes, stores and finds again, what it writes to the journal.
+# The checks of the systemd integration that need no running systemd: the installed files, the order of the daemon's
+# notifications, and unusual passed sockets. tests/systemd has the rest.
 
 load lib/drmq
 load lib/manager
@@ -43,18 +43,6 @@ restart() {
         wait_said '.exited != null or .killed != null' "$n"
         tell start
         wait_said '.notify == ["READY=1"]' $((n + 1))
-}
-
-# journal ID JQ — whether an entry of that kind was written for which the filter holds.
-journal() {
-        said ".journal.MESSAGE_ID == \"$(sed -n "s/^#define DRMQ_MESSAGE_$1 \"\(.*\)\"/\1/p" "$BATS_TEST_DIRNAME/../lib/base/messages.h")\" and (.journal | $2)"
-}
-
-wait_journal() {
-        wait_until journal "$@" || {
-                cat "$managed/said" >&2
-                return 1
-        }
 }
 
 # Units
@@ -147,15 +135,6 @@ instance_units() {
         )
 }
 
-@test "a node that waits for the others of its cluster has started" {
-        manage -- --port=0 --node-id 1 --peers 2:127.0.0.1:1
-        tell start
-        wait_said '.notify == ["READY=1"]'
-        wait_said '.notify[0] // "" | startswith("STATUS=Waiting for other nodes")'
-        tell signal 15
-        wait_said '.exited == 0'
-}
-
 @test "STATUS says who is connected and what is there" {
         manage -- --listen "unix:$socket"
         tell start
@@ -212,17 +191,6 @@ instance_units() {
         tell start
         wait_said '.notify == ["READY=1"]'
         all_of "$topic" | cmp - <(seq 200000)
-}
-
-@test "the watchdog is fed while the loop turns, and bites when it hangs" {
-        manage --watchdog 1000000 -- --listen "unix:$socket"
-        tell start
-        wait_said '.notify == ["WATCHDOG=1"]' 4
-        run said '.watchdog != null'
-        [ "$status" -eq 1 ]
-        tell signal 19
-        wait_said '.watchdog == "expired"'
-        wait_said '.killed == 9'
 }
 
 # Sockets
@@ -291,21 +259,6 @@ passed() {
                 wait $pid
                 grep -q 'Closing passed file descriptor 3 (drmqd-tcp-.*: it is not a socket' "$dir/log"
         done
-}
-
-@test "TCP sockets are stored, and found again after a stop and a kill; the address stays" {
-        manage -- --listen "unix:$socket" --port 0
-        tell start
-        wait_said '.notify == ["READY=1"]'
-        said '.notify == ["FDSTORE=1", "FDNAME=drmqd-tcp-127.0.0.1-0"] and .fds == 1'
-        address=$(daemon_address)
-        for signal in 15 9; do
-                restart "$signal"
-                [ "$(daemon_address)" = "$address" ]
-                echo "$signal" | drmq-send -b "$address" "$topic"
-        done
-        [ "$(grep -c "Listening on $address (kept from the previous run)" "$managed/stderr")" = 2 ]
-        said '.killed == 9 and .stored == 2'
 }
 
 @test "who connects between two lives waits, by TCP and by a Unix socket that is the manager's" {
@@ -386,88 +339,4 @@ passed() {
         kill $pid
         wait $pid
         kill $full
-}
-
-# The journal
-
-@test "the journal: started, leader, topics, stopping, each with its fields; the text is the terminal's" {
-        manage --journal -- --listen "unix:$socket" --port 0
-        tell start
-        wait_said '.notify == ["READY=1"]'
-        journal STARTED ".DRMQ_NODE == \"$topic\" and .PRIORITY == \"6\" and .SYSLOG_IDENTIFIER == \"drmqd\" and (.MESSAGE | startswith(\"Node $topic is serving 0 topics\"))"
-        for shard in 0 1; do
-                journal LEADER_ELECTED ".DRMQ_SHARD == \"$shard\" and .DRMQ_TERM == \"2\" and .PRIORITY == \"5\" and .MESSAGE == \"Node 1 leads shard $shard in term 2\""
-        done
-        drmqctl topics create "$topic" --partitions 3
-        drmqctl topics alter "$topic" --partitions 5
-        drmqctl topics delete "$topic" --yes
-        wait_journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was created with 3 partitions\""
-        wait_journal TOPIC_EXTENDED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was extended to 5 partitions\""
-        wait_journal TOPIC_DELETED ".DRMQ_TOPIC == \"$topic\" and .MESSAGE == \"Topic $topic was deleted\""
-        tell signal 15
-        wait_said '.exited == 0'
-        journal STOPPING ".DRMQ_NODE == \"$topic\" and .MESSAGE == \"Node $topic is stopping\""
-        # Nothing on stderr, and the node in every entry.
-        [ ! -s "$managed/stderr" ]
-        jq -e -s '[.[] | select(.journal)] | length > 8 and all(.journal.DRMQ_NODE != null and .journal.MESSAGE != null)' "$managed/said"
-
-        start_drmqd_as terminal
-        drmqctl -b "unix:$BATS_FILE_TMPDIR/terminal/socket" topics create "$topic" --partitions 3
-        stop_drmqd terminal
-        for text in 'Node 1 leads shard 1 in term 2' "Topic $topic was created with 3 partitions"; do
-                grep -qx "drmqd: $text" "$BATS_FILE_TMPDIR/terminal/log"
-        done
-}
-
-@test "the journal: a topic too many is counted, not named" {
-        manage --journal -- --listen "unix:$socket" --port 0
-        tell start
-        wait_said '.notify == ["READY=1"]'
-        seq -f "$topic-%g" 15 | drmqctl topics create -
-        wait_journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic-10\""
-        wait_journal TOPIC_CREATED '.MESSAGE == "The same request applied this change to 5 more topics" and .DRMQ_TOPIC == null'
-        run journal TOPIC_CREATED ".DRMQ_TOPIC == \"$topic-11\""
-        [ "$status" -eq 1 ]
-}
-
-@test "the journal: damage is told with its shard and entry, a start that fails with its file and error" {
-        manage --journal -- --listen "unix:$socket" --port 0
-        tell start
-        wait_said '.notify == ["READY=1"]'
-        seq 1000 | drmq-send "$topic"
-        seq 2000 2999 | drmq-send "$topic"
-        tell signal 9
-        wait_said '.killed == 9'
-        log=$(ls "$data"/shard-1/*.log)
-        # A byte in the values of the first batch: what follows it is good.
-        place=$(grep -aobF 500 "$log" | head -n 1)
-        printf X | dd of="$log" bs=1 seek="${place%%:*}" conv=notrunc status=none
-        tell start
-        wait_said '.notify == ["READY=1"]' 2
-        journal CORRUPTION_FOUND '.DRMQ_SHARD == "1" and (.DRMQ_INDEX | tonumber) > 0 and .PRIORITY == "3"'
-        tell signal 15
-        wait_said '.exited == 0'
-
-        printf garbage >"$data/node"
-        tell start
-        wait_said '.exited == 65'
-        journal START_FAILED ".DRMQ_FILE == \"$data\" and .DRMQ_ERROR == \"EBADMSG\" and .PRIORITY == \"3\""
-}
-
-@test "the journal: a full disk is told with its shard, folder and error" {
-        [ "$(id -u)" -eq 0 ] || skip "needs root to mount"
-        mkdir "$data"
-        cat >"$dir/serve" <<-END
-		#!/bin/sh
-		mount -t tmpfs -o size=24M tmpfs $data
-		exec drmqd "\$@"
-	END
-        chmod +x "$dir/serve"
-        manager_command=(unshare -m "$dir/serve")
-        manage --journal -- --listen "unix:$socket" --port 0 --set log.segment_size=1M --set log.reserve=2M
-        tell start
-        wait_said '.notify == ["READY=1"]'
-        head -c 32M /dev/urandom | base64 -w 1000 | drmq-send "$topic" --timeout 2s 2>"$dir/err" || true
-        wait_journal DISK_FULL '(.DRMQ_SHARD | test("[01]")) and (.DRMQ_FILE | test("/data")) and .DRMQ_ERROR == "ENOSPC" and .PRIORITY == "4"'
-        drmqctl topics list | grep -q "$topic"
 }

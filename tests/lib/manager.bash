@@ -5,7 +5,7 @@
 # daemon writes to its standard error is $managed/stderr. Needs tests/lib/drmq.bash.
 #
 #     manager_command=()                # or what is run in place of drmqd
-#     manager_start --watchdog 500000 -- --data-dir "$BATS_TEST_TMPDIR/data" …
+#     manager_start --unix "$socket" -- --data-dir "$BATS_TEST_TMPDIR/data" …
 #     tell start
 #     wait_said '.notify == ["READY=1"]'
 

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * A service manager and a journal, as far as a daemon can tell them from systemd's: NOTIFY_SOCKET with
- * its file descriptor store and barriers, WATCHDOG_USEC, sockets passed as LISTEN_FDS, and a socket at
- * the place where the journal's is, in a mount namespace of its own.
+ * A fake service manager, for what a real systemd (tests/systemd) cannot do: it records each notification
+ * in order, and restarts the daemon only on command. It provides NOTIFY_SOCKET with the file descriptor
+ * store and barriers, and passes sockets as LISTEN_FDS.
  *
- *     manager [--journal] [--watchdog USEC] [--unix PATH]... --stderr FILE COMMAND [ARGUMENT]...
+ *     manager [--unix PATH]... --stderr FILE COMMAND [ARGUMENT]...
  *
  * Told on standard input, a line each:
  *
@@ -19,19 +19,15 @@
  *
  *     {"started": PID}
  *     {"notify": ["READY=1"], "fds": 0}
- *     {"journal": {"MESSAGE": "…", …}}
  *     {"exited": STATUS} or {"killed": SIGNAL}, "stored": N
- *     {"watchdog": "expired"}                           and the process is killed
  */
 
 #include <fcntl.h>
 #include <getopt.h>
 #include <jansson.h>
-#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -40,14 +36,11 @@
 #include <systemd/sd-event.h>
 #include <unistd.h>
 
-#include "base/bytes.h"
 #include "base/macro.h"
-#include "base/parse.h"
 #include "base/time.h"
 
 #define FDS_MAX 64u
 #define MESSAGE_BYTES_MAX (1u << 18)
-#define JOURNAL_DIR "/run/systemd/journal"
 
 struct held {
         int fd;
@@ -58,15 +51,11 @@ struct manager {
         sd_event *event;
         char **argv;
         const char *stderr_path;
-        const char *journal_stream; /* "device:inode" */
         char notify_path[64];
-        int notify_fd, journal_fd;
-        uint64_t watchdog_usec;
-        sd_event_source *watchdog;
+        int notify_fd;
         struct held units[FDS_MAX], stored[FDS_MAX];
         size_t n_units, n_stored;
-        pid_t pid; /* 0: nothing runs */
-        bool is_ready;
+        pid_t pid;     /* 0: nothing runs */
         bool restarts; /* when it ends */
 };
 
@@ -126,23 +115,6 @@ static void unstore(struct manager *m, const char *name) {
 
 /* What the process says */
 
-static int on_watchdog(_unused_ sd_event_source *s, _unused_ uint64_t usec, void *userdata) {
-        struct manager *m = userdata;
-
-        say(json_pack("{s:s}", "watchdog", "expired"));
-        if (m->pid > 0)
-                kill(m->pid, SIGKILL);
-        return 0;
-}
-
-static void feed_watchdog(struct manager *m) {
-        if (m->watchdog_usec == 0 || !m->is_ready)
-                return;
-        if (sd_event_source_set_time(m->watchdog, now_monotonic_usec() + m->watchdog_usec) < 0 ||
-            sd_event_source_set_enabled(m->watchdog, SD_EVENT_ONESHOT) < 0)
-                die("watchdog");
-}
-
 static const char *value_of(json_t *lines, const char *key) {
         const size_t n = strlen(key);
         size_t i;
@@ -165,10 +137,6 @@ static void handle_notify(struct manager *m, char *text, int *fds, size_t n_fds)
                 json_array_append_new(lines, json_string(line));
 
         name = value_of(lines, "FDNAME");
-        if (value_of(lines, "READY"))
-                m->is_ready = true;
-        if (value_of(lines, "READY") || value_of(lines, "WATCHDOG"))
-                feed_watchdog(m);
         if (value_of(lines, "FDSTOREREMOVE") && name)
                 unstore(m, name);
         for (size_t i = 0; i < n_fds; i++)
@@ -222,43 +190,6 @@ on_notify(_unused_ sd_event_source *s, int fd, _unused_ uint32_t events, void *u
         return 0;
 }
 
-/* "KEY=value\n", or "KEY\n", 8 bytes of length, value, "\n". */
-static void handle_entry(char *p, size_t n) {
-        json_t *o = json_object();
-        char *end = p + n;
-
-        while (p < end) {
-                char *line_end = memchr(p, '\n', (size_t) (end - p)), *equals;
-
-                if (!line_end)
-                        die("a journal entry is malformed");
-                equals = memchr(p, '=', (size_t) (line_end - p));
-                *line_end = '\0';
-                if (equals) {
-                        *equals = '\0';
-                        json_object_set_new(o, p, json_string(equals + 1));
-                        p = line_end + 1;
-                } else {
-                        uint64_t n_value = le64_load((const uint8_t *) line_end + 1);
-
-                        json_object_set_new(o, p, json_stringn(line_end + 9, n_value));
-                        p = line_end + 1 + 8 + n_value + 1;
-                }
-        }
-        say(json_pack("{s:o}", "journal", o));
-}
-
-static int on_entry(_unused_ sd_event_source *s, int fd, _unused_ uint32_t events, void *userdata) {
-        static char entry[MESSAGE_BYTES_MAX];
-        int fds[FDS_MAX];
-        size_t n, n_fds;
-
-        (void) userdata;
-        while ((n = receive(fd, entry, sizeof(entry), fds, &n_fds)) > 0)
-                handle_entry(entry, n);
-        return 0;
-}
-
 /* The process */
 
 static void start(struct manager *m);
@@ -267,12 +198,7 @@ static int on_exit_of(_unused_ sd_event_source *s, const siginfo_t *si, void *us
         struct manager *m = userdata;
 
         (void) on_notify(NULL, m->notify_fd, 0, m); /* what it said last comes first */
-        if (m->journal_fd >= 0)
-                (void) on_entry(NULL, m->journal_fd, 0, m);
         m->pid = 0;
-        m->is_ready = false;
-        if (m->watchdog)
-                (void) sd_event_source_set_enabled(m->watchdog, SD_EVENT_OFF);
         say(json_pack("{s:i, s:i}",
                       si->si_code == CLD_EXITED ? "exited" : "killed",
                       si->si_status,
@@ -332,12 +258,6 @@ static _Noreturn void be_process(const struct manager *m) {
         if (fd < 0 || dup2(fd, STDERR_FILENO) < 0)
                 die(m->stderr_path);
         setenv("NOTIFY_SOCKET", m->notify_path, 1);
-        if (m->journal_stream)
-                setenv("JOURNAL_STREAM", m->journal_stream, 1);
-        if (m->watchdog_usec > 0) {
-                set_number("WATCHDOG_USEC", m->watchdog_usec);
-                set_number("WATCHDOG_PID", (uint64_t) getpid());
-        }
         execvp(m->argv[0], m->argv);
         die(m->argv[0]);
 }
@@ -420,70 +340,18 @@ static void add_unit(struct manager *m, const char *path) {
         m->units[m->n_units++] = (struct held){ fd, strdup("unix") };
 }
 
-static void write_file(const char *path, const char *text) {
-        const int fd = open(path, O_WRONLY | O_CLOEXEC);
-
-        if (fd < 0 || write(fd, text, strlen(text)) < 0)
-                die(path);
-        close(fd);
-}
-
-/* Also for who is not root: then root's rights come from a user namespace. */
-static void enter_namespace(void) {
-        char map[64];
-        const unsigned uid = getuid(), gid = getgid();
-
-        if (unshare(CLONE_NEWNS) < 0) {
-                if (unshare(CLONE_NEWUSER | CLONE_NEWNS) < 0)
-                        die("unshare");
-                write_file("/proc/self/setgroups", "deny");
-                snprintf(map, sizeof(map), "%u %u 1", uid, uid);
-                write_file("/proc/self/uid_map", map);
-                snprintf(map, sizeof(map), "%u %u 1", gid, gid);
-                write_file("/proc/self/gid_map", map);
-        }
-        if (mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 ||
-            mount("tmpfs", "/run", "tmpfs", 0, "mode=755") < 0 || mkdir("/run/systemd", 0755) < 0 ||
-            mkdir(JOURNAL_DIR, 0755) < 0)
-                die("a /run of its own");
-}
-
-static const char *stream_of(const char *path) {
-        static char text[64];
-        struct stat st;
-
-        if (stat(path, &st) < 0)
-                die(path);
-        snprintf(text,
-                 sizeof(text),
-                 "%llu:%llu",
-                 (unsigned long long) st.st_dev,
-                 (unsigned long long) st.st_ino);
-        return text;
-}
-
 int main(int argc, char **argv) {
         static const struct option options[] = {
-                { "journal", no_argument, NULL, 'j' },
-                { "watchdog", required_argument, NULL, 'w' },
                 { "unix", required_argument, NULL, 'u' },
                 { "stderr", required_argument, NULL, 'e' },
                 {},
         };
-        struct manager m = { .notify_fd = -EBADF, .journal_fd = -EBADF };
-        bool with_journal = false;
+        struct manager m = { .notify_fd = -EBADF };
         sigset_t signals;
         int c, fd;
 
         while ((c = getopt_long(argc, argv, "+", options, NULL)) >= 0)
                 switch (c) {
-                case 'j':
-                        with_journal = true;
-                        break;
-                case 'w':
-                        if (parse_uint64(optarg, &m.watchdog_usec) < 0)
-                                return EXIT_FAILURE;
-                        break;
                 case 'u':
                         add_unit(&m, optarg);
                         break;
@@ -511,18 +379,9 @@ int main(int argc, char **argv) {
 
         snprintf(m.notify_path, sizeof(m.notify_path), "@drmq-manager-%d", (int) getpid());
         m.notify_fd = bind_unix(m.notify_path, SOCK_DGRAM);
-        if (with_journal) {
-                enter_namespace();
-                m.journal_fd = bind_unix(JOURNAL_DIR "/socket", SOCK_DGRAM);
-                m.journal_stream = stream_of(m.stderr_path);
-        }
 
         if (sd_event_add_io(m.event, NULL, m.notify_fd, EPOLLIN, on_notify, &m) < 0 ||
-            (m.journal_fd >= 0 &&
-             sd_event_add_io(m.event, NULL, m.journal_fd, EPOLLIN, on_entry, &m) < 0) ||
-            sd_event_add_io(m.event, NULL, STDIN_FILENO, EPOLLIN, on_input, &m) < 0 ||
-            sd_event_add_time(
-                    m.event, &m.watchdog, CLOCK_MONOTONIC, UINT64_MAX, 0, on_watchdog, &m) < 0)
+            sd_event_add_io(m.event, NULL, STDIN_FILENO, EPOLLIN, on_input, &m) < 0)
                 die("an event loop");
 
         (void) sd_event_loop(m.event);
