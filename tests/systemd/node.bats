@@ -53,8 +53,8 @@ teardown() {
                 has_event LEADER_ELECTED ".DRMQ_SHARD == \"$shard\" and .DRMQ_TERM == \"2\" and .PRIORITY == \"5\" and
                         .MESSAGE == \"Node 1 leads shard $shard in term 2\""
         done
-        has_event TOPIC_CREATED '.DRMQ_TOPIC == "orders" and .MESSAGE == "Topic orders was created: partitions 0 to 2"'
-        has_event TOPIC_EXTENDED '.DRMQ_TOPIC == "orders" and .MESSAGE == "Topic orders was extended: partitions 0 to 4"'
+        has_event TOPIC_CREATED '.DRMQ_TOPIC == "orders" and .MESSAGE == "Topic orders was created with 3 partitions"'
+        has_event TOPIC_EXTENDED '.DRMQ_TOPIC == "orders" and .MESSAGE == "Topic orders was extended to 5 partitions"'
         has_event TOPIC_DELETED '.DRMQ_TOPIC == "orders" and .MESSAGE == "Topic orders was deleted"'
         has_event STOPPING '.MESSAGE == "Node node1 is stopping"'
         journal -o json -t drmqd | jq -e -s 'length > 8 and all(.DRMQ_NODE == "node1" and ._TRANSPORT == "journal")'
