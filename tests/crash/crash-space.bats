@@ -19,6 +19,8 @@ setup() {
         mnt=$dir/mnt
         data=$mnt/data
         mkdir -p "$mnt"
+        # Another mount namespace may still hold the previous file system, so each test gets a new image.
+        rm -f "$dir/disk.img"
         truncate -s 512M "$dir/disk.img"
         mkfs.ext4 -q -F -m 0 "$dir/disk.img"
         mount -o loop "$dir/disk.img" "$mnt" || skip "cannot mount a loop device"
