@@ -96,6 +96,28 @@ END
         is_finished
 }
 
+@test "a node that is stopped together with a worker waits for it, and alone leaves it running" {
+        worker "$blocks" tries=1
+        drmq-send orders 1
+        systemctl start "$unit"
+        wait_until has_lines "$home/started" 1
+        pid=$(property "$unit" MainPID)
+        systemctl restart drmqd@node1
+        has_property "$unit" MainPID "$pid"
+        has_property "$unit" SubState running
+
+        systemctl stop --no-block drmqd@node1 "$unit"
+        wait_until has_property "$unit" SubState stop-sigterm
+        # The node still serves after the half second that it waits for any running worker.
+        wait_until pgrep -fx 'sleep 0.2'
+        drmq-send --timeout 5s other hello
+        touch "$home/go"
+        wait_until has_property drmqd@node1 ActiveState inactive
+        has_property "$unit" ActiveState inactive
+        systemctl start drmqd@node1
+        is_finished
+}
+
 # A unit that is going to be restarted is "activating", not "failed".
 expect_one_error() { # PATTERN
         wait_until has_property "$unit" ActiveState failed
