@@ -7,6 +7,7 @@
  *  I1  A file has the name of a backup only if it was read back and verified.
  *  I2  Nothing but the unverified archive is deleted before the new backup's name is synced.
  *  I3  The new backup is never deleted, even if the clock has been set back.
+ *  I4  A backup is deleted only if it is known to be of the same cluster and node as the new one.
  */
 
 #include <dirent.h>
@@ -71,7 +72,45 @@ static int is_backup(const struct dirent *entry) {
         return fnmatch(BACKUP_PATTERN, entry->d_name, 0) == 0;
 }
 
-static int delete_oldest(int dir_fd, const char *dir, const char *new_name, uint64_t n_keep) {
+struct origin_check {
+        const struct manifest *own;
+        bool is_same;
+};
+
+static int compare_origin(void *userdata, const struct manifest *m) {
+        struct origin_check *check = userdata;
+
+        check->is_same = m->node_id == check->own->node_id &&
+                         memcmp(m->cluster_id, check->own->cluster_id, sizeof(m->cluster_id)) == 0;
+        return -EALREADY; /* The rest of the archive is not needed. */
+}
+
+/* Returns 1 if the backup has the cluster and node of @own, and 0 if it does not or is unreadable (I4).
+ * Logs all results except 1. */
+static int is_own_backup(const char *dir, const char *name, const struct manifest *own) {
+        static const struct archive_events events = { .on_contents = compare_origin };
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/%s", dir, name);
+        struct origin_check check = { .own = own };
+        int r;
+
+        if (!path)
+                return log_oom();
+        r = archive_in_read(path, &events, &check, /* progress= */ NULL, /* ret= */ NULL);
+        if (r == -ECANCELED)
+                return r;
+        if (!check.is_same)
+                log_warning("Keeping %s, because %s. Delete it when you no longer need it.",
+                            path,
+                            r == -EALREADY ? "it is a backup of another cluster or node"
+                                           : "its cluster and node cannot be read");
+        return check.is_same;
+}
+
+static int delete_oldest(int dir_fd,
+                         const char *dir,
+                         const char *new_name,
+                         const struct manifest *own,
+                         uint64_t n_keep) {
         struct dirent **entries;
         uint64_t n_kept = 1; /* I3 */
         int n, r = 0;
@@ -81,8 +120,13 @@ static int delete_oldest(int dir_fd, const char *dir, const char *new_name, uint
                 return log_error_errno(-errno, "Cannot list %s: %m", dir);
         while (n-- > 0) {
                 const char *name = entries[n]->d_name;
+                const int is_own = r == -ECANCELED || streq(name, new_name)
+                                           ? 0
+                                           : is_own_backup(dir, name, own);
 
-                if (!streq(name, new_name) && n_kept++ >= n_keep) {
+                if (is_own < 0)
+                        r = is_own;
+                else if (is_own > 0 && n_kept++ >= n_keep) {
                         if (unlinkat(dir_fd, name, 0) < 0)
                                 r = log_error_errno(-errno, "Cannot delete %s/%s: %m", dir, name);
                         else
@@ -115,7 +159,7 @@ static int accept_archive(const struct tool *t, int dir_fd, const char *dir) {
         if (fsync(dir_fd) < 0) /* I2 */
                 return log_error_errno(-errno, "Cannot sync %s: %m", dir);
 
-        r = delete_oldest(dir_fd, dir, name, t->n_keep);
+        r = delete_oldest(dir_fd, dir, name, archive_reader_manifest(reader), t->n_keep);
         return r < 0 ? r : show_verified(path, archive_reader_manifest(reader), t->form);
 }
 

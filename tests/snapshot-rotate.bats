@@ -8,6 +8,7 @@ load lib/drmq
 setup_file() {
         start_drmqd
         seq 100 | drmq-send numbers
+        drmq-snapshot create --to "$BATS_FILE_TMPDIR/old.tar.zst"
 }
 
 teardown_file() {
@@ -21,7 +22,7 @@ setup() {
 old_backups() { # YEAR...
         mkdir -p "$dir"
         for year; do
-                echo old >"$dir/backup-${year}0101T000000.000Z.tar.zst"
+                cp "$BATS_FILE_TMPDIR/old.tar.zst" "$dir/backup-${year}0101T000000.000Z.tar.zst"
         done
 }
 
@@ -58,7 +59,7 @@ old_backups() { # YEAR...
                 -e trace=read -e inject=read:error=EIO drmq-snapshot rotate "$dir" --keep 1
         expect 1
         says 'unverified.tar.zst.*Input/output error'
-        [ "$(cat "$dir"/backup-*)" = $'old\nold' ]
+        cmp <(cat "$dir"/backup-*) <(cat "$BATS_FILE_TMPDIR"/{old,old}.tar.zst)
 
         drmq-snapshot rotate "$dir" --keep 1
         drmq-snapshot verify "$dir"/*
@@ -76,5 +77,20 @@ old_backups() { # YEAR...
         run_timeout flock "$dir" drmq-snapshot rotate "$dir" --keep 1
         expect 1
         says 'Another process is writing a backup'
-        [ "$(cat "$dir"/*)" = $'old\nold' ]
+        cmp <(cat "$dir"/*) <(cat "$BATS_FILE_TMPDIR"/{old,old}.tar.zst)
+}
+
+@test "rotate neither counts nor deletes the backups of another cluster, or unreadable ones" {
+        old_backups 2001 2002
+        echo garbage >"$dir/backup-20000101T000000.000Z.tar.zst"
+        start_drmqd_as empty
+        for _ in 1 2 3; do
+                run_timeout drmq-snapshot rotate "$dir" --keep 2 -b "unix:$(drmqd_dir empty)/socket"
+        done
+        stop_drmqd empty
+        expect 0
+        says 'Keeping .*backup-2001.* another cluster or node'
+        says 'Keeping .*backup-2000.* cannot be read'
+        [ "$(find "$dir" -name 'backup-200[012]*' | wc -l)" -eq 3 ]
+        [ "$(find "$dir" -type f | wc -l)" -eq 5 ]
 }

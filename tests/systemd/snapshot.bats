@@ -101,6 +101,12 @@ n_backups() { # [DIRECTORY]
                 drmq-snapshot restore "/var/lib/drmq-backups/node$n"/* --data-dir "$BATS_TEST_TMPDIR/$n"
                 all_of numbers --dir "$BATS_TEST_TMPDIR/$n" | cmp - <(seq 1000)
         done
+
+        # Nodes that use one directory do not delete each other's backups.
+        for n in 1 2 1; do
+                drmq-snapshot rotate "$BATS_TEST_TMPDIR/all" --keep 1 -b "unix:/run/drmq/node$n.sock"
+        done
+        [ "$(n_backups "$BATS_TEST_TMPDIR/all")" -eq 2 ]
 }
 
 @test "the backup's exposure is at most 1.0" {
