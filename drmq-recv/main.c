@@ -741,9 +741,6 @@ static int run_shared(void) {
 
         if (r < 0)
                 return log_error_errno(r, "Cannot create the timer for --stop-timeout: %m");
-        /* The settings are valid. The service is ready even if no node is reachable yet. */
-        if (arg_file_path)
-                (void) sd_notify(/* unset_environment= */ 1, "READY=1");
 
         arg_share.format = &arg_format;
         arg_share.group = arg_group;
@@ -787,6 +784,9 @@ static int run(void) {
                 return run_directory();
 
         r = connect_new(arg_brokers, arg_timeout_usec, &client);
+        /* The settings are valid. The service is ready even if no node is reachable yet. */
+        if (arg_file_path && (r >= 0 || r == -ENOTCONN))
+                (void) sd_notify(/* unset_environment= */ 1, "READY=1");
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;
         if (is_shared())

@@ -214,7 +214,7 @@ each_tool() {
         run_apart drmq-send --timeout 1s misdirected hello
         stop_drmqd other KILL
 
-        expect 2
+        expect 5
         says 'Cannot identify the cluster of .*two\.sock'
         [[ $different == "2 "*"that belong to different clusters; choose one with -b: "*one.sock,*two.sock ]]
 }

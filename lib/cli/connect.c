@@ -12,8 +12,11 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/plural.h"
+#include "cli/local-member.h"
 
 #define CLUSTER_ID_BYTES 16u
+/* How long a local node may be silent before the other nodes are asked about it. */
+#define SHORT_WAIT_USEC USEC_PER_SEC
 
 /* Logs all failures except -ENOTUNIQ. */
 static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **ret) {
@@ -46,45 +49,114 @@ static int several_sockets(const char *list, const char *reason) {
         return -EINVAL;
 }
 
-/* Requests the cluster ID of the node at @address. Logs failures. */
-static int get_cluster_id(const char *address, usec_t timeout_usec, uint8_t *ret) {
+struct local_node {
+        const char *address;
+        bool is_identified;
+        bool is_silent;
+        uint8_t cluster_id[CLUSTER_ID_BYTES];
+};
+
+/* Requests the node's cluster ID. If @is_last_try is false, a node that does not provide it is no error. */
+static int identify(struct local_node *node, usec_t timeout_usec, bool is_last_try) {
         static const uint8_t none[CLUSTER_ID_BYTES];
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
         const struct drmq_node_info *info;
         int r;
 
-        r = client_new(address, MIN(timeout_usec, CONNECT_TIMEOUT_USEC), &c);
+        r = client_new(node->address, timeout_usec, &c);
         if (r < 0)
                 return r;
         r = drmq_status(c, &info);
-        if (r < 0)
-                return connect_error(c, r, "Cannot identify the cluster of %s", address);
-        if (memcmp(info->cluster_id, none, sizeof(none)) == 0)
-                return log_error_errno(-EUNATCH, "%s does not belong to a cluster yet", address);
+        node->is_silent = r == -ETIMEDOUT || r == -ENOTCONN;
+        node->is_identified = r >= 0 && memcmp(info->cluster_id, none, sizeof(none)) != 0;
+        if (node->is_identified)
+                memcpy(node->cluster_id, info->cluster_id, CLUSTER_ID_BYTES);
+        if (node->is_identified || !is_last_try)
+                return 0;
 
-        memcpy(ret, info->cluster_id, CLUSTER_ID_BYTES);
+        if (r < 0)
+                return connect_error(c, r, "Cannot identify the cluster of %s", node->address);
+        return log_error_errno(-EUNATCH, "%s does not belong to a cluster yet", node->address);
+}
+
+static bool is_silent_member(const struct local_node *node, const struct local_node *responding) {
+        _cleanup_(drmq_client_freep) drmq_client *c = NULL;
+        const struct drmq_cluster_info *cluster;
+
+        return node->is_silent && client_new(responding->address, SHORT_WAIT_USEC, &c) >= 0 &&
+               drmq_nodes(c, &cluster) >= 0 &&
+               local_member_owns_socket(cluster, responding->address, node->address);
+}
+
+/* Sets *@first to the first identified node, if it is unset. Fails if @node is in another cluster. */
+static int
+compare_cluster(const struct local_node *node, const char *list, const struct local_node **first) {
+        if (!node->is_identified)
+                return 0;
+        if (!*first)
+                *first = node;
+        if (memcmp((*first)->cluster_id, node->cluster_id, CLUSTER_ID_BYTES) != 0)
+                return several_sockets(list, " that belong to different clusters");
         return 0;
 }
 
-/* Connects to the first node of @list if all are known to be in one cluster. A node that does not respond
- * is not skipped: it may be the one that the user means, and messages would go to the wrong cluster. */
-static int connect_first(const char *list, usec_t timeout_usec, drmq_client **ret) {
-        _cleanup_(mem_freep) char *first = mem_strdup(list);
-        uint8_t first_id[CLUSTER_ID_BYTES], id[CLUSTER_ID_BYTES];
-        char *rest = first;
+/* Connects to the first responding node if all are known to be in one cluster. An unknown node is not
+ * skipped: it may be the one that the user means, and messages would go to the wrong cluster. */
+static int connect_identified(struct local_node *nodes,
+                              size_t n,
+                              const char *list,
+                              usec_t timeout_usec,
+                              drmq_client **ret) {
+        const struct local_node *first = NULL;
+        int r;
 
-        if (!first)
-                return log_oom();
-
-        for (const char *address; (address = strsep(&rest, ","));) {
-                if (get_cluster_id(address, timeout_usec, id) < 0)
-                        return several_sockets(list, " that may belong to different clusters");
-                if (address == first)
-                        memcpy(first_id, id, sizeof(id));
-                else if (memcmp(first_id, id, sizeof(id)) != 0)
-                        return several_sockets(list, " that belong to different clusters");
+        for (size_t i = 0; i < n; i++) {
+                r = identify(
+                        nodes + i, MIN(timeout_usec, SHORT_WAIT_USEC), /* is_last_try= */ false);
+                if (r >= 0)
+                        r = compare_cluster(nodes + i, list, &first);
+                if (r < 0)
+                        return r;
         }
-        return client_new(first, timeout_usec, ret);
+        for (size_t i = 0; i < n; i++) {
+                if (nodes[i].is_identified || (first && is_silent_member(nodes + i, first)))
+                        continue;
+                r = identify(nodes + i,
+                             MIN(timeout_usec, CONNECT_TIMEOUT_USEC),
+                             /* is_last_try= */ true);
+                if (r == -EPERM || r == -ENOMEM)
+                        return r;
+                if (r < 0)
+                        return log_error_errno(
+                                -ENOTCONN,
+                                "Found several local nodes that may belong to different clusters; try again, or choose one with -b: %s",
+                                list);
+                r = compare_cluster(nodes + i, list, &first);
+                if (r < 0)
+                        return r;
+        }
+        assert(first);
+        return client_new(first->address, timeout_usec, ret);
+}
+
+static int connect_first(const char *list, usec_t timeout_usec, drmq_client **ret) {
+        _cleanup_(mem_freep) char *addresses = mem_strdup(list);
+        struct local_node *nodes;
+        char *rest = addresses;
+        size_t n = 1;
+        int r;
+
+        for (const char *p = list; *p; p++)
+                n += *p == ',';
+        nodes = addresses ? new0(struct local_node, n) : NULL;
+        if (!nodes)
+                return log_oom();
+        for (size_t i = 0; i < n; i++)
+                nodes[i].address = strsep(&rest, ",");
+
+        r = connect_identified(nodes, n, list, timeout_usec, ret);
+        mem_free(nodes);
+        return r;
 }
 
 static int connect_any(const char *brokers, usec_t timeout_usec, bool may_pick, drmq_client **ret) {

@@ -21,7 +21,8 @@ static inline _unused_ void drmq_client_freep(drmq_client **c) {
  * @timeout_usec: how long a call may take; USEC_INFINITY: for ever
  *
  * Return: 0; -EINVAL no list of addresses, or there are several sockets to choose from: wrong
- * usage, logged; else a negative errno, logged.
+ * usage, logged; -ENOTCONN the cluster of a local node is not known yet, logged; else a negative
+ * errno, logged.
  */
 int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 /* Like connect_new(), for work on one particular node: several local nodes are always an error. */

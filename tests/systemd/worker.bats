@@ -168,6 +168,45 @@ expect_one_error() { # PATTERN
         wait_until grep -qx 2 "$home/billed"
 }
 
+@test "the worker waits for a new cluster of local nodes, and it and the tools work while one node hangs" {
+        systemctl stop drmqd@node1
+        rm -r /var/lib/drmq/node1
+        for n in 1 2 3; do
+                configure "node$n" '[node]' "id=$n" "listen=127.0.0.1:909$n" \
+                        '[cluster]' peers=1:127.0.0.1:9091,2:127.0.0.1:9092,3:127.0.0.1:9093
+        done
+        override "$unit" RestartSec=100ms
+        worker 'cat >>billed; echo >>billed'
+        systemctl start drmqd@node{1,2} "$unit"
+        wait_until logged "$unit" 'does not belong to a cluster yet'
+        systemctl start drmqd@node3
+        wait_until is_healthy
+        drmq-send orders 1
+        wait_until has_lines "$home/billed" 1
+
+        # The tools' own timeout is 30 seconds.
+        for n in 3 1; do
+                systemctl kill --signal=STOP "drmqd@node$n"
+                systemctl restart "$unit"
+                timeout 20 drmq-send orders "without-$n"
+                wait_until grep -qx "without-$n" "$home/billed"
+                run timeout 20 drmqctl status
+                [ "$status" -eq 1 ]
+                systemctl kill --signal=CONT "drmqd@node$n"
+                wait_until is_healthy
+        done
+
+        # A hung node of another cluster is not mistaken for the member whose name it has taken.
+        systemctl stop "$unit" drmqd@node3
+        rm -r /var/lib/drmq/node3
+        configure node3 '[node]' listen=127.0.0.1:9094
+        systemctl start drmqd@node3
+        wait_until drmqctl -b 127.0.0.1:9094 status
+        run -2 drmq-send orders misdirected
+        systemctl kill --signal=STOP drmqd@node3
+        run -5 drmq-send --timeout 1s orders misdirected
+}
+
 @test "the command has its own directory and the node's socket, but not the node's data or other directories" {
         install -d -m 777 /srv/invoices /home/open
         worker 'for dir in . /srv/invoices /home/open; do touch $dir/file && echo "wrote $dir"; done; \' \
