@@ -224,7 +224,32 @@ expect_one_error() { # PATTERN
         systemctl start "$unit"
         wait_until is_finished
         [ "$(stat -c %U /srv/invoices/file)" = billing ]
-        [ "$(all_of users | xargs)" = 'drmq-worker billing' ]
+        [ "$(all_of users | xargs)" = 'drmq-w-billing billing' ]
+}
+
+@test "each worker has its own user, and cannot read the environment of another" {
+        worker true
+        systemctl start "$unit"
+        name=Has_24-characters-123456
+        printf '%s\n' topic=orders group=second to=results \
+                "command=cat /proc/$(property "$unit" MainPID)/environ >/dev/null && echo read || echo denied" \
+                >"/etc/drmq/workers/$name.conf"
+        drmqctl topics create results
+        systemctl start "drmq-worker@$name"
+        drmq-send orders 1
+        [ "$(timeout 30 drmq-recv results -n 1)" = denied ]
+}
+
+@test "a worker whose name makes no valid user name starts only with another User=" {
+        worker true
+        for name in billing.eu has-25-characters-1234567; do
+                cp /etc/drmq/workers/{billing,"$name"}.conf
+                run ! systemctl start "drmq-worker@$name.service"
+                logged "drmq-worker@$name.service" 'Invalid argument'
+                systemctl stop "drmq-worker@$name.service"
+                override "drmq-worker@$name.service" "User=drmq-w-${#name}"
+                systemctl start "drmq-worker@$name.service"
+        done
 }
 
 @test "the worker's exposure is at most 2.0" {
