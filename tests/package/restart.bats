@@ -51,3 +51,16 @@ called() { # LINE...
         called 'a.sock 0' 'restart drmqd@a.service'
         [[ $output == *'drmqd@a.service did not recover'* ]]
 }
+
+@test "postinst warns if /usr/local has drmqd or its unit" {
+        postinst() {
+                DPKG_ROOT=$BATS_TEST_TMPDIR/root sh "$BATS_TEST_DIRNAME/../../debian/drmq.postinst" configure 2>&1
+        }
+
+        [ -z "$(postinst)" ]
+        for file in /usr/local/bin/drmqd /usr/local/lib/systemd/system/drmqd@.service; do
+                install -D /dev/null "$BATS_TEST_TMPDIR/root$file"
+                [[ $(postinst) == *"$file"*'make uninstall'* ]]
+                rm "$BATS_TEST_TMPDIR/root$file"
+        done
+}
