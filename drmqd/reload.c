@@ -4,6 +4,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -37,11 +38,36 @@ static int become_owner(pid_t pid) {
         return setuid(st.st_uid) < 0 ? -errno : 0;
 }
 
+/* Returns 1 if the process is named drmqd or has the name of this program, and 0 if not. Unlike
+ * /proc/PID/exe, the name does not change when an upgrade replaces the binary. */
+static int is_drmqd(pid_t pid) {
+        char path[32], name[32] = "", own_name[16] = "";
+        FILE *f;
+
+        (void) snprintf(path, sizeof(path), "/proc/%d/comm", (int) pid);
+        f = fopen(path, "re");
+        if (!f)
+                return errno == ENOENT ? -ESRCH : -errno;
+        if (!fgets(name, sizeof(name), f))
+                name[0] = '\0';
+        (void) fclose(f);
+        name[strcspn(name, "\n")] = '\0';
+
+        return streq(name, "drmqd") || (prctl(PR_GET_NAME, own_name) >= 0 && streq(name, own_name));
+}
+
 int reload_request(pid_t pid) {
         const struct timespec timeout = { .tv_sec = RESPONSE_TIMEOUT_SEC };
         sigset_t response;
         siginfo_t si;
         int r;
+
+        /* SIGHUP terminates most other programs. */
+        r = is_drmqd(pid);
+        if (r < 0)
+                return failed(pid, r, NULL, r == -ESRCH ? EX_UNAVAILABLE : EX_NOPERM);
+        if (r == 0)
+                return failed(pid, -ESRCH, "it is not a drmqd process", EX_UNAVAILABLE);
 
         r = become_owner(pid);
         if (r < 0)

@@ -442,6 +442,23 @@ secret_is_refused() {
         says 'No such process'
 }
 
+@test "--reload signals no other program, but accepts a drmqd whose binary was replaced" {
+        tail -f /dev/null 3>&- &
+        other=$!
+        run_timeout drmqd --reload "$other"
+        kill "$other"
+        expect 69
+        says 'not a drmqd process'
+
+        mkdir "$BATS_TEST_TMPDIR/bin"
+        cp "$(command -v drmqd)" "$BATS_TEST_TMPDIR/bin"
+        PATH=$BATS_TEST_TMPDIR/bin:$PATH start
+        rm "$BATS_TEST_TMPDIR/bin/drmqd"
+        hash -r
+        run_timeout drmqd --reload "$(cat "$(drmqd_dir n)/pid")"
+        expect 0
+}
+
 @test "each key that a reload changes does what it says from then on" {
         local before name pair port reader half
 
