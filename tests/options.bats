@@ -253,6 +253,7 @@ each_tool() {
         chmod 0 "$BATS_TEST_TMPDIR/closed"
         export DRMQ_BROKERS=unix:$BATS_TEST_TMPDIR/closed/socket
         each_tool 6
+        grep -q 'group (drmq .*TCP' "$BATS_TEST_TMPDIR/err-drmq-send"
         # Nor are files that may not be read.
         for command in 'drmq-snapshot verify' 'drmqctl log verify' 'drmq-recv t -e --dir'; do
                 # shellcheck disable=SC2086 # words

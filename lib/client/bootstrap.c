@@ -175,13 +175,15 @@ int bootstrap_describe(const struct bootstrap *b, char *dest, size_t n_dest) {
                 all_protocol = all_protocol && (e == -EPROTO || e == -EPROTONOSUPPORT);
                 any_unborn = any_unborn || e == -EUNATCH;
         }
-        (void) snprintf(dest + at,
-                        n_dest - at,
-                        "); %s",
-                        all_permission ? "check the permissions of the socket"
-                        : all_protocol ? "is that a DRMQ port?"
-                        : any_unborn   ? "start the remaining nodes to bootstrap the cluster"
-                                       : "is drmqd running?");
+        (void) snprintf(
+                dest + at,
+                n_dest - at,
+                "); %s",
+                all_permission
+                        ? "join the socket's group (drmq for a system service), or connect over TCP"
+                : all_protocol ? "is that a DRMQ port?"
+                : any_unborn   ? "start the remaining nodes to bootstrap the cluster"
+                               : "is drmqd running?");
 
         return all_permission ? -EPERM : all_protocol ? -EPROTO : -ENOTCONN;
 }
