@@ -13,7 +13,7 @@ check=(bats curl g++ iproute2 jq openssl perl procps systemd strace zstd)
 deb=(build-essential debhelper)
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
-        nftables user-mode-linux btrfs-progs qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+        nftables user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 systemd=(systemd-container dbus libnss-systemd sudo)
 
 only_check=
