@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/logging.h"
+#include "base/plural.h"
 #include "base/time.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
@@ -85,9 +86,12 @@ static int tell(const struct view *v, const struct recover *rec) {
                 else if (!shards[i].is_here)
                         log_warning("Shard %" PRIu64
                                     " has no replica on this node: its messages are "
-                                    "lost, and its %" PRIu64 " partitions restart empty",
+                                    "lost, and its %" PRIu64 " %s empty",
                                     shards[i].number,
-                                    shards[i].n_partitions);
+                                    shards[i].n_partitions,
+                                    plural(shards[i].n_partitions,
+                                           "partition restarts",
+                                           "partitions restart"));
                 else if (shards[i].n_voters > 1)
                         log_warning("Shard %" PRIu64 " had %u voters: anything that they "
                                     "acknowledged after entry %" PRIu64 " is missing on this node",

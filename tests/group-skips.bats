@@ -132,6 +132,15 @@ fall_behind() {
         echo after | drmq-send "$topic"
 }
 
+@test "retention: the journal uses the singular for one partition" {
+        start_with_retention
+        drops_one_partition() {
+                seq -f %01000.0f 2000 | drmq-send filler
+                grep -q 'with messages from 1 partition\b' "$(drmqd_dir "$topic")/log"
+        }
+        wait_until drops_one_partition
+}
+
 @test "retention: the journal, the metrics and the next worker report the skipped messages" {
         fall_behind
         grep -q "Group g skipped 97 messages of $topic/0 (offsets 3 to 99): removed by retention" "$(drmqd_dir "$topic")/log"

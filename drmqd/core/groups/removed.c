@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/plural.h"
 #include "base/messages.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -60,10 +61,12 @@ void removed_on_applied(struct broker *b, struct shard *s) {
                       LOG_WARNING,
                       DRMQ_MESSAGE_GROUP_SKIPPED,
                       FIELDS(FIELD_SHARD(s->number)),
-                      "Groups skipped %" PRIu64 " more messages on %" PRIu64
-                      " partitions: removed by retention (see drmqctl groups)",
+                      "Groups skipped %" PRIu64 " more %s on %" PRIu64
+                      " %s: removed by retention (see drmqctl groups)",
                       n_unlogged,
-                      n_groups - EVENTS_MAX);
+                      plural(n_unlogged, "message", "messages"),
+                      n_groups - EVENTS_MAX,
+                      plural(n_groups - EVENTS_MAX, "partition", "partitions"));
 }
 
 void removed_on_leader(struct shard *s) {

@@ -13,10 +13,10 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/plural.h"
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/parse.h"
+#include "base/plural.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
@@ -605,9 +605,10 @@ static void answer_alter(struct change *c) {
         else
                 request_fail(r,
                              c->errors[0],
-                             "Cannot give topic \"%.249s\" %" PRIu32 " partitions: %s",
+                             "Cannot give topic \"%.249s\" %" PRIu32 " %s: %s",
                              q->name,
                              q->partitions,
+                             plural(q->partitions, "partition", "partitions"),
                              c->errors[0] == DRMQ_ERROR_INVALID_ARGUMENT
                                      ? "the partition count can only be increased, up to 10000"
                                      : error_words(c->errors[0]));
