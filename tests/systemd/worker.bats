@@ -108,8 +108,8 @@ END
 
         systemctl stop --no-block drmqd@node1 "$unit"
         wait_until has_property "$unit" SubState stop-sigterm
-        # The node still serves after the half second that it waits for any running worker.
-        wait_until pgrep -fx 'sleep 0.2'
+        # ExecStop= polls every 0.2 s only after it has found a stopping worker. The node must still serve then.
+        wait_until pgrep -fx '[a-z]+ 0\.2'
         drmq-send --timeout 5s other hello
         touch "$home/go"
         wait_until has_property drmqd@node1 ActiveState inactive
