@@ -146,7 +146,7 @@ help:
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
 	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
-	@echo 'make check-long           the crash tests, the simulator and the fuzzers at full volume'
+	@echo 'make check-long           the crash tests, the simulator, the sanitizers and the fuzzers at full volume'
 	@echo 'make check-threads        the library in several threads, under the thread sanitizer'
 	@echo 'make check-valgrind       the unit tests under valgrind'
 	@echo 'make soak                 the simulator on further seeds, for SOAK=$(SOAK) from SOAK_FIRST=$(SOAK_FIRST) on (SIM_FLAGS=)'
@@ -304,11 +304,15 @@ test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
 # nothing to run.
 run_tests = $(if $(strip $(1)),$(quiet)$(test_environment) $(2) $(PROVE) -j$(PROVE_JOBS) --failures --comments --exec tests/lib/run-test.sh $(PROVE_FLAGS) $(or $(TESTS),$(1)),@echo 'Nothing to run.')
 
-# The longest suites start first, so that no core is idle at the end.
+# The longest suites start first, so that no core is idle at the end. One more job fills the time in which they wait.
+check: PROVE_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: deps-check tests
 	$(call run_tests,$(sim_suites) $(tool_suites) $(unit_tests) $(replays))
-check-unit: deps-check $(unit_tests) $(replays)
-	$(call run_tests,$(unit_tests) $(replays))
+.PHONY: unit-programs
+unit-programs: $(unit_tests) $(replays)
+# WITHOUT='test-a test-b' leaves these programs out.
+check-unit: deps-check unit-programs
+	$(call run_tests,$(filter-out $(addprefix %/,$(WITHOUT)),$(unit_tests)) $(replays))
 check-raft: deps-check $(filter $(B)/tests/unit/raft/%,$(unit_tests))
 	$(call run_tests,$(filter $(B)/tests/unit/raft/%,$(unit_tests)))
 check-sim: deps-check all
@@ -349,6 +353,7 @@ check-long: deps-more all
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-sim
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-crash
 	$(quiet)$(B)/bin/drmq-sim --first 1 --count 430 --jobs $(PROVE_JOBS) --twice --counts --every-kind --quiet
+	$(quiet)$(MAKE) --no-print-directory check-unit SANITIZE=address,undefined
 	$(quiet)$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=60
 
 # A build of its own, with the thread sanitizer.
@@ -397,8 +402,9 @@ $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdr
 $(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 
-.PHONY: fuzz
-fuzz: deps-more $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
+.PHONY: fuzz fuzzers
+fuzzers: $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
+fuzz: deps-more fuzzers
 	$(call run_tests,$(addprefix $(F)/fuzz-,$(FUZZ_TARGETS)) $(if $(FUZZ_RUNS),,tests/fuzz/planted.sh),FUZZ_FOLDER='$(F)' FUZZ_SECONDS='$(FUZZ_SECONDS)' FUZZ_RUNS='$(FUZZ_RUNS)')
 
 # ---- Lint: each script of tests/lint holds one rule of the house ----
