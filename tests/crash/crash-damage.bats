@@ -93,14 +93,14 @@ is_whole() {
                 'rm -r "$data/shard-0"'; do
                 echo "$what"
                 eval "$what"
-                find "$data" -type f ! -name lock -exec sha256sum {} + | sort >"$BATS_TEST_TMPDIR/before"
+                find "$data" -type f ! -name lock ! -name next.new -exec sha256sum {} + | sort >"$BATS_TEST_TMPDIR/before"
                 mapfile -t options <"$cluster/$node/options"
                 XDG_RUNTIME_DIR=$cluster/$node run_timeout drmqd --node "$(cluster_name "$node")" --node-id "$node" --data-dir "$data" \
                         --port "$(cat "$cluster/$node/port")" "${options[@]}"
                 expect 65
                 says 'to restore the node from the other nodes, start it with an empty data directory'
-                # An empty file may have been begun; all that was there is there.
-                find "$data" -type f ! -name lock -exec sha256sum {} + | sort >"$BATS_TEST_TMPDIR/after"
+                # An empty file may have been begun; all that was there is there. next.new holds only preallocated space.
+                find "$data" -type f ! -name lock ! -name next.new -exec sha256sum {} + | sort >"$BATS_TEST_TMPDIR/after"
                 [ -z "$(comm -23 "$BATS_TEST_TMPDIR/before" "$BATS_TEST_TMPDIR/after")" ]
                 rm -rf "$data"
                 cp -a "$BATS_TEST_TMPDIR/whole" "$data"
