@@ -20,8 +20,10 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
+#include "state/sections.h"
 
-#define STATE_VERSION 6u
+#define STATE_VERSION 7u
+#define STATE_VERSION_WITHOUT_SECTIONS 6u
 #define STATE_VERSION_WITHOUT_CALLS 5u
 #define STATE_VERSION_WITHOUT_SETTINGS 4u
 #define STATE_VERSION_WITHOUT_GROUPS 3u
@@ -709,7 +711,8 @@ int state_apply(struct state *s, const struct entry *e) {
 
 /* The lowest that has all that there is. */
 static uint64_t version_of(const struct state *s) {
-        return s->n_calls > 0                    ? STATE_VERSION
+        return sections_are_used(s)              ? STATE_VERSION
+               : s->n_calls > 0                  ? STATE_VERSION_WITHOUT_SECTIONS
                : s->cluster.settings.n_nodes > 0 ? STATE_VERSION_WITHOUT_CALLS
                : s->groups.next_id > 1           ? STATE_VERSION_WITHOUT_SETTINGS
                                                  : STATE_VERSION_WITHOUT_GROUPS;
@@ -795,6 +798,8 @@ int state_encode(const struct state *s, struct byte_writer *w) {
                 cluster_encode_settings(&s->cluster, w);
         if (version > STATE_VERSION_WITHOUT_CALLS)
                 encode_calls(s, w);
+        if (version > STATE_VERSION_WITHOUT_SECTIONS)
+                return sections_encode(s, w);
 
         return w->failed ? -ENOMEM : 0;
 }
@@ -997,6 +1002,8 @@ int state_decode(struct state *s, const uint8_t *p, size_t n) {
                 r = cluster_decode_settings(&s->cluster, &b);
         if (r >= 0 && version >= 6)
                 r = decode_calls(s, &b);
+        if (r >= 0 && version >= 7)
+                r = sections_decode(s, &b);
         if (r < 0)
                 return r;
 

@@ -32,6 +32,7 @@
  * groups, also where there never was one of those: key, value. It is written where there are any. Version
  * 6 has calls behind settings, also where there are none of those: 8 bytes each, the oldest first. It is
  * written where there are any.
+ * Version 7 has tagged sections after the calls, which may then be empty (state/sections.h).
  * Version 2 has no membership, no feature level, no nodes and no shards: there are none; and no
  * partition's shard: it is 1. Version 1 has no log start index either: it is 0. Both are read for
  * ever, and no longer written.
