@@ -961,6 +961,26 @@ int drmq_group_why(drmq_client *c,
                    uint64_t offset,
                    struct drmq_group_why *ret);
 
+/* A range of messages that one member holds. */
+struct drmq_lease_info {
+        const char *topic;
+        uint32_t partition;
+        uint64_t first_offset, last_offset;
+        uint64_t n_messages; /* unfinished messages in the range */
+        uint64_t member;
+        const char *member_name;
+        uint32_t n_deliveries, n_failures;
+        bool has_deadline; /* false until the messages are sent to the member */
+        uint64_t left_usec;
+};
+/* Lists a group's active leases by topic, partition and offset: the first @n_max (1 to 1024) of each
+ * partition. Return: 0, also if there is no such group; -EOPNOTSUPP a node is too old to list leases. */
+int drmq_group_leases(drmq_client *c,
+                      const char *group,
+                      uint32_t n_max,
+                      const struct drmq_lease_info **ret,
+                      size_t *ret_n);
+
 enum drmq_outcome {
         DRMQ_OUTCOME_ACK,
         DRMQ_OUTCOME_NACK,    /* it failed: again, after @delay_usec, or 0: the group's back-off */
