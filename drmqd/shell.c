@@ -47,6 +47,7 @@ struct shell {
         bool is_open; /* other machines can reach it */
         sd_event *event;
         struct io_loop *loop;
+        usec_t start_time_usec; /* since the Unix epoch */
         struct passed_fd *passed;
         size_t n_passed;
         struct sockets sockets;
@@ -248,8 +249,11 @@ static void on_broker_fatal(void *userdata, int error, const char *what) {
 }
 
 static void on_broker_usage(void *userdata, struct broker_usage *ret) {
-        (void) userdata;
+        const struct shell *s = userdata;
+
         usage_read(ret);
+        ret->start_time_usec = s->start_time_usec;
+        io_loop_traffic(s->loop, &ret->received_bytes, &ret->sent_bytes);
 }
 
 static int on_signal(sd_event_source *source, const struct signalfd_siginfo *si, void *userdata) {
@@ -475,6 +479,8 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.version = DRMQ_VERSION;
         b.pid = (uint64_t) getpid();
         b.started_usec = started_usec;
+        s->start_time_usec = usec_sub((usec_t) now_wall_ms() * USEC_PER_MSEC,
+                                      now_monotonic_usec() - started_usec);
         b.nodes = s->nodes;
         b.n_nodes = s->n_nodes;
         b.secret = s->secret.bytes;

@@ -96,6 +96,9 @@ struct broker_usage {
         usec_t cpu_usec;  /* user and system */
         uint64_t n_files; /* descriptors in use */
         uint64_t n_files_max;
+        uint64_t virtual_bytes;
+        usec_t start_time_usec;              /* since the Unix epoch */
+        uint64_t received_bytes, sent_bytes; /* on all connections */
 };
 
 enum broker_condition {

@@ -632,6 +632,46 @@ static void report_node(struct report *r) {
                snapshot_bytes);
 }
 
+/* The names that the Prometheus client libraries use, so that generic dashboards and alerts work. */
+static void report_standard_process(struct report *r, const struct broker_usage *u) {
+        exposition_family(&r->e,
+                          "process_cpu_seconds_total",
+                          COUNTER,
+                          "User and system CPU time used by the process.");
+        exposition_seconds(&r->e, NULL, 0, u->cpu_usec);
+        exposition_family(&r->e,
+                          "process_start_time_seconds",
+                          GAUGE,
+                          "Time at which the process started, since the Unix epoch.");
+        exposition_seconds(&r->e, NULL, 0, u->start_time_usec);
+        single(r,
+               "process_resident_memory_bytes",
+               GAUGE,
+               "Resident memory of the process.",
+               u->resident_bytes);
+        single(r,
+               "process_virtual_memory_bytes",
+               GAUGE,
+               "Virtual memory of the process.",
+               u->virtual_bytes);
+        single(r, "process_open_fds", GAUGE, "Open file descriptors.", u->n_files);
+        single(r,
+               "process_max_fds",
+               GAUGE,
+               "Maximum number of open file descriptors.",
+               u->n_files_max);
+        single(r,
+               "process_network_receive_bytes_total",
+               COUNTER,
+               "Bytes received from clients and other nodes, over TCP and Unix sockets.",
+               u->received_bytes);
+        single(r,
+               "process_network_transmit_bytes_total",
+               COUNTER,
+               "Bytes sent to clients and other nodes, over TCP and Unix sockets.",
+               u->sent_bytes);
+}
+
 static void report_process(struct report *r) {
         const struct broker *b = r->broker;
         struct broker_usage u = {};
@@ -659,6 +699,7 @@ static void report_process(struct report *r) {
                GAUGE,
                "Maximum number of open file descriptors.",
                u.n_files_max);
+        report_standard_process(r, &u);
 }
 
 /* Return: 0; -ENOMEM. */
