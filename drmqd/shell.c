@@ -22,6 +22,7 @@
 #include "drmqd/sockets.h"
 #include "drmqd/status-line.h"
 #include "drmqd/usage.h"
+#include "io/fd-cache.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
@@ -630,6 +631,7 @@ static int shell_start(struct shell *s) {
                 return r;
         }
 
+        fd_cache_enable_waiting();
         broker_start(s->broker);
         tell_unborn(s);
         s->lets_in = s->n_nodes > 0;
