@@ -77,6 +77,22 @@ struct group *groups_find(const struct groups *gs, uint64_t partition_id, const 
         return n ? CONTAINER_OF(n, struct group, by_name) : NULL;
 }
 
+static struct group *group_if_of(struct map_node *n, const struct partition *p) {
+        struct group *g = n ? CONTAINER_OF(n, struct group, by_name) : NULL;
+
+        return g && g->partition == p ? g : NULL;
+}
+
+struct group *groups_first_of(const struct groups *gs, const struct partition *p) {
+        struct name_key key = { .partition_id = p->id, .name = "" };
+
+        return group_if_of(map_find_ge(&gs->by_name, &key), p);
+}
+
+struct group *group_next_of(const struct group *g) {
+        return group_if_of(map_next(&g->by_name), g->partition);
+}
+
 struct group *groups_find_id(const struct groups *gs, uint64_t id) {
         struct map_node *n = map_find(&gs->by_id, &id);
 
@@ -1044,6 +1060,7 @@ static int apply_change(struct state *s, struct byte_reader *b) {
                 g->n_recent = g->n_recent_dead = 0;
                 break;
         case GROUP_CHANGE_DELETE:
+                policies_touch(s, g->partition);
                 group_free(&s->groups, g);
                 break;
         case GROUP_CHANGE_RESET:
@@ -1185,12 +1202,24 @@ void groups_on_leader(struct groups *gs) {
 
 /* ---- Assignment ---- */
 
+/* A group that was created or reset below a dead range is done with that range when it gets there. */
+static int group_skip_dead(struct group *g) {
+        const uint64_t first = g->next_offset;
+
+        g->next_offset = partition_next_live(g->partition, first);
+        return g->next_offset > first ? group_finish(g, first, g->next_offset - 1) : 0;
+}
+
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
 static int group_serve(struct groups *gs, struct group *g, struct member *m) {
         const uint64_t room = m->window - m->n_leased;
         struct waiting *w = first_in_state(g, WAITING_READY);
         uint64_t n, last;
         int r;
+
+        r = group_skip_dead(g);
+        if (r < 0)
+                return r;
 
         if (w) {
                 const uint64_t first = w->first;
@@ -1202,10 +1231,14 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m) {
                         r = waiting_cut(g, w, first, last);
                 g->n_redelivered += n;
         } else if (g->next_offset < g->partition->next_offset) {
-                n = MIN(room, g->partition->next_offset - g->next_offset);
+                const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
+
+                n = MIN(room, (dead ? dead->first : g->partition->next_offset) - g->next_offset);
                 last = g->next_offset + n - 1;
                 r = lease_new(m, g->next_offset, last, n, /* delivery= */ 1, 0, NULL);
                 g->next_offset = last + 1;
+                if (r >= 0)
+                        r = group_skip_dead(g);
         } else
                 return 0;
         if (r < 0)

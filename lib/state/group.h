@@ -243,6 +243,9 @@ void groups_init(struct groups *gs);
 void groups_done(struct groups *gs);
 
 struct group *groups_find(const struct groups *gs, uint64_t partition_id, const char *name);
+/* These iterate over the groups of a partition, by name, and return NULL at the end. */
+struct group *groups_first_of(const struct groups *gs, const struct partition *p);
+struct group *group_next_of(const struct group *g);
 struct group *groups_find_id(const struct groups *gs, uint64_t id);
 struct member *group_find_member(const struct group *g, uint64_t id);
 /* The lease, or what waits, that has @offset in its range; NULL: none. */

@@ -15,6 +15,7 @@ struct section {
 
 /* Sorted by tag. A tag is never reused, and drmq-log(5) describes each one. */
 static const struct section sections[] = {
+        { 2, policies_are_used, policies_encode, policies_decode },
         { 0 },
 };
 

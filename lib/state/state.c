@@ -82,6 +82,7 @@ int state_new(struct state **ret) {
         map_init(&s->positions, position_compare);
         list_init(&s->producers_by_age);
         groups_init(&s->groups);
+        policies_init(&s->policies);
 
         *ret = s;
         return 0;
@@ -95,6 +96,7 @@ static void topic_free(struct state *s, struct topic *t) {
                 mem_free(t->partitions[i]);
         }
         map_remove(&s->topics, &t->by_name);
+        list_remove(&t->policy.by_change);
         mem_free(t->partitions);
         mem_free(t->name);
         mem_free(t);
@@ -164,6 +166,7 @@ static int topic_new(struct state *s, const char *name, int64_t created_ms, stru
         }
 
         t->created_ms = created_ms;
+        list_init(&t->policy.by_change);
         if (map_insert(&s->topics, t->name, &t->by_name, NULL) < 0) {
                 mem_free(t->name);
                 mem_free(t);
@@ -287,6 +290,7 @@ void producer_window_add(struct producer_window *w,
 /* Positions */
 
 static void position_free(struct state *s, struct position *p) {
+        policies_touch(s, state_partition(s, p->partition_id));
         map_remove(&s->positions, &p->by_key);
         mem_free(p->group);
         mem_free(p);
@@ -298,6 +302,7 @@ position_set(struct state *s, const char *group, uint64_t partition_id, uint64_t
         struct map_node *n = map_find(&s->positions, &key);
         struct position *p;
 
+        policies_touch(s, state_partition(s, partition_id));
         if (n) {
                 CONTAINER_OF(n, struct position, by_key)->offset = offset;
                 return 0;
@@ -356,6 +361,7 @@ int state_get_partition(struct state *s, uint64_t id, struct partition **ret) {
                         return -ENOMEM;
                 p->id = id;
                 list_init(&p->hungry_groups);
+                list_init(&p->policy.touched);
                 /* not there: looked above */
                 (void) map_insert(&s->partitions, &id, &p->by_id, NULL);
         }
@@ -384,6 +390,7 @@ static void partition_drop(struct state *s, uint64_t id) {
         }
         if (p) {
                 groups_on_partition_gone(&s->groups, p);
+                policies_on_partition_gone(s, p);
                 map_remove(&s->partitions, &p->by_id);
                 mem_free(p);
         }
@@ -464,6 +471,9 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
         partition->n_bytes += slice->batch_bytes;
         partition->last_append_ms = e->append_time_ms;
         groups_on_messages(&s->groups, partition);
+        r = policies_on_batch(s, partition, slice);
+        if (r < 0)
+                return r;
 
         if (slice->partition_id == PARTITION_OUTCOMES)
                 return apply_outcomes(s, &v);
@@ -497,10 +507,9 @@ static int apply_log_start(struct state *s, struct byte_reader *b) {
                 if (b->failed)
                         return -EBADMSG;
                 p = state_partition(s, id); /* NULL: it was deleted since */
-                if (!p)
+                if (!p || policy_is_set(&p->policy.policy))
                         continue;
-                p->first_offset = MAX(p->first_offset, MIN(first_offset, p->next_offset)); /* I3 */
-                if (groups_on_first_offset(&s->groups, p) < 0)
+                if (partition_trim(s, p, first_offset, /* n_bytes= */ 0) < 0)
                         return -ENOMEM;
         }
 
@@ -524,6 +533,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
         }
         if (op == ADMIN_LOG_START)
                 return apply_log_start(s, b);
+        if (op == ADMIN_POLICY)
+                return policies_apply_op(s, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -572,6 +583,7 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                         if (!t)
                                 return -EBADMSG;
                 }
+                policies_on_topic(s, t, /* is_new= */ t->n_partitions == 0);
                 return topic_extend(
                         s, t, (uint32_t) n_partitions, id, op >= ADMIN_TOPIC_CREATE_ON ? b : NULL);
 
@@ -704,6 +716,8 @@ int state_apply(struct state *s, const struct entry *e) {
                 return r;
 
         state_expire_producers(s);
+        LIST_FOREACH(&s->groups.touched, g, struct group, touched)
+                policies_touch(s, g->partition);
         return groups_assign(&s->groups, s->time_ms);
 }
 
@@ -1095,10 +1109,12 @@ struct state *state_free(struct state *s) {
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         groups_done(&s->groups);
         MAP_FOREACH(&s->partitions, n) {
+                policies_on_partition_gone(s, CONTAINER_OF(n, struct partition, by_id));
                 map_remove(&s->partitions, n);
                 mem_free(CONTAINER_OF(n, struct partition, by_id));
         }
 
+        policies_done(&s->policies);
         cluster_done(&s->cluster);
         mem_free(s->membership);
         return mem_free(s);

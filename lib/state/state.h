@@ -56,6 +56,7 @@
  *                   feature level: level
  *                   setting: key, value (empty: it is not set any more)
  *                   call: number (8 bytes) of what asked for the operations before it
+ *                   policy: see state/policy.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -68,6 +69,7 @@
 #include "log/entry.h"
 #include "state/cluster.h"
 #include "state/group.h"
+#include "state/policy.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
 #define PRODUCER_BATCHES 5u
@@ -98,6 +100,7 @@ enum admin_op {
         ADMIN_FEATURE_LEVEL = 12,
         ADMIN_SETTING = 13,
         ADMIN_CALL = 14,
+        ADMIN_POLICY = 15,
 };
 
 struct topic {
@@ -107,6 +110,7 @@ struct topic {
         struct topic_partition **partitions; /* by number */
         uint32_t n_partitions;
         size_t n_allocated;
+        struct topic_policy policy;
 };
 
 /* Shard 0's knowledge of a partition. */
@@ -129,6 +133,7 @@ struct partition {
         uint64_t n_producers;
         int64_t last_append_ms;
         struct list hungry_groups; /* group.hungry */
+        struct partition_policy policy;
 };
 
 /* The last batches of one producer in one partition, oldest first. */
@@ -185,6 +190,7 @@ struct state {
         struct map positions;
         size_t n_producers_max;
         struct groups groups;
+        struct policies policies;
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
         uint64_t calls[CALLS_MAX];
