@@ -332,6 +332,10 @@ soaker:
 check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
 
+.PHONY: check-storage
+check-storage: deps-more all
+	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
+
 .PHONY: check-upgrade check-long release
 release: deps-more
 	$(quiet)tests/upgrade/build-release.sh $(RELEASE) build/release
