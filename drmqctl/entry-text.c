@@ -213,6 +213,7 @@ static void describe_leave(struct byte_reader *b, char *line, size_t n_line) {
                 [LEAVE_GONE] = "is lost",
                 [LEAVE_CLEAN] = "leaves",
                 [LEAVE_DEPARTED] = "leaves and keeps its leases",
+                [LEAVE_UNSEEN] = "leaves and returns messages that were not used",
         };
         const uint64_t group_id = byte_reader_uleb(b), member = byte_reader_le64(b);
         const unsigned i = byte_reader_u8(b);
@@ -236,11 +237,17 @@ static const char *range_text(char dest[static 48], uint64_t first, uint64_t las
 
 static void describe_settle(struct byte_reader *b, char *line, size_t n_line) {
         static const char *const outcomes[_OUTCOME_MAX] = {
-                [OUTCOME_ACK] = "acknowledged",   [OUTCOME_RELEASE] = "released",
-                [OUTCOME_NACK] = "failed",        [OUTCOME_REJECT] = "rejected",
-                [OUTCOME_ABANDON] = "abandoned",  [OUTCOME_RECALL] = "never sent",
-                [OUTCOME_DEFER] = "not due yet",  [OUTCOME_EXPIRE] = "expired",
-                [OUTCOME_BURY] = "dead-lettered", [OUTCOME_LOSE] = "cannot be read",
+                [OUTCOME_ACK] = "acknowledged",
+                [OUTCOME_RELEASE] = "released",
+                [OUTCOME_NACK] = "failed",
+                [OUTCOME_REJECT] = "rejected",
+                [OUTCOME_ABANDON] = "abandoned",
+                [OUTCOME_RECALL] = "never sent",
+                [OUTCOME_DEFER] = "not due yet",
+                [OUTCOME_EXPIRE] = "expired",
+                [OUTCOME_BURY] = "dead-lettered",
+                [OUTCOME_LOSE] = "cannot be read",
+                [OUTCOME_LAPSE] = "held until the deadline",
         };
         const unsigned outcome = byte_reader_u8(b);
         const uint64_t group_id = byte_reader_uleb(b);
@@ -300,6 +307,36 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
                         due_ms > 0 ? "not due yet" : "expired");
 }
 
+static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
+        const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
+        const uint64_t lease_ms = byte_reader_uleb(b);
+
+        (void) n_resets;
+        (void) byte_reader_le64(b); /* the member */
+        (void) snprintf(line,
+                        n_line,
+                        "group %" PRIu64 ": %" PRIu64 " held for %" PRIu64 " ms, delivery %" PRIu64,
+                        group_id,
+                        offset,
+                        lease_ms,
+                        delivery);
+}
+
+static void describe_key(struct byte_reader *b, char *line, size_t n_line) {
+        const uint8_t *hash = byte_reader_take(b, sizeof(struct key_hash));
+        uint64_t n_results;
+
+        (void) byte_reader_le64(b); /* the fingerprint */
+        (void) byte_reader_uleb(b); /* the partition count */
+        n_results = byte_reader_uleb(b);
+        for (uint64_t i = 0; i < n_results && !b->failed; i++) {
+                (void) byte_reader_uleb(b);
+                (void) byte_reader_uleb(b);
+        }
+        (void) snprintf(line, n_line, "idempotency key %016" PRIx64, hash ? be64_load(hash) : 0);
+}
+
 static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
@@ -334,6 +371,12 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case GROUP_OP_CHANGE:
                 describe_change(t, line, n_line);
+                break;
+        case GROUP_OP_KEY:
+                describe_key(b, line, n_line);
+                break;
+        case GROUP_OP_HOLD:
+                describe_hold(b, line, n_line);
                 break;
         case GROUP_OP_PASS:
                 describe_pass(b, line, n_line);

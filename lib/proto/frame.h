@@ -95,6 +95,8 @@ enum frame_type {
         FRAME_ENTRY_READ = 50,    /* between nodes */
         FRAME_SHARD_CHANGE = 51,  /* of the cluster */
         FRAME_APPEND_PART = 52,   /* between nodes */
+        FRAME_PRODUCE_ONCE = 53,
+        FRAME_GROUP_HOLD = 54,
         _FRAME_TYPE_MAX,
 };
 

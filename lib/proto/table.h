@@ -19,6 +19,9 @@ struct produce_slice {
 };
 static_assert(sizeof(struct produce_slice) == 32, "layout");
 
+/* The longest idempotency key. */
+#define PRODUCE_KEY_BYTES_MAX 255u
+
 struct produce_result {
         le64_t partition_id;
         le64_t base_offset; /* of the batch's first message, where error is 0 */

@@ -612,6 +612,7 @@ static void fate_of(const struct group *g,
                                                                      g, q->first, ret->n_failures));
                 break;
         case OUTCOME_ABANDON:
+        case OUTCOME_LAPSE:
                 ret->n_failures++;
                 ret->state = ret->n_failures >= g->settings.tries ? WAITING_DYING : WAITING_READY;
                 break;
@@ -705,7 +706,8 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
                 n_held = group_n_held(g, q.first, q.last);
                 if (n_held == 0)
                         continue;
-                if (!l || (l->delivery != q.delivery && !BUG(STALE_TOKEN))) {
+                if (!l || (l->delivery != q.delivery && !BUG(STALE_TOKEN)) ||
+                    (q.outcome == OUTCOME_LAPSE && (l->until_ms == 0 || l->until_ms > time_ms))) {
                         is_stale = true;
                         continue;
                 }
@@ -751,7 +753,7 @@ static int group_leave(struct group *g, struct member *m, enum group_leave how, 
         }
         while (r >= 0 && (l = list_first(&m->leases, struct lease, of_member))) {
                 struct group_settle q = {
-                        .outcome = OUTCOME_RELEASE,
+                        .outcome = how == LEAVE_UNSEEN ? OUTCOME_RECALL : OUTCOME_RELEASE,
                         .first = l->first,
                         .last = l->last,
                 };
@@ -868,7 +870,7 @@ static int apply_leave(struct state *s, struct byte_reader *b) {
         struct member *m = g ? group_find_member(g, id) : NULL;
         int r;
 
-        if (b->failed || how > LEAVE_DEPARTED)
+        if (b->failed || how > LEAVE_UNSEEN)
                 return -EBADMSG;
         if (!m)
                 return groups_tell(&s->groups, GROUP_UNKNOWN);
@@ -916,6 +918,79 @@ static int apply_settle(struct state *s, struct byte_reader *b) {
                 group_touch(&s->groups, g);
         }
         return groups_tell(&s->groups, result);
+}
+
+void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member) {
+        write_op(w, GROUP_OP_HOLD);
+        byte_writer_uleb(w, q->group_id);
+        byte_writer_uleb(w, q->n_resets);
+        byte_writer_uleb(w, q->first);
+        byte_writer_uleb(w, q->delivery);
+        byte_writer_uleb(w, q->delay_ms);
+        byte_writer_le64(w, member);
+}
+
+/* Finds or creates the departed member that keeps the held leases of @m. Members choose ids of 63 bits, so
+ * the highest bit is free to mark it. */
+static int member_get_holder(const struct member *m, struct member **ret) {
+        const uint64_t id = m->id | UINT64_C(1) << 63;
+
+        *ret = group_find_member(m->group, id);
+        if (*ret)
+                return 0;
+        if (member_new(m->group, id, ret) < 0)
+                return -ENOMEM;
+        (*ret)->has_departed = true;
+        (*ret)->name = mem_strdup(m->name);
+        return (*ret)->name ? 0 : -ENOMEM;
+}
+
+/* Moves one message of @l into a new, held lease. The leader then sets its deadline as for any new lease. */
+static int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
+        const uint32_t delivery = l->delivery, n_failures = l->n_failures;
+        struct member *m = l->member, *holder;
+        struct group *g = m->group;
+
+        if (member_get_holder(m, &holder) < 0 || lease_cut(l, offset, offset) < 0 ||
+            lease_new(holder, offset, offset, 1, delivery, n_failures, NULL) < 0)
+                return -ENOMEM;
+        group_lease(g, offset)->until_ms = until_ms;
+        m->n_leased--;
+        holder->n_leased++;
+        list_remove(&holder->vacant);
+        if (list_is_empty(&holder->assigned))
+                list_append(&g->groups->assigned, &holder->assigned);
+        member_check_turn(m);
+        member_check_turn(holder);
+        group_touch(g->groups, g);
+        return 0;
+}
+
+static int apply_hold(struct state *s, struct byte_reader *b) {
+        struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
+        const uint32_t n_resets = (uint32_t) byte_reader_uleb(b);
+        const uint64_t offset = byte_reader_uleb(b);
+        const uint32_t delivery = (uint32_t) byte_reader_uleb(b);
+        const uint64_t lease_ms = byte_reader_uleb(b), member = byte_reader_le64(b);
+        struct lease *l;
+        int r;
+
+        if (b->failed || lease_ms == 0 || lease_ms > (uint64_t) GROUP_LEASE_MS_MAX)
+                return -EBADMSG;
+        if (!g)
+                return groups_tell(&s->groups, GROUP_UNKNOWN);
+        l = group_holds(g, n_resets, offset, offset, delivery) ? group_lease(g, offset) : NULL;
+        if (!l || (l->until_ms == 0 && l->member->id != member))
+                return groups_tell(&s->groups, GROUP_STALE);
+
+        r = lease_hold(l, offset, MIN(s->time_ms, (int64_t) OFFSET_MAX) + (int64_t) lease_ms);
+        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
+}
+
+static int apply_key(struct state *s, struct byte_reader *b) {
+        const int r = keys_apply(s, b);
+
+        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
 }
 
 void group_write_pass(struct byte_writer *w,
@@ -1092,6 +1167,10 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return apply_change(s, b);
         case GROUP_OP_PASS:
                 return apply_pass(s, b);
+        case GROUP_OP_KEY:
+                return apply_key(s, b);
+        case GROUP_OP_HOLD:
+                return apply_hold(s, b);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:

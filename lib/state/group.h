@@ -16,6 +16,9 @@
  * what is logged together with messages (an acknowledgement and what it led to; a dead letter) is judged
  * before, by the leader, since those cannot be taken back: group_holds(), group_is_dying().
  *
+ * A held lease has one message and a deadline of its own, which is logged. It belongs to a departed member, so
+ * it needs no connection, and anybody who has its token can settle or extend it.
+ *
  * Time is the entries' append time. Deadlines of leases, who is connected, and what of a lease was sent
  * are the leader's own notes: they stand here beside what they are about, and are in no checkpoint.
  *
@@ -40,6 +43,8 @@
  *               deleted
  *     pass      group id, resets, first offset, number of offsets less one, due ms (0: expired)
  *     call      number (8 bytes) of what asked for some of the others, or for positions
+ *     key       an idempotency key (state/keys.h)
+ *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
  * ENTRY_PRODUCE may hold the same operations, but positions, as the value of the one record of a batch of
  * partition id 0 (PARTITION_OUTCOMES).
  */
@@ -76,6 +81,8 @@ enum group_op {
         GROUP_OP_CHANGE = 5,
         GROUP_OP_PASS = 6,
         GROUP_OP_CALL = 7,
+        GROUP_OP_KEY = 8,
+        GROUP_OP_HOLD = 9,
 };
 
 enum group_leave {
@@ -83,6 +90,7 @@ enum group_leave {
         LEAVE_CLEAN = 1, /* all that it has is given back */
         LEAVE_DEPARTED =
                 2, /* its leases stay until they end: others say what becomes of the messages */
+        LEAVE_UNSEEN = 3, /* like LEAVE_CLEAN, but its deliveries are not counted */
 };
 
 enum group_outcome {
@@ -97,6 +105,7 @@ enum group_outcome {
         OUTCOME_EXPIRE = 8, /* its time to live is over */
         OUTCOME_BURY = 9,   /* the dead-letter topic has it; of what is dying */
         OUTCOME_LOSE = 10,  /* nobody can read it any more; of what is dying */
+        OUTCOME_LAPSE = 11, /* like ABANDON, but only if the lease is held and its time is over */
         _OUTCOME_MAX,
 };
 
@@ -153,6 +162,7 @@ struct lease {
         uint64_t n_held; /* I1 */
         uint32_t delivery;
         uint32_t n_failures;
+        int64_t until_ms; /* the deadline of a held lease; otherwise 0 */
         /* The leader's notes. */
         struct map_node in_unsent;
         bool is_unsent; /* it is there */
@@ -306,6 +316,8 @@ void group_write_pass(struct byte_writer *w,
                       uint64_t first,
                       uint64_t last,
                       int64_t due_ms);
+/* Holds message @q->first for @q->delay_ms from now on. It must be leased to @member, or already held. */
+void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member);
 void group_write_tick(struct byte_writer *w);
 void group_write_change(struct byte_writer *w,
                         enum group_change change,
@@ -342,3 +354,8 @@ int groups_assign(struct groups *gs, int64_t time_ms);
 void groups_encode(const struct groups *gs, struct byte_writer *w);
 /* Return: 0; -EBADMSG; -ENOMEM. */
 int groups_decode(struct state *s, struct byte_reader *b);
+/* The checkpoint section of held leases (state/sections.h): how many, and for each its group id, offset and
+ * deadline (8 bytes). */
+bool holds_are_used(const struct state *s);
+void holds_encode(const struct state *s, struct byte_writer *w);
+int holds_decode(struct state *s, struct byte_reader *b);

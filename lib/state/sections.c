@@ -15,7 +15,9 @@ struct section {
 
 /* Sorted by tag. A tag is never reused, and drmq-log(5) describes each one. */
 static const struct section sections[] = {
+        { 1, keys_are_used, keys_encode, keys_decode },
         { 2, policies_are_used, policies_encode, policies_decode },
+        { 3, holds_are_used, holds_encode, holds_decode },
         { 0 },
 };
 

@@ -82,6 +82,7 @@ int state_new(struct state **ret) {
         map_init(&s->positions, position_compare);
         list_init(&s->producers_by_age);
         groups_init(&s->groups);
+        keys_init(&s->keys);
         policies_init(&s->policies);
 
         *ret = s;
@@ -219,6 +220,7 @@ void state_forget_producers(struct state *s) {
 
         while ((p = list_first(&s->producers_by_age, struct producer, by_age)))
                 producer_free(s, p);
+        keys_clear(&s->keys);
 }
 
 /* I4: where the log's time is about to jump, they go with it. */
@@ -716,6 +718,7 @@ int state_apply(struct state *s, const struct entry *e) {
                 return r;
 
         state_expire_producers(s);
+        keys_expire(&s->keys, s->time_ms);
         LIST_FOREACH(&s->groups.touched, g, struct group, touched)
                 policies_touch(s, g->partition);
         return groups_assign(&s->groups, s->time_ms);
@@ -1108,6 +1111,7 @@ struct state *state_free(struct state *s) {
         MAP_FOREACH(&s->positions, n)
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         groups_done(&s->groups);
+        keys_clear(&s->keys);
         MAP_FOREACH(&s->partitions, n) {
                 policies_on_partition_gone(s, CONTAINER_OF(n, struct partition, by_id));
                 map_remove(&s->partitions, n);

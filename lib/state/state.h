@@ -69,6 +69,7 @@
 #include "log/entry.h"
 #include "state/cluster.h"
 #include "state/group.h"
+#include "state/keys.h"
 #include "state/policy.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
@@ -190,6 +191,7 @@ struct state {
         struct map positions;
         size_t n_producers_max;
         struct groups groups;
+        struct keys keys;
         struct policies policies;
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
@@ -224,7 +226,7 @@ void state_write_call(struct byte_writer *w, uint64_t call);
 /* For group.c, which reads the same from an ENTRY_GROUP. Return: 0; -EBADMSG. */
 int state_apply_call(struct state *s, struct byte_reader *b);
 
-/* As if none had sent anything yet. */
+/* As if none had sent anything yet. Idempotency keys are forgotten too. */
 void state_forget_producers(struct state *s);
 
 /* The state as bytes. Return: 0 or -ENOMEM. */

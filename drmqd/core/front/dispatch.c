@@ -16,6 +16,7 @@ static void conn_dispatch(struct request *r) {
         static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
                 [FRAME_METADATA] = handle_metadata,
                 [FRAME_PRODUCE] = handle_produce,
+                [FRAME_PRODUCE_ONCE] = handle_produce,
                 [FRAME_FETCH] = handle_fetch,
                 [FRAME_OFFSETS] = handle_offsets,
                 [FRAME_TOPIC_CREATE] = handle_topic_create,
@@ -46,6 +47,7 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_GROUPS] = handle_groups,
                 [FRAME_GROUP_CHANGE] = handle_group_change,
                 [FRAME_GROUP_WHY] = handle_group_why,
+                [FRAME_GROUP_HOLD] = handle_group_hold,
         };
 
         bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
@@ -89,8 +91,8 @@ static void conn_dispatch(struct request *r) {
                 /* Whoever leads from now on is told to who needs a leader. A node that was never born knows
                  * of nobody. */
                 if (r->broker->stage == BROKER_FAILED || r->broker->n_shards == 0 ||
-                    (r->type != FRAME_PRODUCE && r->type != FRAME_POSITION_COMMIT &&
-                     r->type != FRAME_FETCH))
+                    (r->type != FRAME_PRODUCE && r->type != FRAME_PRODUCE_ONCE &&
+                     r->type != FRAME_POSITION_COMMIT && r->type != FRAME_FETCH))
                         request_fail(r, DRMQ_ERROR_STOPPING, "The node is stopping");
                 else if (r->type == FRAME_FETCH || !broker_hold(r->broker, r, handlers[r->type]))
                         handlers[r->type](r); /* who may read elsewhere does not wait */

@@ -24,6 +24,7 @@
 #define PUT_OFF_USEC (1 * USEC_PER_SEC)
 /* What had no room in the log is said again after this. */
 #define AGAIN_USEC USEC_PER_SEC
+#define HELD_MS_MIN INT64_C(1000)
 #define SEATS_CHECKED_MIN 16u
 
 /* An entry on its way, and who waits for it. */
@@ -418,10 +419,15 @@ void seats_forget_absent(struct list *seats, size_t n_partitions) {
 
 /* ---- Leases ---- */
 
-static usec_t lease_usec(const struct lease *l) {
+static usec_t lease_usec(struct coordinator *c, const struct lease *l) {
         const uint32_t lease_ms = l->member->group->settings.lease_ms;
         const struct seat *seat = member_seat(l->member);
 
+        /* The lower bound lets acknowledgements reach a new leader before it ends a held lease. */
+        if (l->until_ms > 0)
+                return (usec_t) MIN(MAX(l->until_ms - shard_append_time_ms(c->shard), HELD_MS_MIN),
+                                    (int64_t) GROUP_LEASE_MS_MAX) *
+                       USEC_PER_MSEC;
         return MAX(lease_ms, seat ? seat->lease_ms : 0) * USEC_PER_MSEC;
 }
 
@@ -436,7 +442,7 @@ static void coordinator_watch_deadlines(struct coordinator *c) {
 void coordinator_extend(struct coordinator *c, struct lease *l) {
         struct list *deadlines = &l->member->group->deadlines, *behind = deadlines;
 
-        l->deadline_usec = usec_add(io_now(c->broker->io), lease_usec(l));
+        l->deadline_usec = usec_add(io_now(c->broker->io), lease_usec(c, l));
         if (l->begun_usec == 0)
                 l->begun_usec = io_now(c->broker->io);
         list_remove(&l->by_deadline);
@@ -510,7 +516,9 @@ static bool coordinator_check_group(struct coordinator *c, struct group *g, usec
                l->deadline_usec <= now) {
                 /* A million may end together, and an entry has a limit. */
                 coordinator_begin_more(c);
-                if (lease_is_at_work(l))
+                if (l->until_ms > 0)
+                        write_outcome(c, l, OUTCOME_LAPSE, l->first, l->last);
+                else if (lease_is_at_work(l))
                         coordinator_expire(c, l);
                 else
                         coordinator_miss(c, l->member, now);

@@ -25,6 +25,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
@@ -54,6 +55,8 @@ struct produce {
         struct produce_part *parts;       /* in the order of their first batches; mem_free() */
         const struct settle_row *settles; /* that it acknowledges; of the request's message */
         size_t n_settles;
+        const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
+        struct key_hash key;
         void *message; /* message_free() */
         unsigned n_results;
         unsigned *part_of;              /* by batch; mem_free() */
@@ -118,6 +121,8 @@ static void produce_answer(struct produce *p) {
         produce_count(p);
         if (p->is_silent)
                 request_drop(p->request);
+        else if (p->once)
+                once_answer(p->request, p->once, p->results, p->n_results);
         else
                 request_answer(p->request,
                                &answer,
@@ -318,10 +323,10 @@ static int refuse_repeated(struct judged *judged, unsigned n) {
 
 /* An atomic request is all or nothing: before anything is noted, is there a batch that would be
  * refused? Return: 1 there is none; 0 there is; -ENOMEM. */
-static int judge_atomic(struct shard *s, struct judged *judged, unsigned n) {
+static int judge_atomic(struct shard *s, struct judged *judged, unsigned n, bool may_repeat) {
         bool is_good = true;
 
-        if (refuse_repeated(judged, n) < 0)
+        if (!may_repeat && refuse_repeated(judged, n) < 0)
                 return -ENOMEM;
 
         for (unsigned i = 0; i < n; i++) {
@@ -445,7 +450,7 @@ static void produce_propose(struct produce *p,
         struct waiter *w = &p->parts[part].waiter;
         uint64_t ticket = shard_next_ticket(s), rests_on = 0;
         int64_t time_ms = shard_append_time_ms(s);
-        int verdict = is_atomic ? judge_atomic(s, judged, p->n_results) : 1;
+        int verdict = is_atomic ? judge_atomic(s, judged, p->n_results, p->once) : 1;
         struct proposal *proposal = NULL;
         unsigned n_accepted = 0, n_short = 0;
         /* What is there already was acknowledged with it. */
@@ -485,8 +490,15 @@ static void produce_propose(struct produce *p,
 
         /* Where memory was short for one of them, there is nothing of an atomic request (I1). */
         if (!is_atomic || n_short == 0)
-                proposal = make_proposal(
-                        p->request, rows, judged, p->n_results, part, n_accepted, p->n_settles > 0);
+                proposal = make_proposal(p->request,
+                                         rows,
+                                         judged,
+                                         p->n_results,
+                                         part,
+                                         n_accepted,
+                                         p->n_settles > 0 || p->once);
+        if (proposal && p->once && once_add(proposal, n_accepted, s, p->once, &p->key, time_ms) < 0)
+                proposal = proposal_free(proposal);
         if (proposal && p->n_settles > 0 &&
             produce_add_settles(p, proposal, n_accepted, s, ticket, time_ms) < 0)
                 proposal = proposal_free(proposal);
@@ -632,6 +644,9 @@ static void produce_go(struct produce *p,
                         j->error = p->parts[j->part].refusal;
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = judge_batch(p->request->broker, j);
+                        /* The key replaces sequence numbers, so a partition can have several batches. */
+                        if (j->error == DRMQ_ERROR_NONE && p->once && batch_has_producer(&j->view))
+                                j->error = DRMQ_ERROR_MALFORMED;
                 }
                 fill_result(p->results + i, j, 0);
         }
@@ -756,9 +771,13 @@ void produce_judge(struct request *r) {
         _cleanup_(produce_freep) struct produce *p = NULL;
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         size_t n = r->frame.table.size / sizeof(struct produce_slice);
+        const bool is_once = r->type == FRAME_PRODUCE_ONCE;
+        struct key_hash key = {};
 
         request_take_up(r);
         if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
+                return;
+        if (is_once && !once_admit(r, q, &key))
                 return;
         if (r->frame.table.size % sizeof(struct produce_slice) != 0 || n == 0 ||
             n > ENTRY_SLICES_MAX - (q->settle.len > 0)) { /* outcomes_add() needs one */
@@ -772,6 +791,8 @@ void produce_judge(struct request *r) {
         p = new0(struct produce, 1);
         if (p) {
                 p->request = r;
+                p->once = is_once ? q->once : NULL;
+                p->key = key;
                 p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
                 p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
                 p->n_results = (unsigned) n;

@@ -34,7 +34,7 @@ static int shard_note_in_head(struct shard *s, const struct proposal *p) {
                         return r;
         }
 
-        return 0;
+        return p->has_key ? head_add_key(&s->head, p->ticket, &p->key) : 0;
 }
 
 void shard_forget_head(struct shard *s) {
