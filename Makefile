@@ -15,6 +15,7 @@ MANDIR ?= $(PREFIX)/share/man
 BASHCOMPLETIONDIR ?= $(PREFIX)/share/bash-completion/completions
 ZSHCOMPLETIONDIR ?= $(PREFIX)/share/zsh/site-functions
 FISHCOMPLETIONDIR ?= $(PREFIX)/share/fish/vendor_completions.d
+PKGDATADIR ?= $(PREFIX)/share/drmq
 EXAMPLEDIR ?= $(PREFIX)/share/doc/drmq/examples
 # systemd looks below /usr/lib and /usr/local/lib.
 SYSTEMDDIR ?= $(PREFIX)/lib/systemd
@@ -166,7 +167,7 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format stop deb dist uninstall check-package install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help format stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -424,8 +425,8 @@ format:
 
 # ---- Install and run ----
 
-.PHONY: install install-built install-systemd uninstall run stop
-install: product install-built install-systemd
+.PHONY: install install-monitoring install-built install-systemd uninstall run stop
+install: product install-monitoring install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
 
 functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
@@ -464,17 +465,24 @@ install-systemd: $(completions)
 	install -D -m 644 systemd/drmq-sysusers.conf $(DESTDIR)$(SYSUSERSDIR)/drmq.conf
 	install -D -m 644 systemd/drmq-tmpfiles.conf $(DESTDIR)$(TMPFILESDIR)/drmq.conf
 
+monitoring_files := $(patsubst deploy/%,%,$(wildcard deploy/prometheus/*.yml deploy/grafana/*/*.json deploy/grafana/*/*/*.yml))
+install-monitoring:
+	for file in $(monitoring_files); do install -D -m 644 deploy/$$file $(DESTDIR)$(PKGDATADIR)/$$file || exit; done
+	sed -i 's|/usr/share/drmq|$(PKGDATADIR)|' $(DESTDIR)$(PKGDATADIR)/grafana/provisioning/dashboards/drmq.yml
+
 installed_files = $(tools:%=$(BINDIR)/%) $(INCLUDEDIR)/drmq.h \
   $(addprefix $(LIBDIR)/,libdrmq.so.0 libdrmq.so libdrmq.a pkgconfig/libdrmq.pc) \
   $(foreach page,$(notdir $(wildcard man/*.[1-8])),$(MANDIR)/man$(subst .,,$(suffix $(page)))/$(page)) \
   $(patsubst %,$(MANDIR)/man3/%.3,$(shell $(functions_in_page) man/*.3)) \
   $(addprefix $(EXAMPLEDIR)/,$(notdir $(wildcard man/examples/*) $(filter-out systemd/drmq-%,$(wildcard systemd/*.conf)))) \
   $(addprefix $(UNITDIR)/,$(notdir $(wildcard systemd/*@.*))) \
+  $(addprefix $(PKGDATADIR)/,$(monitoring_files)) \
   $(SYSTEMDDIR)/catalog/drmq.catalog $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf \
   $(tools:%=$(BASHCOMPLETIONDIR)/%) $(tools:%=$(ZSHCOMPLETIONDIR)/_%) $(tools:%=$(FISHCOMPLETIONDIR)/%.fish)
 
 uninstall:
 	$(quiet)rm -fv $(addprefix $(DESTDIR),$(installed_files))
+	$(quiet)find $(DESTDIR)$(PKGDATADIR) -type d -empty -delete 2>/dev/null || true
 	$(quiet)rmdir $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
 	$(if $(DESTDIR),,systemd/apply.sh --uninstalled)
 
