@@ -60,13 +60,13 @@ struct series {
         uint64_t values[_GROUP_VALUE_MAX];
 };
 
-struct key {
+struct series_key {
         const char *group, *topic;
 };
 
 static int series_compare(const void *key, const struct map_node *n) {
         const struct series *s = CONTAINER_OF(n, struct series, by_names);
-        const struct key *k = key;
+        const struct series_key *k = key;
         int r = strcmp(k->group, s->group);
 
         return r != 0 ? r : strcmp(k->topic, s->topic);
@@ -88,7 +88,7 @@ static void series_add(struct series *s, struct group *g) {
 }
 
 /* The one that it counts for: @all has room for METRICS_GROUPS_MAX, and the rest behind them. */
-static struct series *series_of(struct map *by_names, struct series *all, struct key key) {
+static struct series *series_of(struct map *by_names, struct series *all, struct series_key key) {
         struct map_node *n = map_find(by_names, &key);
         struct series *s;
 
@@ -116,10 +116,11 @@ static void gather(const struct broker *b, struct map *by_names, struct series *
                                 state_topic_partition(broker_metadata_state(b), g->partition->id);
 
                         if (tp) /* else it is being deleted */
-                                series_add(series_of(by_names,
-                                                     all,
-                                                     (struct key){ g->name, tp->topic->name }),
-                                           g);
+                                series_add(
+                                        series_of(by_names,
+                                                  all,
+                                                  (struct series_key){ g->name, tp->topic->name }),
+                                        g);
                 }
         }
 }
