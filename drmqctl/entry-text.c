@@ -121,6 +121,38 @@ static void describe_call(struct byte_reader *b, char *line, size_t n_line) {
         (void) snprintf(line, n_line, "idempotency key %016" PRIx64, byte_reader_le64(b));
 }
 
+static void describe_ordered(struct byte_reader *b, char *line, size_t n_line) {
+        static const char *const actions[] = {
+                [ORDERED_OP_JOIN] = "joins, session timeout in ms",
+                [ORDERED_OP_LEAVE] = "leaves, generation",
+                [ORDERED_OP_RELEASE] = "releases revoked partitions, generation",
+                [ORDERED_OP_TARGET] = "is the new target, number of partitions",
+        };
+        const uint8_t op = byte_reader_u8(b);
+        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
+        _cleanup_(mem_freep) char *member = byte_reader_string(b, TOPIC_NAME_MAX);
+        const uint64_t number = byte_reader_uleb(b);
+        size_t size;
+
+        if (op == 0 || op >= ELEMENTSOF(actions))
+                b->failed = true;
+        if (b->failed) {
+                (void) snprintf(line, n_line, "invalid operation on an ordered group");
+                return;
+        }
+        (void) snprintf(line,
+                        n_line,
+                        "ordered group %s: %s %s %" PRIu64,
+                        group,
+                        member[0] ? member : "nobody",
+                        actions[op],
+                        number);
+        for (uint64_t n = op == ORDERED_OP_JOIN ? byte_reader_uleb(b) : 0; n > 0 && !b->failed; n--)
+                (void) byte_reader_blob(b, &size);
+        for (uint64_t n = op == ORDERED_OP_TARGET ? number : 0; n > 0 && !b->failed; n--)
+                (void) byte_reader_uleb(b);
+}
+
 static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *topic = NULL;
@@ -173,6 +205,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case ADMIN_SETTING:
                 describe_setting(b, line, n_line);
+                break;
+        case ADMIN_ORDERED:
+                describe_ordered(b, line, n_line);
                 break;
         case ADMIN_CALL:
                 describe_call(b, line, n_line);

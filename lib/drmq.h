@@ -997,6 +997,76 @@ int drmq_leases_settle(drmq_client *c,
                        uint64_t delay_usec,
                        int *ret_results);
 
+/* ---- Ordered groups: each partition has one owner at a time; see drmq_ordered(3) ---- */
+
+struct drmq_ordered_partition {
+        const char *topic;
+        uint32_t partition;
+        bool is_revoked;   /* drmq_ordered_members(): the member has yet to give it up */
+        bool is_committed; /* drmq_ordered_offsets(): false if offset is the first available one */
+        uint64_t offset;   /* the next one to read; set by drmq_ordered_offsets() */
+        uint64_t partition_id, shard; /* 0: looked up by topic and partition */
+};
+struct drmq_ordered_member {
+        const char *group, *member;
+        uint64_t generation; /* of the group */
+        uint64_t session_usec;
+        const struct drmq_ordered_partition *partitions; /* that it owns, by topic and number */
+        size_t n_partitions;
+        uint64_t n_pending; /* partitions that it gets when their owners have given them up */
+        /* Only from drmq_ordered_members(): */
+        const char *const *topics;
+        size_t n_topics;
+        uint64_t left_usec; /* until it is expelled, unless it sends a heartbeat */
+};
+
+/* All of these wait for the response. What they return is borrowed until the next call on the client,
+ * except that drmq_ordered_offsets() and drmq_ordered_commit() leave it valid. They fail with
+ * -EOPNOTSUPP or -EPERM if the cluster is too old. */
+
+/* Joins, or replaces the topics of a member. The partitions in @ret may be used for the session timeout,
+ * counted from the start of the call. @session_usec: 1 s to 12 h; 0: 10 s. Return: 0; -EBUSY a group
+ * with leases reads one of the topics under this name; -ENOBUFS a limit is reached; -EINVAL. */
+int drmq_ordered_join(drmq_client *c,
+                      const char *group,
+                      const char *member,
+                      const char *const *topics,
+                      size_t n_topics,
+                      uint64_t session_usec,
+                      struct drmq_ordered_member *ret);
+/* Extends the session and returns the current assignment. @generation declares that the member uses no
+ * partition that the assignment of that generation omits. With 0, an omitted partition moves only after
+ * the session timeout. Return: 0; -ESRCH it is no member; -ESTALE it has joined again since. */
+int drmq_ordered_heartbeat(drmq_client *c,
+                           const char *group,
+                           const char *member,
+                           uint64_t generation,
+                           struct drmq_ordered_member *ret);
+/* Gives up all partitions at once. @generation may be 0. Return: 0, also if it was no member; -ESTALE. */
+int drmq_ordered_leave(drmq_client *c, const char *group, const char *member, uint64_t generation);
+/* Sets offset and is_committed of each partition. No commit of an earlier owner takes effect afterwards.
+ * Return: 0; -ENOENT; -ENXIO; -EBUSY as for a join. */
+int drmq_ordered_offsets(drmq_client *c,
+                         const char *group,
+                         struct drmq_ordered_partition *partitions,
+                         size_t n);
+/* Commits the offset of each partition, one shard after the other. With @member NULL and @generation 0
+ * it is unconditional. Return: 0; -ESTALE @member has not owned a partition ever since @generation;
+ * -ERANGE an offset is past the end; the errors of drmq_ordered_offsets(). */
+int drmq_ordered_commit(drmq_client *c,
+                        const char *group,
+                        const char *member,
+                        uint64_t generation,
+                        struct drmq_ordered_partition *partitions,
+                        size_t n);
+/* Lists the members of @group, or of all ordered groups if it is NULL, by group and member. A group
+ * without members is only its offsets: drmq_group_positions(). Return: 0, also if there are none or
+ * the cluster is too old. */
+int drmq_ordered_members(drmq_client *c,
+                         const char *group,
+                         const struct drmq_ordered_member **ret,
+                         size_t *ret_n);
+
 #ifdef __cplusplus
 }
 #endif

@@ -18,6 +18,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
+#include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -261,6 +262,7 @@ static void on_settle(struct broker *b) {
                 fetch_resume(b);
                 snapshots_resume(b);
                 cluster_settle(b);
+                ordered_settle(b->ordered);
                 for (size_t i = 0; i < b->n_shards; i++)
                         coordinator_settle(b->shards[i]->coordinator);
                 peering_settle(b);
@@ -691,7 +693,9 @@ int broker_new(struct io *io,
         if (!b->node_name || !b->advertise || !b->version)
                 return -ENOMEM;
 
-        r = broker_open(b, config, reterr_what);
+        r = ordered_coordinator_new(b, &b->ordered);
+        if (r >= 0)
+                r = broker_open(b, config, reterr_what);
         if (r < 0)
                 return r;
 
@@ -761,6 +765,7 @@ struct broker *broker_free(struct broker *b) {
                 shard_free(b->shards[b->n_shards - 1]);
         }
         mem_free(b->shards);
+        b->ordered = ordered_coordinator_free(b->ordered);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
         quorum_done(b);

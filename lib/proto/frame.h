@@ -97,6 +97,11 @@ enum frame_type {
         FRAME_APPEND_PART = 52,   /* between nodes */
         FRAME_PRODUCE_ONCE = 53,
         FRAME_GROUP_HOLD = 54,
+        /* ordered groups */
+        FRAME_ORDERED_MEMBER = 55,
+        FRAME_ORDERED_GROUPS = 56,
+        FRAME_ORDERED_OFFSETS = 57,
+        FRAME_ORDERED_COMMIT = 58,
         _FRAME_TYPE_MAX,
 };
 

@@ -50,6 +50,8 @@
 #define FEATURE_LEVEL_KEYS 6u
 /* Leases can be held without a member. */
 #define FEATURE_LEVEL_HOLDS 6u
+/* Ordered groups are logged. */
+#define FEATURE_LEVEL_ORDERED 6u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

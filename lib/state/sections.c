@@ -18,6 +18,7 @@ static const struct section sections[] = {
         { 1, keys_are_used, keys_encode, keys_decode },
         { 2, policies_are_used, policies_encode, policies_decode },
         { 3, holds_are_used, holds_encode, holds_decode },
+        { 4, ordered_is_used, ordered_encode, ordered_decode },
         { 0 },
 };
 

@@ -82,6 +82,7 @@ int state_new(struct state **ret) {
         map_init(&s->positions, position_compare);
         list_init(&s->producers_by_age);
         groups_init(&s->groups);
+        ordered_init(&s->ordered);
         keys_init(&s->keys);
         policies_init(&s->policies);
 
@@ -537,6 +538,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return apply_log_start(s, b);
         if (op == ADMIN_POLICY)
                 return policies_apply_op(s, b);
+        if (op == ADMIN_ORDERED)
+                return ordered_apply(s, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -1111,6 +1114,7 @@ struct state *state_free(struct state *s) {
         MAP_FOREACH(&s->positions, n)
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         groups_done(&s->groups);
+        ordered_done(&s->ordered);
         keys_clear(&s->keys);
         MAP_FOREACH(&s->partitions, n) {
                 policies_on_partition_gone(s, CONTAINER_OF(n, struct partition, by_id));

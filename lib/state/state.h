@@ -57,6 +57,7 @@
  *                   setting: key, value (empty: it is not set any more)
  *                   call: number (8 bytes) of what asked for the operations before it
  *                   policy: see state/policy.h
+ *                   ordered: see state/ordered.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -70,6 +71,7 @@
 #include "state/cluster.h"
 #include "state/group.h"
 #include "state/keys.h"
+#include "state/ordered.h"
 #include "state/policy.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
@@ -102,6 +104,7 @@ enum admin_op {
         ADMIN_SETTING = 13,
         ADMIN_CALL = 14,
         ADMIN_POLICY = 15,
+        ADMIN_ORDERED = 16,
 };
 
 struct topic {
@@ -191,6 +194,7 @@ struct state {
         struct map positions;
         size_t n_producers_max;
         struct groups groups;
+        struct ordered_groups ordered;
         struct keys keys;
         struct policies policies;
 

@@ -61,6 +61,7 @@ struct request {
         void (*on_gone)(struct request *r);
         void *userdata;
         unsigned awaited;    /* enum awaited */
+        uint64_t term;       /* in which its shard was led before it waited; 0: not noted */
         bool is_put_off;     /* of conn.n_put_off */
         struct list in_line; /* conn.line */
 

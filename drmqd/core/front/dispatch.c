@@ -10,6 +10,7 @@
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 
 static void conn_dispatch(struct request *r) {
@@ -47,6 +48,10 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_GROUPS] = handle_groups,
                 [FRAME_GROUP_CHANGE] = handle_group_change,
                 [FRAME_GROUP_WHY] = handle_group_why,
+                [FRAME_ORDERED_MEMBER] = handle_ordered_member,
+                [FRAME_ORDERED_GROUPS] = handle_ordered_groups,
+                [FRAME_ORDERED_OFFSETS] = handle_ordered_offsets,
+                [FRAME_ORDERED_COMMIT] = handle_position_commit,
                 [FRAME_GROUP_HOLD] = handle_group_hold,
         };
 

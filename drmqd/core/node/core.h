@@ -124,9 +124,10 @@ struct broker {
         struct snapshots *snapshots;  /* snapshot.c */
         struct ships *ships;          /* ship.c */
         struct mender *mender;        /* mend.c */
-        struct peers *peers;          /* the other nodes */
-        bool was_below_reserve;       /* what they were told last of our disk, … */
-        size_t n_damaged_told;        /* … and how many replicas here were damaged then */
+        struct ordered_coordinator *ordered;
+        struct peers *peers;        /* the other nodes */
+        bool was_below_reserve;     /* what they were told last of our disk, … */
+        size_t n_damaged_told;      /* … and how many replicas here were damaged then */
         bool has_peers;             /* they were named, so it takes connections before it serves */
         struct drive *drive;        /* brings about what shard 0 wants */
         uint64_t n_cluster_changes; /* up to which cluster_settle() has looked */

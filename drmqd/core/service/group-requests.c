@@ -12,6 +12,7 @@
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
@@ -408,8 +409,8 @@ void handle_group_join(struct request *r) {
         for (size_t i = 0; i < call->n; i++)
                 ids[i] = q->partition[i]->partition_id;
         if (!group_route(r, ids, call->n, handle_group_join, &call->shard) ||
-            !join_sort_single(r, call) || !join_has_names(r, q) ||
-            !join_has_room(r, call->shard, q, call->n))
+            !ordered_name_is_free(r, q->group, ids, call->n) || !join_sort_single(r, call) ||
+            !join_has_names(r, q) || !join_has_room(r, call->shard, q, call->n))
                 return;
         if (call->n == 0) {
                 answer_join(call, /* results= */ NULL);

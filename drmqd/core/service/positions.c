@@ -7,6 +7,7 @@
 #include "base/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 
 #define POSITIONS_MAX 65536u
@@ -170,7 +171,7 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
         bool is_done = false;
         bool is_known = false;
 
-        if (!group_name_is_valid(q->group)) {
+        if (r->type != FRAME_ORDERED_COMMIT && !group_name_is_valid(q->group)) {
                 request_fail(r,
                              DRMQ_ERROR_INVALID_NAME,
                              "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
@@ -287,6 +288,8 @@ void handle_position_commit(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The offset commit request is malformed");
                 return;
         }
+        if (r->type == FRAME_ORDERED_COMMIT && !ordered_may_commit(r, q))
+                return;
 
         c = new0(struct commit, 1);
         if (c)
