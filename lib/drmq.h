@@ -1067,6 +1067,78 @@ int drmq_ordered_members(drmq_client *c,
                          const struct drmq_ordered_member **ret,
                          size_t *ret_n);
 
+/* ---- Operations: sending with an idempotency key, and receiving without staying a member ---- */
+
+/* The functions that start an operation never wait. They copy their arguments, and fail only with -EINVAL,
+ * -ENOMEM or -EDEADLK. Every other error is the operation's result. A cluster that lacks the feature gives
+ * -EOPNOTSUPP or -EPERM. */
+typedef struct drmq_operation drmq_operation;
+
+/* Waits for the operation's result, which can be asked for again. On a non-blocking client it returns
+ * -EINPROGRESS instead of waiting. */
+int drmq_operation_wait(drmq_operation *op);
+/* Called once, from drmq_client_dispatch(), when the operation has finished. */
+int drmq_operation_set_ready_callback(drmq_operation *op,
+                                      drmq_ready_callback callback,
+                                      void *userdata);
+/* Cancels an unfinished operation, which may still take effect. Takes NULL, returns NULL. */
+drmq_operation *drmq_operation_free(drmq_operation *op);
+
+#define DRMQ_IDEMPOTENCY_KEY_MAX 255u
+/* Sends @n messages to one topic. If any client has already sent them to that topic with this key, nothing is
+ * appended and the result is the same. Each shard remembers the last 100,000 keys for 24 hours.
+ * Result: 0; -EEXIST the key was used for other messages; as drmq_producer_send_sync(). */
+int drmq_send_once(drmq_client *c,
+                   const char *idempotency_key,
+                   const struct drmq_outgoing *messages,
+                   size_t n,
+                   drmq_operation **ret);
+/* Where message @i of a successful drmq_send_once() is. Return: 1 if all messages had been appended before,
+ * otherwise 0; -EINVAL. */
+int drmq_operation_position(const drmq_operation *op,
+                            size_t i,
+                            uint32_t *ret_partition,
+                            uint64_t *ret_offset);
+
+#define DRMQ_RECEIPTS_MAX 1000u
+/* Names a received message to any client of the cluster. */
+struct drmq_receipt {
+        struct drmq_lease lease;
+        uint64_t shard;
+};
+struct drmq_receive_request {
+        const char *group, *topic; /* a new group starts at the beginning of the topic */
+        const char *name;          /* shown by drmqctl; NULL: "HOST:PID" */
+        uint32_t n_max;            /* 1 to DRMQ_RECEIPTS_MAX */
+        uint32_t n_tries;          /* as drmq_member_set_tries(); 0: unchanged */
+        uint64_t lease_usec;       /* of these messages only: 1 s to 12 h; 0: 30 s */
+        uint64_t wait_usec;        /* for the first message */
+};
+/* Leases messages of a consumer group. Each lease lasts for its time, whatever happens to this client or to the
+ * leader. Result: the number of messages, 0 if none came in time; as drmq_member_subscribe(). */
+int drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operation **ret);
+/* Message @i of a finished drmq_receive(), valid until the operation is freed; NULL past the last.
+ * @ret_receipt may be NULL. */
+const drmq_message *
+drmq_operation_message(const drmq_operation *op, size_t i, struct drmq_receipt *ret_receipt);
+
+/* Acknowledges or returns 1 to DRMQ_RECEIPTS_MAX messages, as drmq_leases_settle() does. Result: 0 if every
+ * shard has responded, even if some leases had ended. */
+int drmq_receipts_settle(drmq_client *c,
+                         enum drmq_outcome outcome,
+                         const struct drmq_receipt *receipts,
+                         size_t n,
+                         uint64_t delay_usec,
+                         drmq_operation **ret);
+/* Makes the leases end @lease_usec from now (1 s to 12 h). The result is that of drmq_receipts_settle(). */
+int drmq_receipts_extend(drmq_client *c,
+                         const struct drmq_receipt *receipts,
+                         size_t n,
+                         uint64_t lease_usec,
+                         drmq_operation **ret);
+/* The result for receipt @i. Return: 0; -ESTALE the lease has ended; the error of its shard. */
+int drmq_operation_receipt_result(const drmq_operation *op, size_t i);
+
 #ifdef __cplusplus
 }
 #endif
