@@ -39,6 +39,9 @@ struct log_position {
         uint64_t generation;
         uint64_t pos;
         uint64_t offset; /* the offset that comes next there */
+        /* Where the partition's previous batch ended, and for how many bytes before that its batches
+         * lay close together. The next read uses them to decide how far to read ahead. */
+        uint64_t batch_end_pos, dense_bytes;
 };
 
 struct log_read;
