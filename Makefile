@@ -33,6 +33,7 @@ B := build$(addprefix /,$(VARIANT))
 LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libcrypto
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
+LIBRARIES_drmq-gateway := libmicrohttpd
 # protoc-c is deprecated. Without it, protoc finds the same generator as its plugin protoc-gen-c.
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 PKG_CONFIG ?= pkg-config
@@ -143,6 +144,7 @@ help:
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
+	@echo 'make check-gateway        the HTTP API, against real nodes'
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
@@ -166,7 +168,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -176,6 +178,7 @@ $(B)/packages.mk: Makefile tests/lib/deps.sh
 	$(quiet)tests/lib/deps.sh $(if $(filter $(installing_goals),$(MAKECMDGOALS)),,--only-check) build
 	$(quiet){ echo "PKG_CFLAGS := $$($(PKG_CONFIG) --cflags $(LIBRARIES))" && \
 	  echo "PKG_LIBS := $$($(PKG_CONFIG) --libs $(LIBRARIES))" && \
+	  echo "PKG_LIBS_drmq-gateway := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmq-gateway)) -lwslay" && \
 	  echo "PKG_LIBS_drmqctl := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqctl))"; } > $@
 
 # Anything built depends on the flags it was built with.
@@ -238,6 +241,12 @@ $(B)/bin/$(1): $(call objects,$(sort $(wildcard $(1)/*.c))) $(if $(filter drmqd,
 endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
 
+# The gateway embeds the parts of its OpenAPI document.
+$(B)/obj/drmq-gateway/openapi.o: $(B)/gen/gateway-openapi.inc
+$(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) drmq-gateway/openapi/.
+	@mkdir -p $(@D)
+	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@
+
 $(C)/bash/%: lib/cli/completion/common.bash %/completion.bash
 	@mkdir -p $(@D)
 	$(quiet)cat $^ > $@
@@ -273,7 +282,7 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 $(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
-$(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
+$(B)/bin/drmq-gateway $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
@@ -332,6 +341,10 @@ soaker:
 	$(quiet)$(MAKE) --no-print-directory PROFILE=use $(soaker)
 check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
+
+.PHONY: check-gateway
+check-gateway: deps-more product
+	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
 .PHONY: check-storage
 check-storage: deps-more all

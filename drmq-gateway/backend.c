@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/backend.h"
+
+#include "base/alloc.h"
+#include "cli/connect.h"
+
+#include "drmq-gateway/server.h"
+
+#define POOL_THREADS 8u
+#define PROBE_THREADS 2u
+#define PROBE_USEC (2 * USEC_PER_SEC)
+
+int backend_connect(struct backend *b, drmq_client **ret) {
+        _cleanup_(drmq_client_freep) drmq_client *c = NULL;
+        const struct gateway *g = b->gateway;
+        int r;
+
+        r = drmq_client_new(g->config.brokers, &c);
+        if (r >= 0)
+                r = drmq_client_set_timeout(c, g->config.timeout_usec);
+        if (r >= 0)
+                r = drmq_client_attach_event(c, g->event, SD_EVENT_PRIORITY_NORMAL);
+        if (r < 0)
+                return r;
+        *ret = TAKE_PTR(c);
+        return 0;
+}
+
+int backend_new(struct gateway *g, struct backend **ret) {
+        struct backend *b = new0(struct backend, 1);
+        int r;
+
+        if (!b)
+                return -ENOMEM;
+        b->gateway = g;
+        r = backend_connect(b, &b->client);
+        if (r >= 0)
+                r = pool_new(g->event, g->config.brokers, POOL_THREADS, &b->pool);
+        if (r >= 0)
+                r = pool_new(g->event, g->config.brokers, PROBE_THREADS, &b->probes);
+        if (r < 0) {
+                backend_free(b);
+                return r;
+        }
+        *ret = b;
+        return 0;
+}
+
+struct backend *backend_free(struct backend *b) {
+        if (!b)
+                return NULL;
+
+        pool_free(b->pool);
+        pool_free(b->probes);
+        drmq_client_free(b->client);
+        return mem_free(b);
+}
+
+struct backend *backend_of(const struct http_request *q) {
+        return q->gateway->backend;
+}
+
+drmq_client *http_client(struct http_request *q) {
+        return backend_of(q)->client;
+}
+
+static void run_request(struct job *j, drmq_client *c) {
+        struct http_request *q = CONTAINER_OF(j, struct http_request, job);
+        int r;
+
+        r = q->work(q, c);
+        if (q->status == 0)
+                (void) http_fail_errno(q, r < 0 ? r : -EIO, drmq_client_error(c));
+}
+
+static void finish_request(struct job *j, bool has_run) {
+        struct http_request *q = CONTAINER_OF(j, struct http_request, job);
+
+        q->is_in_pool = false;
+        if (has_run)
+                server_on_reply(q);
+        else
+                (void) http_fail(
+                        q,
+                        503,
+                        "Earlier requests are still waiting for the brokers. Nothing was done.");
+}
+
+static int submit(struct http_request *q, struct pool *p, usec_t timeout_usec, http_work_t work) {
+        q->work = work;
+        q->job = (struct job){ .run = run_request, .done = finish_request };
+        q->is_in_pool = true;
+        if (pool_submit(p, &q->job, timeout_usec) >= 0)
+                return 0;
+
+        q->is_in_pool = false;
+        return http_fail(q, 503, "Too many requests are waiting for the brokers.");
+}
+
+int http_work(struct http_request *q, http_work_t work) {
+        return submit(q, backend_of(q)->pool, q->gateway->config.timeout_usec, work);
+}
+
+int backend_probe(struct http_request *q, http_work_t work) {
+        return submit(
+                q, backend_of(q)->probes, MIN(q->gateway->config.timeout_usec, PROBE_USEC), work);
+}
