@@ -139,12 +139,13 @@ product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
+	@echo 'make dashboard            install what the dashboard needs, and build it; DASHBOARD=debian, npm or no'
 	@echo 'make run, make stop       install what is missing, build, start a node, pipe a file through it; stop it'
 	@echo 'make run NODES=3          three nodes, whose leader is killed under load; a minute, nothing stays'
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
-	@echo 'make check-gateway        the HTTP API, against real nodes'
+	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
@@ -169,7 +170,7 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := run check check-gateway check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -283,6 +284,8 @@ $(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/d
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
 $(B)/bin/drmq-gateway $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
+$(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live-meter.o
+$(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
@@ -299,6 +302,8 @@ $(B)/bench/%: $(B)/obj/tests/bench/%.o $(test_lib) $(core_lib) $(private_lib)
 
 .PHONY: bench
 bench: all $(filter-out $(optional_benches),$(benches)) soaker
+
+include drmq-gateway/web/dashboard.mk
 
 # ---- Tests: programs and bats suites alike speak TAP; one prove runs them and prints the totals ----
 
@@ -343,7 +348,7 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
 
 .PHONY: check-gateway
-check-gateway: deps-more product
+check-gateway: dashboard-checkers product
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
 .PHONY: check-storage
@@ -418,6 +423,7 @@ $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
+$(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 
 .PHONY: fuzz fuzzers
@@ -430,7 +436,7 @@ fuzz: deps-more fuzzers
 .PHONY: lint format
 sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/unit/*/*.[ch]))
 
-lint: deps-more all
+lint: dashboard-checkers all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")
 
 format:
@@ -439,7 +445,7 @@ format:
 # ---- Install and run ----
 
 .PHONY: install install-monitoring install-built install-systemd uninstall run stop
-install: product install-monitoring install-built install-systemd
+install: product install-dashboard install-monitoring install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
 
 functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
@@ -489,14 +495,14 @@ installed_files = $(tools:%=$(BINDIR)/%) $(INCLUDEDIR)/drmq.h \
   $(patsubst %,$(MANDIR)/man3/%.3,$(shell $(functions_in_page) man/*.3)) \
   $(addprefix $(EXAMPLEDIR)/,$(notdir $(wildcard man/examples/*) $(filter-out systemd/drmq-%,$(wildcard systemd/*.conf)))) \
   $(addprefix $(UNITDIR)/,$(notdir $(wildcard systemd/*@.*))) \
-  $(addprefix $(PKGDATADIR)/,$(monitoring_files)) \
+  $(addprefix $(PKGDATADIR)/,$(monitoring_files)) $(addprefix $(DASHBOARDDIR)/,$(dashboard_names)) \
   $(SYSTEMDDIR)/catalog/drmq.catalog $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf \
   $(tools:%=$(BASHCOMPLETIONDIR)/%) $(tools:%=$(ZSHCOMPLETIONDIR)/_%) $(tools:%=$(FISHCOMPLETIONDIR)/%.fish)
 
 uninstall:
 	$(quiet)rm -fv $(addprefix $(DESTDIR),$(installed_files))
 	$(quiet)find $(DESTDIR)$(PKGDATADIR) -type d -empty -delete 2>/dev/null || true
-	$(quiet)rmdir $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
+	$(quiet)rmdir $(DESTDIR)$(DASHBOARDDIR) $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
 	$(if $(DESTDIR),,systemd/apply.sh --uninstalled)
 
 run: $(addprefix $(B)/bin/,$(tools))

@@ -9,6 +9,9 @@
 /* clang-format off */
 #define AREAS(X) \
         X(topics) \
+        X(group_status) \
+        X(live) \
+        X(dashboard) \
         X(openapi) \
         /* end */
 /* clang-format on */
