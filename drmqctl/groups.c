@@ -12,6 +12,7 @@
 #include "cli/exit-code.h"
 #include "cli/lease.h"
 #include "cli/where.h"
+#include "drmqctl/groups-ordered.h"
 #include "drmqctl/view.h"
 
 /* The oldest messages are read of so many partitions. */
@@ -81,34 +82,6 @@ static uint64_t position_lag(const struct drmq_group_position *p) {
         return p->end_offset > p->offset ? p->end_offset - p->offset : 0;
 }
 
-/* Nobody knows who reads alone, only how far he has come. */
-static int list_single(const struct view *v, struct output *o) {
-        const struct drmq_group_position *infos;
-        size_t n, next;
-        int r;
-
-        r = drmq_group_positions(v->client, /* group= */ NULL, &infos, &n);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot list committed offsets");
-
-        for (size_t i = 0; i < n; i = next) {
-                uint64_t n_left = 0;
-
-                for (next = i; next < n && streq(infos[next].group, infos[i].group) &&
-                               streq(infos[next].topic, infos[i].topic);
-                     next++)
-                        n_left += position_lag(&infos[next]);
-                output_text(o, infos[i].group);
-                output_text(o, infos[i].topic);
-                output_text(o, "single");
-                output_none(o);
-                output_number(o, n_left);
-                for (unsigned k = 0; k < 5; k++) /* the rest is of who shares */
-                        output_none(o);
-        }
-        return 0;
-}
-
 int groups_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "GROUP", "group", OUTPUT_TEXT },
@@ -134,7 +107,7 @@ int groups_list(char **args, size_t n_args, void *userdata) {
                 return log_oom();
         r = list_shared(v, o);
         if (r >= 0)
-                r = list_single(v, o);
+                r = offset_groups_list(v, o);
         return r < 0 ? r : view_show(v, o);
 }
 
@@ -355,11 +328,14 @@ int groups_describe(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
+        r = ordered_group_describe(v, args[0]);
+        if (r != 0)
+                return MIN(r, 0);
         r = find_positions(v, args[0], &positions, &n_left);
         if (r < 0)
                 return r;
         r = drmq_groups(v->client, args[0], /* with_members= */ true, &infos, &n);
-        if (r == -ENOENT && output_size(positions) > 0)
+        if ((r == -ENOENT || r == -EINVAL) && output_size(positions) > 0)
                 return describe_single(v, args[0], &positions, n_left);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", args[0]);
@@ -672,6 +648,8 @@ int groups_reset(char **args, size_t n_args, void *userdata) {
                 if (r == 0)
                         r = warn_of_offset(v, args[0], args[1], partition, (uint64_t) value);
         }
+        if (r == 0)
+                r = ordered_group_check_empty(v, "reset", args[0], args[1]);
         if (r != 0)
                 return r;
         /* No message is lost by it: a script need not say --yes. */
@@ -694,6 +672,9 @@ int groups_pause(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
+        r = ordered_group_check_empty(v, "pause", args[0], n_args > 1 ? args[1] : NULL);
+        if (r != 0)
+                return r;
         r = drmq_group_pause(v->client, args[0], n_args > 1 ? args[1] : NULL, /* on= */ true);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot pause group %s", args[0]);
@@ -717,7 +698,8 @@ static int check_deserted(const struct view *v, const char *group, const char *t
         int r;
 
         r = drmq_groups(v->client, group, /* with_members= */ true, &infos, &n);
-        if (r == -ENOENT) /* perhaps it reads alone: nobody knows whether it does now */
+        if (r == -ENOENT ||
+            r == -EINVAL) /* perhaps it reads alone: nobody knows whether it does now */
                 return 0;
         if (r < 0)
                 return connect_error(v->client, r, "Cannot delete group %s", group);
@@ -743,6 +725,8 @@ int groups_delete(char **args, size_t n_args, void *userdata) {
                 v, "Delete group %s and its progress in %s?", args[0], topic ?: "all topics");
         if (r == 0)
                 r = check_deserted(v, args[0], topic);
+        if (r == 0)
+                r = ordered_group_check_empty(v, "delete", args[0], topic);
         if (r != 0)
                 return r;
 

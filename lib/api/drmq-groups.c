@@ -731,7 +731,8 @@ commit_on_shard(drmq_client *c, const struct drmq_group_info *infos, size_t n, u
         m.call = client_new_call(c);
         return client_call_to(c,
                               shard,
-                              FRAME_POSITION_COMMIT,
+                              group_name_is_valid(m.group) ? FRAME_POSITION_COMMIT
+                                                           : FRAME_ORDERED_COMMIT,
                               &m,
                               &drmq__proto__position_commit_response__descriptor,
                               /* on_answer= */ NULL,
@@ -821,7 +822,7 @@ _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *to
                         return r;
         }
         r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
-        if (r == -ENOENT && n_alone > 0)
+        if ((r == -ENOENT || r == -EINVAL) && n_alone > 0)
                 return 0;
         return r < 0 ? r : delete_all(c, infos, n);
 }

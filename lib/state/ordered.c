@@ -66,8 +66,10 @@ bool ordered_owns(const struct ordered_group *g,
                   uint64_t partition_id) {
         const struct ordered_partition *p = ordered_partition(g, partition_id);
 
-        return p && streq(p->owner->name, member) &&
-               MAX(p->granted, p->owner->joined) <= generation && generation <= g->generation;
+        if (!p || !streq(p->owner->name, member))
+                return false;
+        return generation == 0 ||
+               (MAX(p->granted, p->owner->joined) <= generation && generation <= g->generation);
 }
 
 void ordered_number_members(const struct ordered_group *g) {

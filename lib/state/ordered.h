@@ -106,7 +106,8 @@ struct ordered_group *ordered_group(const struct ordered_groups *gs, const char 
 struct ordered_member *ordered_member(const struct ordered_group *g, const char *name);
 struct ordered_partition *ordered_partition(const struct ordered_group *g, uint64_t id);
 bool ordered_is_subscribed(const struct ordered_group *g, const char *topic);
-/* Whether @member owns the partition, and has neither lost it nor joined again since @generation. */
+/* Whether @member owns the partition, and has neither lost it nor joined again since @generation.
+ * A generation of 0 checks only the owner. */
 bool ordered_owns(const struct ordered_group *g,
                   const char *member,
                   uint64_t generation,

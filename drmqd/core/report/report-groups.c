@@ -8,6 +8,7 @@
 
 #include "base/alloc.h"
 #include "base/map.h"
+#include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 
@@ -125,6 +126,59 @@ static void gather(const struct broker *b, struct map *by_names, struct series *
         }
 }
 
+static void report_total(
+        struct exposition *e, const char *name, const char *type, const char *help, uint64_t n) {
+        exposition_family(e, name, type, help);
+        exposition_number(e, NULL, 0, n);
+}
+
+/* The gauges are 0 except on the coordinator, so that the sum over all nodes is the whole. */
+static void report_ordered(struct exposition *e, const struct broker *b) {
+        const struct ordered_counters *counters = ordered_counters(b->ordered);
+        uint64_t n_groups = 0, n_members = 0, n_partitions = 0, n_revoked = 0;
+
+        if (b->n_shards > 0 && shard_is_writable(broker_metadata(b)))
+                MAP_FOREACH(&broker_metadata_state(b)->ordered.by_name, n) {
+                        const struct ordered_group *g =
+                                CONTAINER_OF(n, struct ordered_group, by_name);
+
+                        n_groups++;
+                        n_members += g->members.n_nodes;
+                        n_partitions += g->partitions.n_nodes;
+                        MAP_FOREACH(&g->members, i)
+                                n_revoked +=
+                                        CONTAINER_OF(i, struct ordered_member, by_name)->n_revoked;
+                }
+        report_total(
+                e, "drmq_ordered_groups", "gauge", "Ordered groups that have members.", n_groups);
+        report_total(e, "drmq_ordered_members", "gauge", "Members of ordered groups.", n_members);
+        report_total(e,
+                     "drmq_ordered_partitions",
+                     "gauge",
+                     "Partitions that members of ordered groups own.",
+                     n_partitions);
+        report_total(e,
+                     "drmq_ordered_revoked_partitions",
+                     "gauge",
+                     "Partitions whose owner has yet to give them up.",
+                     n_revoked);
+        report_total(e,
+                     "drmq_ordered_rebalances_total",
+                     "counter",
+                     "New assignments that this node computed.",
+                     counters->n_rebalances);
+        report_total(e,
+                     "drmq_ordered_expelled_total",
+                     "counter",
+                     "Members that this node expelled for missing their heartbeats.",
+                     counters->n_expelled);
+        report_total(e,
+                     "drmq_ordered_stale_commits_total",
+                     "counter",
+                     "Commits rejected because the member did not own the partition.",
+                     counters->n_stale_commits);
+}
+
 int report_groups(struct exposition *e, const struct broker *b) {
         _cleanup_(mem_freep) struct series *all = new0(struct series, METRICS_GROUPS_MAX + 1);
         struct map by_names;
@@ -146,5 +200,6 @@ int report_groups(struct exposition *e, const struct broker *b) {
                 }
                 exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
         }
+        report_ordered(e, b);
         return 0;
 }
