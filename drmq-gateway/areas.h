@@ -8,7 +8,11 @@
 
 /* clang-format off */
 #define AREAS(X) \
+        X(produce) \
+        X(consume) \
         X(topics) \
+        X(cluster) \
+        X(metrics) \
         X(group_status) \
         X(live) \
         X(dashboard) \

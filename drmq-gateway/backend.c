@@ -5,11 +5,37 @@
 #include "base/alloc.h"
 #include "cli/connect.h"
 
+#include "drmq-gateway/sender.h"
 #include "drmq-gateway/server.h"
 
 #define POOL_THREADS 8u
 #define PROBE_THREADS 2u
 #define PROBE_USEC (2 * USEC_PER_SEC)
+#define NODE_USEC USEC_PER_SEC
+/* A node stops reading from a connection with limits.requests (512) requests in flight, and a long
+ * poll stays in flight for a few seconds after its consumer is freed. So a client serves only this
+ * many HTTP requests, and is freed after the last of them. */
+#define REQUESTS_PER_CLIENT 48u
+
+struct shared_client {
+        drmq_client *client;
+        unsigned n_refs, n_uses;
+};
+
+static struct shared_client *shared_client_unref(struct shared_client *s) {
+        if (!s || --s->n_refs > 0)
+                return NULL;
+        drmq_client_free(s->client);
+        return mem_free(s);
+}
+
+int backend_open_node(const struct http_request *q, const char *address, drmq_client **ret) {
+        int r = drmq_client_new(address, ret);
+
+        return r < 0 ? r
+                     : drmq_client_set_timeout(*ret,
+                                               MIN(q->gateway->config.timeout_usec, NODE_USEC));
+}
 
 int backend_connect(struct backend *b, drmq_client **ret) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
@@ -27,6 +53,21 @@ int backend_connect(struct backend *b, drmq_client **ret) {
         return 0;
 }
 
+/* If this fails, the current client stays in use. */
+static int replace_current(struct backend *b) {
+        struct shared_client *s = new0(struct shared_client, 1);
+        int r = s ? backend_connect(b, &s->client) : -ENOMEM;
+
+        if (r < 0) {
+                mem_free(s);
+                return r;
+        }
+        s->n_refs = 1;
+        shared_client_unref(b->current);
+        b->current = s;
+        return 0;
+}
+
 int backend_new(struct gateway *g, struct backend **ret) {
         struct backend *b = new0(struct backend, 1);
         int r;
@@ -35,6 +76,10 @@ int backend_new(struct gateway *g, struct backend **ret) {
                 return -ENOMEM;
         b->gateway = g;
         r = backend_connect(b, &b->client);
+        if (r >= 0)
+                r = replace_current(b);
+        if (r >= 0)
+                r = sender_new(g, b->client, &b->sender);
         if (r >= 0)
                 r = pool_new(g->event, g->config.brokers, POOL_THREADS, &b->pool);
         if (r >= 0)
@@ -53,6 +98,8 @@ struct backend *backend_free(struct backend *b) {
 
         pool_free(b->pool);
         pool_free(b->probes);
+        sender_free(b->sender);
+        shared_client_unref(b->current);
         drmq_client_free(b->client);
         return mem_free(b);
 }
@@ -62,7 +109,20 @@ struct backend *backend_of(const struct http_request *q) {
 }
 
 drmq_client *http_client(struct http_request *q) {
-        return backend_of(q)->client;
+        struct backend *b = backend_of(q);
+
+        if (!q->client) {
+                if (b->current->n_uses >= REQUESTS_PER_CLIENT)
+                        (void) replace_current(b);
+                q->client = b->current;
+                q->client->n_refs++;
+                q->client->n_uses++;
+        }
+        return q->client->client;
+}
+
+void backend_release(struct http_request *q) {
+        q->client = shared_client_unref(q->client);
 }
 
 static void run_request(struct job *j, drmq_client *c) {

@@ -74,6 +74,7 @@ struct http_request {
 
         /* The rest belongs to the server. */
         struct connection *peer;
+        struct shared_client *client;
         const struct route *route;
         char *param_text;
         const char *params[HTTP_PARAMS_MAX];
@@ -98,7 +99,8 @@ const char *http_param(const struct http_request *q, const char *name);
 const char *http_header(const struct http_request *q, const char *name);
 const char *http_query(const struct http_request *q, const char *name);
 
-/* Rejects query parameters that are not in @names, a list separated by spaces. */
+/* Rejects query parameters that are not in @names, a list separated by spaces. A name that ends
+ * with "*" is a prefix. */
 int http_query_allow(struct http_request *q, const char *names);
 /* These return 1 if the parameter is present, and 0 without changing *@value if it is absent. */
 int http_query_uint(

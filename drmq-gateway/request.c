@@ -29,6 +29,8 @@ static bool list_has(const char *list, const char *name) {
 
                 if (n == strlen(name) && strncmp(list, name, n) == 0)
                         return true;
+                if (n > 0 && list[n - 1] == '*' && strncmp(list, name, n - 1) == 0)
+                        return true;
                 list += n + (list[n] == ' ');
         }
         return false;

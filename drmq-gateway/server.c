@@ -15,6 +15,7 @@
 #include "base/fs.h"
 #include "base/parse.h"
 
+#include "drmq-gateway/backend.h"
 #include "drmq-gateway/guard.h"
 #include "drmq-gateway/reject.h"
 #include "drmq-gateway/routes.h"
@@ -144,6 +145,10 @@ void server_resume(struct http_request *q) {
         server_kick(q->gateway->server);
 }
 
+void server_extend(struct http_request *q, usec_t usec) {
+        q->peer->deadline_usec = usec_add(now_monotonic_usec(), usec);
+}
+
 static void unwatch(struct http_request *q) {
         q->hangup = sd_event_source_disable_unref(q->hangup);
         q->timer = sd_event_source_disable_unref(q->timer);
@@ -249,6 +254,7 @@ static void request_free(struct http_request *q) {
         unwatch(q);
         if (q->on_free)
                 q->on_free(q);
+        backend_release(q);
         if (q->response)
                 MHD_destroy_response(q->response);
         server_uncharge(q, q->n_charged);

@@ -27,5 +27,7 @@ void server_uncharge(struct http_request *q, size_t n);
 /* For streamed responses. A client has --client-timeout to read after each server_resume(). */
 void server_suspend(struct http_request *q);
 void server_resume(struct http_request *q);
+/* Moves that deadline to @usec from now. */
+void server_extend(struct http_request *q, usec_t usec);
 
 bool server_is_unix(const struct http_request *q);

@@ -122,8 +122,10 @@ static ssize_t scan_word(struct json_stream *s, const char *p, size_t n) {
 }
 
 static ssize_t open_level(struct json_stream *s, char c) {
-        if (s->depth - s->is_in_list >= JSON_DEPTH_MAX)
-                return reject(s, "exceeds the limit of %u levels of nesting", JSON_DEPTH_MAX);
+        const unsigned depth_max = s->depth_max ?: JSON_DEPTH_MAX;
+
+        if (s->depth - s->is_in_list >= depth_max)
+                return reject(s, "exceeds the limit of %u levels of nesting", depth_max);
         s->closers[s->depth++] = c == '{' ? '}' : ']';
         s->expect = c == '{' ? JSON_EXPECT_FIRST_NAME : JSON_EXPECT_FIRST_VALUE;
         return 1;

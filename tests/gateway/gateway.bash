@@ -80,3 +80,13 @@ problem() {
         echo "Expected a problem that matches '${2:-.}'; got $(header Content-Type) $body" >&2
         return 1
 }
+
+# metric NAME: prints the value of drmq_gateway_NAME.
+metric() {
+        curl -sS --noproxy '*' -m 10 "$url/metrics?scope=gateway" | awk -v name="drmq_gateway_$1" '$1 == name { print $2 }'
+}
+
+# has_requests N: whether N requests are in progress, besides the one that asks.
+has_requests() {
+        [ "$(metric requests)" = $(($1 + 1)) ]
+}
