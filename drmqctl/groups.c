@@ -13,6 +13,7 @@
 #include "cli/lease.h"
 #include "cli/where.h"
 #include "drmqctl/groups-ordered.h"
+#include "dlq/letters.h"
 #include "drmqctl/view.h"
 
 /* The oldest messages are read of so many partitions. */
@@ -401,32 +402,6 @@ static int parse_offset(const char *s, uint64_t *ret) {
         return EXIT_USAGE;
 }
 
-static const char *state_text(const char *state) {
-        static const struct {
-                const char *state, *text;
-        } texts[] = {
-                { "not-there", "the message does not exist yet" },
-                { "new", "the message has not been delivered yet" },
-                { "leased", "the message is leased to a member" },
-                { "waiting",
-                  "the message was released and will go to the next member that "
-                  "has capacity" },
-                { "backing-off", "the message failed and will be redelivered later" },
-                { "delayed", "the message is not due yet" },
-                { "dying", "the message is being moved to the dead-letter topic" },
-                { "done", "the message was acknowledged, expired, purged or skipped" },
-                { "acknowledged", "the message was acknowledged" },
-                { "expired", "the message's time to live expired" },
-                { "dead", "the message is in the dead-letter topic" },
-                { "gone", "the message was deleted by retention" },
-        };
-
-        for (size_t i = 0; i < ELEMENTSOF(texts); i++)
-                if (streq(texts[i].state, state))
-                        return texts[i].text;
-        return NULL;
-}
-
 /* What has become of a message that the group is done with, and that is no dead letter. The group keeps
  * sums, not a history: they tell where all that is done has come to one end, or to two of which this
  * message can have come to one only. @n_dead: dead letters of the partition, as they are found. Return: 0; a
@@ -567,7 +542,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         output_number(o, partition);
         output_number(o, offset);
         output_text(o, why.state);
-        output_text(o, state_text(why.state));
+        output_text(o, message_state_text(why.state));
         if (why.n_deliveries > 0) {
                 output_number(o, why.n_deliveries);
                 output_number(o, why.n_failures);
