@@ -416,6 +416,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         case GROUP_OP_PASS:
                 describe_pass(b, line, n_line);
                 break;
+        case GROUP_OP_INDEX_DELAYS:
+                (void) snprintf(line, n_line, "enable the delay index");
+                break;
         case GROUP_OP_CALL:
                 describe_call(b, line, n_line);
                 break;

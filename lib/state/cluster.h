@@ -48,6 +48,8 @@
 #define FEATURE_LEVEL_PARTS 5u
 /* The idempotency keys of produce requests are logged. */
 #define FEATURE_LEVEL_KEYS 6u
+/* A shard keeps its delayed messages in one index for all groups (state/delays.h). */
+#define FEATURE_LEVEL_DELAYS 6u
 /* Leases can be held without a member. */
 #define FEATURE_LEVEL_HOLDS 6u
 /* Ordered groups are logged. */

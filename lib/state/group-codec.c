@@ -172,15 +172,8 @@ static int decode_waiting(struct group *g, struct byte_reader *b) {
         return b->failed ? -EBADMSG : 0;
 }
 
-/* I1, I2: nothing is forgotten, and only who has room has a turn. */
+/* I2: only a member with room has a turn. I1 needs the delay index, so state_decode() checks it. */
 static bool group_is_sound(struct group *g) {
-        uint64_t n = g->n_leased;
-
-        for (unsigned i = 0; i < _WAITING_STATE_MAX; i++)
-                n += g->n_waiting[i];
-        if (g->next_offset > g->first_offset &&
-            n != group_n_held(g, g->first_offset, g->next_offset - 1))
-                return false;
         LIST_FOREACH(&g->turns, m, struct member, in_turns)
                 if (m->n_leased >= m->window)
                         return false;

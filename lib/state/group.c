@@ -65,6 +65,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->vacant);
         list_init(&gs->tripped);
         list_init(&gs->trimmed);
+        delays_init(&gs->delays);
         failures_init(&gs->failures);
 }
 
@@ -147,6 +148,14 @@ int64_t group_due_ms(const struct group *g) {
         return w ? w->due_ms : INT64_MAX;
 }
 
+int64_t groups_due_ms(const struct groups *gs) {
+        return MIN(gs->due_ms, gs->delays.due_ms);
+}
+
+uint64_t groups_n_delayed(const struct groups *gs) {
+        return gs->delays.n_pending + gs->n_deferred;
+}
+
 uint64_t group_n_held(struct group *g, uint64_t first, uint64_t last) {
         return last - first + 1 - offsets_count(&g->done, first, last);
 }
@@ -169,7 +178,7 @@ bool group_holds(
 
 /* ---- Members ---- */
 
-static void group_touch(struct groups *gs, struct group *g) {
+void group_touch(struct groups *gs, struct group *g) {
         if (list_is_empty(&g->touched))
                 list_append(&gs->touched, &g->touched);
 }
@@ -336,12 +345,26 @@ static int lease_cut(struct lease *l, uint64_t first, uint64_t last) {
 
 /* ---- What waits ---- */
 
+/* Updates the counts that limits.delayed and limits.failed apply to. @n wraps around to subtract. */
+static void waiting_count(struct group *g, const struct waiting *w, uint64_t n) {
+        struct groups *gs = g->groups;
+
+        if (w->n_failures > 0) {
+                gs->n_failing -= g->n_failed > 0;
+                g->n_failed += n;
+                gs->n_failed += n;
+                gs->n_failing += g->n_failed > 0;
+        } else if (w->state == WAITING_DELAYED)
+                gs->n_deferred += n;
+}
+
 void waiting_link(struct group *g, struct waiting *w) {
         const struct due_key key = { .due_ms = w->due_ms, .offset = w->first };
 
         (void) map_insert(&g->waiting, &w->first, &w->by_offset, NULL); /* I1 */
         (void) map_insert(&g->waiting_by_state[w->state], &key, &w->in_state, NULL);
         g->n_waiting[w->state] += w->n_held;
+        waiting_count(g, w, w->n_held);
         if (w->state == WAITING_DELAYED)
                 g->groups->due_ms = MIN(g->groups->due_ms, w->due_ms);
         if (w->state == WAITING_DYING && list_is_empty(&g->dying))
@@ -352,6 +375,7 @@ static void waiting_unlink(struct group *g, struct waiting *w) {
         map_remove(&g->waiting, &w->by_offset);
         map_remove(&g->waiting_by_state[w->state], &w->in_state);
         g->n_waiting[w->state] -= w->n_held;
+        waiting_count(g, w, -w->n_held);
         if (g->n_waiting[WAITING_DYING] == 0)
                 list_remove(&g->dying);
 }
@@ -434,6 +458,7 @@ static void group_clear(struct group *g) {
                 mem_free(w);
         }
         offsets_done(&g->done);
+        offsets_done(&g->due);
         g->n_leased = 0;
 }
 
@@ -475,6 +500,7 @@ int group_new(
                 .backoff_max_ms = GROUP_BACKOFF_MAX_MS_DEFAULT,
         };
         offsets_init(&g->done);
+        offsets_init(&g->due);
         map_init(&g->leases, lease_compare);
         map_init(&g->waiting, waiting_compare);
         for (unsigned i = 0; i < _WAITING_STATE_MAX; i++)
@@ -504,6 +530,7 @@ void groups_done(struct groups *gs) {
 
         MAP_FOREACH(&gs->by_id, n)
                 group_free(gs, CONTAINER_OF(n, struct group, by_id));
+        delays_done(&gs->delays);
         failures_clear(&gs->failures);
         gs->results = mem_free(gs->results);
         gs->n_allocated = gs->n_results = 0;
@@ -1035,6 +1062,7 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
         struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
         uint64_t n_resets = byte_reader_uleb(b), first = byte_reader_uleb(b);
         uint64_t n_more = byte_reader_uleb(b), due_ms = byte_reader_uleb(b);
+        struct offsets *pending = g ? delays_pending(&s->groups.delays, g->partition->id) : NULL;
         int r;
 
         if (b->failed || first > OFFSET_MAX || n_more > OFFSET_MAX || due_ms > OFFSET_MAX)
@@ -1046,6 +1074,8 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
                 return groups_tell(&s->groups, GROUP_STALE);
         if (first + n_more < g->next_offset)
                 return groups_tell(&s->groups, GROUP_ALREADY);
+        if (pending && offsets_next(pending, g->next_offset) <= first + n_more)
+                return groups_tell(&s->groups, GROUP_STALE); /* I2 of delays.h */
 
         r = group_pass(g, first + n_more, (int64_t) due_ms, s->time_ms);
         if (r < 0)
@@ -1068,6 +1098,10 @@ static void group_make_ready(struct group *g, int64_t time_ms) {
 
 void group_write_tick(struct byte_writer *w) {
         write_op(w, GROUP_OP_TICK);
+}
+
+void group_write_index_delays(struct byte_writer *w) {
+        write_op(w, GROUP_OP_INDEX_DELAYS);
 }
 
 static int apply_tick(struct state *s) {
@@ -1171,6 +1205,9 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return apply_key(s, b);
         case GROUP_OP_HOLD:
                 return apply_hold(s, b);
+        case GROUP_OP_INDEX_DELAYS:
+                s->groups.delays.is_enabled = true;
+                return groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:
@@ -1233,6 +1270,8 @@ static int group_trim(struct group *g, uint64_t below) {
                         break;
                 r = waiting_cut(g, w, w->first, MIN(w->last, last));
         }
+        if (r >= 0)
+                r = offsets_remove(&g->due, 0, below - 1);
         g->next_offset = MAX(g->next_offset, below);
         g->first_offset = below;
         offsets_drop(&g->done, below);
@@ -1253,7 +1292,7 @@ int groups_on_first_offset(struct groups *gs, struct partition *p) {
                         return -ENOMEM;
                 group_touch(gs, g);
         }
-        return 0;
+        return delays_trim(&gs->delays, p->id, p->first_offset);
 }
 
 void groups_on_partition_gone(struct groups *gs, struct partition *p) {
@@ -1263,6 +1302,7 @@ void groups_on_partition_gone(struct groups *gs, struct partition *p) {
         while ((n = map_find_ge(&gs->by_name, &key)) &&
                CONTAINER_OF(n, struct group, by_name)->partition == p)
                 group_free(gs, CONTAINER_OF(n, struct group, by_name));
+        (void) delays_trim(&gs->delays, p->id, UINT64_MAX); /* removing all needs no memory */
 }
 
 void groups_on_leader(struct groups *gs) {
@@ -1289,18 +1329,36 @@ static int group_skip_dead(struct group *g) {
         return g->next_offset > first ? group_finish(g, first, g->next_offset - 1) : 0;
 }
 
+/* Moves the group past the offsets that it must not lease now: dead ones, and pending ones. */
+static int group_skip(struct group *g, struct offsets *pending) {
+        for (;;) {
+                const int r = group_skip_dead(g);
+
+                if (r < 0 || !pending || !offsets_has(pending, g->next_offset))
+                        return r;
+                g->next_offset = offsets_next_gap(pending, g->next_offset);
+        }
+}
+
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
 static int group_serve(struct groups *gs, struct group *g, struct member *m) {
         const uint64_t room = m->window - m->n_leased;
         struct waiting *w = first_in_state(g, WAITING_READY);
+        struct offsets *pending = delays_pending(&gs->delays, g->partition->id);
+        const uint64_t due = offsets_next(&g->due, g->first_offset);
         uint64_t n, last;
         int r;
 
-        r = group_skip_dead(g);
+        r = group_skip(g, pending);
         if (r < 0)
                 return r;
 
-        if (w) {
+        if (due < (w ? w->first : UINT64_MAX)) {
+                n = MIN(room, offsets_next_gap(&g->due, due) - due);
+                r = lease_new(m, due, due + n - 1, n, /* delivery= */ 1, 0, NULL);
+                if (r >= 0)
+                        r = offsets_remove(&g->due, due, due + n - 1);
+        } else if (w) {
                 const uint64_t first = w->first;
 
                 n = MIN(room, w->n_held);
@@ -1313,11 +1371,13 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m) {
                 const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
 
                 n = MIN(room, (dead ? dead->first : g->partition->next_offset) - g->next_offset);
+                if (pending)
+                        n = MIN(n, offsets_next(pending, g->next_offset) - g->next_offset);
                 last = g->next_offset + n - 1;
                 r = lease_new(m, g->next_offset, last, n, /* delivery= */ 1, 0, NULL);
                 g->next_offset = last + 1;
                 if (r >= 0)
-                        r = group_skip_dead(g);
+                        r = group_skip(g, pending);
         } else
                 return 0;
         if (r < 0)
@@ -1340,6 +1400,9 @@ int groups_assign(struct groups *gs, int64_t time_ms) {
 
         while ((gone = list_first(&gs->vacant, struct member, vacant)))
                 member_free(gone);
+        r = delays_release(gs, time_ms);
+        if (r < 0)
+                return r;
         while ((g = list_pop(&gs->touched, struct group, touched))) {
                 struct member *m;
 

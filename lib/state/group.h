@@ -22,7 +22,8 @@
  * Time is the entries' append time. Deadlines of leases, who is connected, and what of a lease was sent
  * are the leader's own notes: they stand here beside what they are about, and are in no checkpoint.
  *
- *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, or waiting.
+ *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, waiting,
+ *      or else pending or due (state/delays.h).
  *      What lies in the range of a lease or of something that waits, and is done, counts for neither:
  *      n_held is what is left. Below first_offset all is done, and no run begins.
  *  I2  A member is in `turns` if and only if its window has been open by a quarter since it was last
@@ -45,6 +46,7 @@
  *     call      number (8 bytes) of what asked for some of the others, or for positions
  *     key       an idempotency key (state/keys.h)
  *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
+ *     index     nothing: delayed batches go into the delay index from now on (state/delays.h)
  * ENTRY_PRODUCE may hold the same operations, but positions, as the value of the one record of a batch of
  * partition id 0 (PARTITION_OUTCOMES).
  */
@@ -53,6 +55,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/time.h"
+#include "state/delays.h"
 #include "state/failures.h"
 #include "state/offsets.h"
 
@@ -83,6 +86,7 @@ enum group_op {
         GROUP_OP_CALL = 7,
         GROUP_OP_KEY = 8,
         GROUP_OP_HOLD = 9,
+        GROUP_OP_INDEX_DELAYS = 10,
 };
 
 enum group_leave {
@@ -217,10 +221,12 @@ struct group {
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
         struct offsets done;
+        struct offsets due; /* were in the delay index, and have not been leased yet */
         struct map leases;
         struct map waiting;
         struct map waiting_by_state[_WAITING_STATE_MAX];
         uint64_t n_waiting[_WAITING_STATE_MAX]; /* messages */
+        uint64_t n_failed;                      /* waiting messages with a failed attempt */
         uint64_t n_leased;
         struct map members;
         struct list turns;
@@ -246,7 +252,10 @@ struct groups {
         int64_t due_ms;   /* nothing that is delayed is due before; INT64_MAX: nothing is delayed */
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
-        struct failures failures; /* the leader's notes */
+        struct delays delays;
+        uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
+        uint64_t n_failed, n_failing; /* the sum of group.n_failed, and the groups that have any */
+        struct failures failures;     /* the leader's notes */
 };
 
 void groups_init(struct groups *gs);
@@ -265,6 +274,10 @@ struct waiting *group_waiting(const struct group *g, uint64_t offset);
 const char *group_why_paused(const struct group *g);
 /* The earliest time at which something that is delayed is due; INT64_MAX: nothing is. */
 int64_t group_due_ms(const struct group *g);
+/* No delayed message of the shard is due before this time. */
+int64_t groups_due_ms(const struct groups *gs);
+/* The number of messages that limits.delayed applies to. */
+uint64_t groups_n_delayed(const struct groups *gs);
 /* Whether @first..@last are all held under that delivery, none of them done. */
 bool group_holds(
         struct group *g, uint32_t n_resets, uint64_t first, uint64_t last, uint32_t delivery);
@@ -319,6 +332,7 @@ void group_write_pass(struct byte_writer *w,
 /* Holds message @q->first for @q->delay_ms from now on. It must be leased to @member, or already held. */
 void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member);
 void group_write_tick(struct byte_writer *w);
+void group_write_index_delays(struct byte_writer *w);
 void group_write_change(struct byte_writer *w,
                         enum group_change change,
                         const char *group,

@@ -19,6 +19,7 @@ static const struct section sections[] = {
         { 2, policies_are_used, policies_encode, policies_decode },
         { 3, holds_are_used, holds_encode, holds_decode },
         { 4, ordered_is_used, ordered_encode, ordered_decode },
+        { 5, delays_are_used, delays_encode, delays_decode },
         { 0 },
 };
 

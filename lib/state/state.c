@@ -474,6 +474,13 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
         partition->n_bytes += slice->batch_bytes;
         partition->last_append_ms = e->append_time_ms;
         groups_on_messages(&s->groups, partition);
+        if (s->groups.delays.is_enabled && slice->not_before_ms > MAX(s->time_ms, INT64_C(0)) &&
+            delays_add(&s->groups.delays,
+                       partition,
+                       slice->base_offset,
+                       (uint32_t) v.last_offset_delta + 1,
+                       MIN(slice->not_before_ms, (int64_t) OFFSET_MAX)) < 0)
+                return -ENOMEM;
         r = policies_on_batch(s, partition, slice);
         if (r < 0)
                 return r;
@@ -1026,6 +1033,9 @@ int state_decode(struct state *s, const uint8_t *p, size_t n) {
                 r = sections_decode(s, &b);
         if (r < 0)
                 return r;
+        MAP_FOREACH(&s->groups.by_id, k)
+                if (!group_is_complete(CONTAINER_OF(k, struct group, by_id)))
+                        return -EBADMSG;
 
         return byte_reader_left(&b) > 0 || (version >= 3 && version != version_of(s)) ? -EBADMSG
                                                                                       : 0;

@@ -47,6 +47,8 @@ struct coordinator {
         struct list seats;
         struct list flights;
         bool is_leading;
+        struct waiter index_waiter; /* for the entry that enables the delay index */
+        bool awaits_index;
         struct io_timer due;      /* something delayed is */
         struct io_timer deadline; /* a look at the leases */
         bool watches_deadlines;
@@ -205,6 +207,29 @@ static void coordinator_propose(struct coordinator *c) {
         list_move(&f->asks, &asks);
         list_append(&c->flights, &f->link);
         shard_propose(c->shard, p, shard_append_time_ms(c->shard), &f->waiter, flight_on_done);
+}
+
+static void on_index_enabled(struct waiter *w, _unused_ int error) {
+        CONTAINER_OF(w, struct coordinator, index_waiter)->awaits_index = false;
+}
+
+void coordinator_index_delays(struct coordinator *c) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct proposal *p;
+
+        if (c->awaits_index || c->shard->state->groups.delays.is_enabled ||
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_DELAYS)
+                return;
+
+        group_write_index_delays(&w);
+        p = proposal_new(ENTRY_GROUP, 0);
+        if (!p || proposal_take_body(p, &w) < 0) {
+                proposal_free(p);
+                return;
+        }
+        c->awaits_index = true;
+        shard_propose(
+                c->shard, p, shard_append_time_ms(c->shard), &c->index_waiter, on_index_enabled);
 }
 
 static void claims_clear(struct coordinator *c) {
@@ -597,7 +622,7 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
         (void) t;
         if (!c->is_leading || c->shard->is_stopping)
                 return;
-        if (c->shard->state->groups.due_ms <= shard_append_time_ms(c->shard))
+        if (groups_due_ms(&c->shard->state->groups) <= shard_append_time_ms(c->shard))
                 group_write_tick(coordinator_write(c));
         else
                 coordinator_on_applied(c);
@@ -605,7 +630,7 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
 }
 
 static void coordinator_watch_due(struct coordinator *c) {
-        const int64_t due_ms = c->shard->state->groups.due_ms;
+        const int64_t due_ms = groups_due_ms(&c->shard->state->groups);
         const int64_t now_ms = shard_append_time_ms(c->shard);
         /* The wall clock may be set meanwhile. */
         const int64_t wait_ms =
@@ -698,8 +723,10 @@ void coordinator_on_leader(struct coordinator *c, bool is_leader) {
                 return;
         }
 
-        if (c->shard->state->groups.by_id.n_nodes == 0)
+        if (c->shard->state->groups.by_id.n_nodes == 0) {
+                coordinator_watch_due(c);
                 return;
+        }
         MAP_FOREACH(&c->shard->state->groups.by_id, n) {
                 const struct group *g = CONTAINER_OF(n, struct group, by_id);
 
@@ -719,6 +746,8 @@ struct coordinator *coordinator_free(struct coordinator *c) {
 
         c->is_leading = false;
         coordinator_forget(c);
+        if (c->awaits_index)
+                list_remove(&c->index_waiter.link);
         io_timer_cancel(c->broker->io, &c->due);
         io_timer_cancel(c->broker->io, &c->deadline);
         while ((f = list_first(&c->flights, struct flight, link))) {

@@ -21,6 +21,8 @@
 #define POLL_USEC_MAX_DEFAULT (10 * USEC_PER_MINUTE)
 #define PARTITIONS_MAX_DEFAULT 1000000u
 #define POSITIONS_MAX_DEFAULT 1000000u
+#define DELAYED_MAX_DEFAULT 10000000u
+#define FAILED_MAX_DEFAULT 2000000u
 #define SNAPSHOTS_MAX_DEFAULT 16u
 #define CATCH_UP_RATE_DEFAULT (UINT64_C(200) << 20)
 #define IDLE_USEC_DEFAULT (30 * USEC_PER_SEC)
@@ -58,11 +60,12 @@ struct broker_config {
         uint64_t connections_max;
         uint64_t requests_per_connection;
         uint64_t connection_out_bytes;
-        uint64_t batch_bytes_max; /* a larger one is refused */
-        usec_t poll_usec_max;     /* a long poll is answered after so long */
-        uint64_t partitions_max;  /* of all topics: none are made past it */
-        uint64_t positions_max;   /* committed ones: no new ones are taken past it */
-        uint64_t snapshots_max;   /* that may be held at a time */
+        uint64_t batch_bytes_max;         /* a larger one is refused */
+        usec_t poll_usec_max;             /* a long poll is answered after so long */
+        uint64_t partitions_max;          /* of all topics: none are made past it */
+        uint64_t positions_max;           /* committed ones: no new ones are taken past it */
+        uint64_t delayed_max, failed_max; /* messages, per shard */
+        uint64_t snapshots_max;           /* that may be held at a time */
         /* half a frame, no greeting, or answers not taken for so long end a connection */
         usec_t idle_usec;
         uint64_t metrics_partitions; /* so many partitions have series of their own */
@@ -96,6 +99,7 @@ struct broker_usage {
         usec_t cpu_usec;  /* user and system */
         uint64_t n_files; /* descriptors in use */
         uint64_t n_files_max;
+        uint64_t n_file_waits;
         uint64_t virtual_bytes;
         usec_t start_time_usec;              /* since the Unix epoch */
         uint64_t received_bytes, sent_bytes; /* on all connections */

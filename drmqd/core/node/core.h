@@ -74,6 +74,7 @@ struct broker {
         usec_t poll_usec_max;
         uint64_t partitions_max;
         uint64_t positions_max;
+        uint64_t delayed_max, failed_max;
         uint64_t snapshots_max;
         const struct broker_setting *settings;
         size_t n_settings;

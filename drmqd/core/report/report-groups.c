@@ -81,8 +81,8 @@ static void series_add(struct series *s, struct group *g) {
         s->values[VALUE_LAG] += g->partition->next_offset - g->first_offset - n_done;
         s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS], (uint64_t) g->members.n_nodes);
         s->values[VALUE_LEASES] += g->n_leased;
-        s->values[VALUE_WAITING] += g->n_waiting[WAITING_READY];
-        s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED];
+        s->values[VALUE_WAITING] += g->n_waiting[WAITING_READY] + group_n_due(g);
+        s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         s->values[VALUE_REDELIVERED] += g->n_redelivered;
         s->values[VALUE_DEAD] += g->n_dead;
         s->values[VALUE_LOST] += g->n_lost;

@@ -98,8 +98,8 @@ static int listing_add_group(struct listing *l, struct group *g) {
         if (g->next_offset > g->first_offset)
                 row->status.n_done = offsets_count(&g->done, g->first_offset, g->next_offset - 1);
         row->status.n_leased = g->n_leased;
-        row->status.n_waiting = g->n_waiting[WAITING_READY];
-        row->status.n_delayed = g->n_waiting[WAITING_DELAYED];
+        row->status.n_waiting = g->n_waiting[WAITING_READY] + group_n_due(g);
+        row->status.n_delayed = g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         row->status.n_dying = g->n_waiting[WAITING_DYING];
         if (g->lacks_topic && row->status.n_dying > 0)
                 row->status.why_dying =
@@ -497,7 +497,7 @@ static void explain(struct shard *s,
         } else if (offset >= g->next_offset) {
                 answer->state = (char *) "new";
                 answer->last_offset = g->partition->next_offset - 1;
-        } else if (offset < g->first_offset || offsets_has(&g->done, offset) || (!l && !w)) {
+        } else if (offset < g->first_offset || offsets_has(&g->done, offset)) {
                 answer->state = (char *) "done";
                 answer->last_offset =
                         MAX(offsets_next_gap(&g->done, MAX(offset, g->first_offset)), offset + 1) -
@@ -505,9 +505,15 @@ static void explain(struct shard *s,
         } else if (l) {
                 explain_lease(l, now, answer);
                 answer->last_offset = MIN(l->last, offsets_next(&g->done, offset) - 1);
-        } else {
+        } else if (w) {
                 explain_waiting(w, shard_append_time_ms(s), answer);
                 answer->last_offset = MIN(w->last, offsets_next(&g->done, offset) - 1);
+        } else {
+                struct waiting indexed = { .due_ms = delays_due_ms(
+                                                   &g->groups->delays, g->partition->id, offset) };
+
+                indexed.state = indexed.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
+                explain_waiting(&indexed, shard_append_time_ms(s), answer);
         }
 }
 

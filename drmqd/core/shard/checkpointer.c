@@ -51,6 +51,7 @@ static int checkpoint_run(struct io_job *job) {
                 s->index = before.index;
                 s->term = before.term;
                 s->time_ms = before.append_time_ms;
+                checkpoint_done(&before); /* it can be large */
         }
         j->outcome.log_start_index = s->log_start_index;
         if (s->index < j->outcome.base_index) {
