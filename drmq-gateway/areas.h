@@ -16,6 +16,8 @@
         X(group_status) \
         X(live) \
         X(dashboard) \
+        X(queues) \
+        X(queue_admin) \
         X(openapi) \
         /* end */
 /* clang-format on */
