@@ -28,6 +28,7 @@
 #include "drmqd/core/report/health.h"
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/service.h"
 #include "log/recovery.h"
 
@@ -269,6 +270,8 @@ static void on_settle(struct broker *b) {
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
 
+        for (size_t i = 0; i < b->n_shards; i++)
+                enforcer_settle(b->shards[i]->enforcer);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
         quorum_settle(b);
@@ -355,7 +358,13 @@ static bool on_shard_wants_entry(void *userdata, struct shard *s, uint64_t index
         return b->mender && mender_want(b->mender, s, index);
 }
 
+static bool on_shard_awaits_policies(void *userdata, struct shard *s) {
+        (void) userdata;
+        return enforcer_defers_limits(s->enforcer);
+}
+
 static const struct shard_events shard_events = {
+        .awaits_policies = on_shard_awaits_policies,
         .on_changed = on_shard_changed,
         .wants_entry = on_shard_wants_entry,
         .wants_files = on_shard_wants_files,
@@ -468,7 +477,10 @@ static int broker_open_shard(struct broker *b,
         }
 
         r = coordinator_new(b, s, &s->coordinator);
+        if (r >= 0 && number != SHARD_METADATA)
+                r = enforcer_new(b, s, &s->enforcer);
         if (r < 0) {
+                s->coordinator = coordinator_free(s->coordinator);
                 shard_free(s);
                 return r;
         }
@@ -509,6 +521,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         snapshots_on_gone(b, number);
         ship_forget(b->ships, s);
         mender_forget(b->mender, number);
+        s->enforcer = enforcer_free(s->enforcer);
         s->coordinator = coordinator_free(s->coordinator);
         shard_free(s);
 }
@@ -749,6 +762,8 @@ struct broker *broker_free(struct broker *b) {
         io_timer_cancel(b->io, &b->stop_timer);
         broker_close_conns(b);
         cluster_free(b);
+        for (size_t i = 0; i < b->n_shards; i++)
+                b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);
         b->ships = ships_free(b->ships);
         b->mender = mender_free(b->mender);
         b->peers = peers_free(b->peers);

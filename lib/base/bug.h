@@ -45,6 +45,8 @@
         X(OWN_CLOCK, "own-clock")             /* chance comes from the machine's clock */          \
         X(RELEASE_EARLY, "release-early")   /* a revocation counts as received once it is sent */  \
         X(STALE_OWNER, "stale-owner")       /* a commit is accepted from a former owner */         \
+        X(FORGET_READER, "forget-reader")   /* cleanup=acked ignores groups of other partitions */ \
+        X(RETAIN_HALF, "retain-half")       /* messages are deleted at half of their retention */  \
         X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
 
 enum bug {

@@ -102,6 +102,8 @@ enum frame_type {
         FRAME_ORDERED_GROUPS = 56,
         FRAME_ORDERED_OFFSETS = 57,
         FRAME_ORDERED_COMMIT = 58,
+        /* topic settings */
+        FRAME_PURGE = 59,
         _FRAME_TYPE_MAX,
 };
 

@@ -195,8 +195,9 @@ static int note_expiry(struct state *s, int64_t expires_at_ms) {
         int64_t step = 1024, at;
         size_t i = 0;
 
-        if (expires_at_ms <= ps->expiry_horizon_ms || expires_at_ms > INT64_MAX / 2)
+        if (expires_at_ms <= 0 || expires_at_ms > INT64_MAX / 2)
                 return 0;
+        ps->expiry_horizon_ms = MIN(ps->expiry_horizon_ms, expires_at_ms - 1); /* I2 */
         while (step <= (expires_at_ms - s->time_ms) / 16)
                 step *= 2;
         at = (expires_at_ms + step - 1) / step * step;

@@ -9,7 +9,9 @@
  *
  *  I1  Nothing here is stored before the first ADMIN_POLICY operation in the shard's log, which requires
  *      FEATURE_LEVEL_POLICIES.
- *  I2  A deleted message never comes back: first offsets, dead ranges and the expiry horizon only grow.
+ *  I2  A deleted message never comes back: first offsets and dead ranges only grow. The expiry horizon
+ *      moves back only for a new batch that would be below it, so that a leader whose clock was once far
+ *      ahead cannot delete the messages that are sent afterwards.
  *  I3  The dead ranges of a partition are sorted, do not touch each other, and lie strictly above its
  *      first offset and below its next offset.
  *  I4  POLICY_OP_ACKED deletes a message only if, when the entry is applied, the partition has a group or
@@ -139,8 +141,8 @@ enum batch_fate {
         BATCH_ERASE, /* purged, or its topic was deleted: its bytes must go within log.clean_within */
 };
 
-/* Returns the fate of a batch that holds the offsets @first to @last, and whose entry @s has applied. A
- * batch never becomes live again. Outcomes (PARTITION_OUTCOMES) are dead, because only a replay needs them.
+/* Returns the fate of a batch that holds the offsets @first to @last, and whose entry @s has applied. The
+ * bytes of a batch may be removed once it has been dead. Outcomes (PARTITION_OUTCOMES) are dead, because only a replay needs them.
  * @expires_at_ms: 0 if the batch never expires, or to ask about a whole range of batches. */
 enum batch_fate state_batch_fate(const struct state *s,
                                  uint64_t partition_id,

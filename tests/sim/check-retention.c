@@ -109,7 +109,9 @@ static void check_log(struct sim_retention *c, const struct shard *s) {
                         const struct partition *p =
                                 state_partition(s->state, e.slices[i].partition_id);
 
-                        if (p && e.slices[i].base_offset < p->first_offset)
+                        /* Policies delete messages that are still in the log. */
+                        if (p && !s->state->policies.is_enabled &&
+                            e.slices[i].base_offset < p->first_offset)
                                 sim_violation(c->verdict,
                                               "retention",
                                               "entry %" PRIu64 " holds offset %" PRIu64

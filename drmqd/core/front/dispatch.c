@@ -12,6 +12,7 @@
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 
 static void conn_dispatch(struct request *r) {
         static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
@@ -23,6 +24,7 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_TOPIC_CREATE] = handle_topic_create,
                 [FRAME_TOPIC_ALTER] = handle_topic_alter,
                 [FRAME_TOPIC_DELETE] = handle_topic_delete,
+                [FRAME_PURGE] = handle_purge,
                 [FRAME_POSITION_COMMIT] = handle_position_commit,
                 [FRAME_POSITION_FETCH] = handle_position_fetch,
                 [FRAME_PARTITION] = handle_partition,
@@ -119,6 +121,7 @@ static void peer_dispatch(struct request *r) {
                 [FRAME_CATCH_UP_READ] = handle_catch_up_read,
                 [FRAME_CATCH_UP_CLOSE] = handle_catch_up_close,
                 [FRAME_ENTRY_READ] = handle_entry_read,
+                [FRAME_PARTITION] = handle_partition,
         };
         const bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
 

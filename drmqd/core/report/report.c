@@ -98,6 +98,7 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_ENTRY_READ] = "entry_read",
         [FRAME_SHARD_CHANGE] = "shard_change",
         [FRAME_APPEND_PART] = "append_part",
+        [FRAME_PURGE] = "purge",
 };
 
 static void

@@ -6,6 +6,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/report/usage.h"
 
 #define PARTITIONS_MAX 65536u
 
@@ -104,6 +105,7 @@ void handle_partition(struct request *r) {
         _cleanup_(mem_freep) Drmq__Proto__PartitionStatus **pointers = NULL;
         Drmq__Proto__PartitionResponse answer = DRMQ__PROTO__PARTITION_RESPONSE__INIT;
         Drmq__Proto__Error unknown, elsewhere;
+        bool lacks_memory = false;
 
         if (!request_unpack(r, &drmq__proto__partition_request__descriptor, (void **) &q))
                 return;
@@ -152,11 +154,18 @@ void handle_partition(struct request *r) {
                         a->n_producers = p->n_producers;
                         a->last_append_ms = p->last_append_ms;
                 }
+                if (error == DRMQ_ERROR_NONE && usage_fill(s, q->readers, a) < 0)
+                        lacks_memory = true;
                 pointers[i] = a;
         }
         answer.partition = pointers;
         answer.n_partition = q->n_partition_id;
-        request_answer(r, &answer, NULL, 0, NULL, 0);
+        if (lacks_memory)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &answer, NULL, 0, NULL, 0);
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                mem_free(answers[i].reader);
 }
 
 void handle_config(struct request *r) {

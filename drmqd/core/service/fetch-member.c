@@ -11,11 +11,14 @@
 
 /* Whoever sent it said so by the clock. The log's time may be far ahead of that: it never goes back. */
 static int64_t expiry_ms(const struct shard *s) {
-        return !s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0;
+        return MAX(!s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0,
+                   s->state->policies.expiry_horizon_ms);
 }
 
+/* An empty batch stands for messages that the cleaner has removed. */
 static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
-        return slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms;
+        return (slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms) ||
+               (item->skips_empty && slice->batch.size == BATCH_HEADER_BYTES);
 }
 
 static bool is_withheld(const struct fetch_item *item, const struct log_read_slice *slice) {
@@ -243,6 +246,7 @@ bool fetch_member_item_check(struct fetch *f,
                 item->n_failures = l->n_failures;
                 item->time_ms = shard_append_time_ms(*ret_shard);
                 item->wall_ms = expiry_ms(*ret_shard);
+                item->skips_empty = (*ret_shard)->state->policies.is_enabled;
                 *ret_limit = item->looks_ahead ? g->partition->next_offset : item->last + 1;
                 return true;
         }

@@ -24,6 +24,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "batch/filler.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -154,7 +155,8 @@ static void fetch_fill_header(const struct fetch *f,
                 const struct fetch_item *item = f->items + i;
                 Drmq__Proto__FetchPartition *p = partitions + n;
 
-                if (item->error == DRMQ_ERROR_NONE && !item->read && f->n_slices > 0)
+                if (item->error == DRMQ_ERROR_NONE && !item->read && item->n_dead == 0 &&
+                    f->n_slices > 0)
                         continue;
                 drmq__proto__fetch_partition__init(p);
                 p->partition_id = item->partition_id;
@@ -198,14 +200,67 @@ static void fetch_count(const struct fetch *f, const struct fetch_item *item) {
         metrics_add(&f->broker->metrics, item->partition_id, &t);
 }
 
-static size_t
-fetch_fill_slices(const struct fetch *f, struct fetch_slice *rows, struct slice *body) {
+/* Describes an empty batch that stands for deleted messages. It is written at place @i of *@fillers,
+ * which is allocated on first use. Returns false if there is no memory. */
+static bool fill_deleted(const struct fetch *f,
+                         const struct fetch_item *item,
+                         struct offset_range range,
+                         struct buf **fillers,
+                         size_t i,
+                         struct fetch_slice *ret_row,
+                         struct slice *ret_body) {
+        uint8_t *p;
+
+        if (!*fillers)
+                *fillers = buf_new(f->n_slices * BATCH_HEADER_BYTES);
+        if (!*fillers)
+                return false;
+
+        p = (*fillers)->data + i * BATCH_HEADER_BYTES;
+        filler_make(p, MIN(range.end - range.first, FILLER_MESSAGES_MAX));
+        batch_assign(p, (int64_t) range.first, /* leader_epoch= */ 0);
+        *ret_body = (struct slice){ .buf = *fillers, .data = p, .size = BATCH_HEADER_BYTES };
+        *ret_row = (struct fetch_slice){
+                .partition_id = le64_of(item->partition_id),
+                .base_offset = le64_of(range.first),
+                .batch_bytes = le32_of(BATCH_HEADER_BYTES),
+        };
+        return true;
+}
+
+/* Whether the batch has expired by the logged horizon. */
+static bool is_deleted(const struct fetch *f,
+                       const struct fetch_item *item,
+                       const struct log_read_slice *slice,
+                       struct offset_range *ret) {
+        struct batch_view v;
+        struct shard *s;
+
+        if (f->member != 0 || broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE ||
+            !s->state->policies.is_enabled ||
+            batch_view_init(slice->batch.data, slice->batch.size, &v) < 0)
+                return false;
+
+        *ret = (struct offset_range){ slice->base_offset, (uint64_t) batch_next_offset(&v) };
+        return slice->expires_at_ms > 0 &&
+               slice->expires_at_ms <= s->state->policies.expiry_horizon_ms;
+}
+
+/* Returns the number of rows; fewer than f->n_slices if there is no memory. */
+static size_t fetch_fill_slices(const struct fetch *f,
+                                struct fetch_slice *rows,
+                                struct slice *body,
+                                struct buf **fillers) {
         size_t n = 0;
 
         for (size_t i = 0; i < f->n_items; i++) {
                 const struct log_read_slice *slices;
+                struct offset_range range = { f->items[i].offset,
+                                              f->items[i].offset + f->items[i].n_dead };
                 size_t n_slices;
 
+                if (f->items[i].n_dead > 0)
+                        n += fill_deleted(f, f->items + i, range, fillers, n, rows + n, body + n);
                 if (!f->items[i].read)
                         continue;
                 fetch_count(f, f->items + i);
@@ -213,6 +268,11 @@ fetch_fill_slices(const struct fetch *f, struct fetch_slice *rows, struct slice 
                 for (size_t k = 0; k < n_slices; k++) {
                         if (!fetch_is_sent(f->items + i, slices + k))
                                 continue;
+                        if (is_deleted(f, f->items + i, slices + k, &range)) {
+                                n += fill_deleted(
+                                        f, f->items + i, range, fillers, n, rows + n, body + n);
+                                continue;
+                        }
                         body[n] = slices[k].batch;
                         rows[n++] = (struct fetch_slice){
                                 .partition_id = le64_of(f->items[i].partition_id),
@@ -306,6 +366,7 @@ static void fetch_answer(struct fetch *f) {
         _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, f->n_items);
         _cleanup_(mem_freep) struct fetch_slice *rows = new (struct fetch_slice, f->n_slices + 1);
         _cleanup_(mem_freep) struct slice *body = new (struct slice, f->n_slices + 1);
+        _cleanup_(buf_unrefp) struct buf *fillers = NULL;
         Drmq__Proto__FetchResponse answer = DRMQ__PROTO__FETCH_RESPONSE__INIT;
         struct request *r;
         size_t n;
@@ -315,8 +376,12 @@ static void fetch_answer(struct fetch *f) {
                 return;
         }
 
-        n = fetch_fill_slices(f, rows, body);
-        assert(n == f->n_slices);
+        n = fetch_fill_slices(f, rows, body, &fillers);
+        assert(n <= f->n_slices);
+        if (n < f->n_slices) {
+                fetch_fail(f);
+                return;
+        }
         if (f->member != 0) {
                 member_answer(f, rows, body, n);
                 return;
@@ -536,6 +601,25 @@ static bool fetch_item_check(struct fetch *f,
         return item->error == DRMQ_ERROR_NONE && item->offset < *ret_limit;
 }
 
+/* Keeps a read out of dead ranges. Returns true if the item begins in one, and needs no read. */
+static bool
+fetch_skip_dead(struct fetch *f, struct fetch_item *item, const struct shard *s, uint64_t *limit) {
+        const struct partition *p = state_partition(s->state, item->partition_id);
+        const struct offset_range *dead = p ? partition_dead_from(p, item->offset) : NULL;
+
+        if (!dead)
+                return false;
+        if (dead->first > item->offset) {
+                *limit = MIN(*limit, dead->first);
+                return false;
+        }
+        if (f->member != 0)
+                return false;
+        item->n_dead = dead->end - item->offset;
+        f->n_slices++;
+        return true;
+}
+
 /* The node stops: says of each partition who leads it, as far as that is known. */
 static void fetch_refuse(struct fetch *f) {
         for (size_t i = 0; i < f->n_items; i++) {
@@ -577,7 +661,8 @@ static void fetch_read(struct fetch *f) {
                 size_t max_bytes = MIN(f->share_bytes - f->n_bytes, item->max_bytes);
 
                 if (!(f->member != 0 ? fetch_member_item_check(f, item, &s, &limit)
-                                     : fetch_item_check(f, item, &s, &limit))) {
+                                     : fetch_item_check(f, item, &s, &limit)) ||
+                    fetch_skip_dead(f, item, s, &limit)) {
                         fetch_pass(f);
                         continue;
                 }

@@ -106,6 +106,7 @@ static void query_on_read(struct query *q, int r) {
         Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
         const struct log_read_slice *slices;
         uint64_t first, next;
+        struct shard *s;
         size_t n = 0;
 
         if (r == -EBADMSG || r == -EIO)
@@ -118,6 +119,10 @@ static void query_on_read(struct query *q, int r) {
                 partition_bounds(q->broker, a->partition_id, &first, &next);
                 a->offset = slices[0].base_offset;
                 a->append_time_ms = slices[0].append_time_ms;
+                if (broker_route(q->broker, a->partition_id, &s) == DRMQ_ERROR_NONE &&
+                    state_partition(s->state, a->partition_id))
+                        first = partition_next_live(state_partition(s->state, a->partition_id),
+                                                    a->offset);
                 if (a->offset < first) { /* it is about to go: nobody can fetch it any more */
                         a->offset = first;
                         a->append_time_ms = 0;

@@ -27,6 +27,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
 
 /* Of a batch whose partition is not here. */
@@ -140,7 +141,15 @@ static void produce_refuse_for_space(struct produce *p) {
         struct shard_log_stats stats;
 
         shard_log_stats(s->log, &stats);
-        if (!stats.is_below_reserve && shard_lacks_room(s))
+        if (retention_is_full(s->retention))
+                request_fail(
+                        p->request,
+                        DRMQ_ERROR_DISK_FULL,
+                        "Shard %" PRIu64 " has reached log.max_bytes, and topic settings keep all "
+                        "of its messages, so new messages are rejected; purge a topic, shorten "
+                        "its retention or raise the limit",
+                        s->number);
+        else if (!stats.is_below_reserve && shard_lacks_room(s))
                 request_fail(p->request,
                              DRMQ_ERROR_DISK_FULL,
                              "The disks of too many nodes are nearly full, so new messages are "
@@ -278,6 +287,20 @@ static enum drmq_error judge_batch(const struct broker *b, struct judged *j) {
                 return DRMQ_ERROR_CORRUPT_BATCH;
         r = batch_verify_produced(&j->view, 0);
         return r < 0 ? verify_error(r) : DRMQ_ERROR_NONE;
+}
+
+/* A retry of a stored batch stays a duplicate, even if the topic's settings have changed since. */
+static enum drmq_error
+check_settings(const struct broker *b, const struct produce_slice *row, struct judged *j) {
+        const enum drmq_error error = policy_check_batch(b, j->shard, row, &j->view);
+
+        if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
+                policy_prepare_expiry(b, j->shard);
+        if (error != DRMQ_ERROR_NONE &&
+            head_judge(&j->shard->head, j->partition_id, &j->view, &j->duplicate, &j->ticket) ==
+                    PRODUCER_DUPLICATE)
+                return DRMQ_ERROR_NONE;
+        return error;
 }
 
 /* Against the head of the log. What is accepted is noted there at once, so that later batches of
@@ -644,6 +667,8 @@ static void produce_go(struct produce *p,
                         j->error = p->parts[j->part].refusal;
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = judge_batch(p->request->broker, j);
+                        if (j->error == DRMQ_ERROR_NONE)
+                                j->error = check_settings(p->request->broker, rows + i, j);
                         /* The key replaces sequence numbers, so a partition can have several batches. */
                         if (j->error == DRMQ_ERROR_NONE && p->once && batch_has_producer(&j->view))
                                 j->error = DRMQ_ERROR_MALFORMED;

@@ -97,6 +97,9 @@ struct shard_events {
         /* We lead, and an entry was applied that gave messages to members of groups, or took some back.
          * May be NULL. */
         void (*on_groups)(void *userdata, struct shard *s);
+        /* We lead, and the log's limits are about to delete messages. Returns true if they must wait until
+         * the topic settings in this log are current; retention_check() follows. May be NULL. */
+        bool (*awaits_policies)(void *userdata, struct shard *s);
         /* Raft's timer of this shard has fired. Those of others may be due at the same moment:
          * shard_tick() of all, so that what they say travels together. May be NULL. */
         void (*on_tick)(void *userdata);
@@ -218,6 +221,7 @@ struct shard {
         struct watches
                 member_watches; /* when a member of a group has something to be sent, by its id */
         struct coordinator *coordinator; /* the broker's */
+        struct enforcer *enforcer;       /* the broker's; NULL on shard 0 */
         struct list reads;
         struct io_timer reads_due;
         uint64_t next_read_token;   /* begins by chance: what a process before asked is not ours */
