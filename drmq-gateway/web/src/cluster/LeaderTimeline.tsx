@@ -35,7 +35,9 @@ export function LeaderTimeline({ shards, events, now }: { shards: Shard[]; event
                 style={{ left: share(from - first), width: share(to - from) }}
                 title={`${clock(event.time_ms)}: ${event.text}`}
               >
-                <span>{event.kind === "leader" ? `Node ${event.node} · term ${event.term}` : "No leader"}</span>
+                <span>
+                  {event.kind === "leader" ? `Node ${event.node}` : "None"} {event.kind === "leader" && <small>term {event.term}</small>}
+                </span>
               </li>
             ))}
           </ol>

@@ -9,8 +9,11 @@ const TONES: Record<Replica["role"], Tone> = { leader: "info", follower: "neutra
 /** A gauge is full at the largest lag, but a lag of a few entries is normal under load. */
 const FULL_ENTRIES_MIN = 100;
 
+/** A new leader does not know how much a replica has until that replica responds. */
+const knownProgress = ({ progress }: Replica) => (progress?.active || progress?.match_index ? progress : null);
+
 export function ReplicaTable({ shards }: { shards: Shard[] }) {
-  const rows = shards.flatMap((shard) => shard.replicas.map((replica) => ({ shard, ...replica })));
+  const rows = shards.flatMap((shard) => shard.replicas.map((replica) => ({ shard, ...replica, progress: knownProgress(replica) })));
   const full = Math.max(FULL_ENTRIES_MIN, ...rows.map((row) => row.progress?.lag_entries ?? 0));
 
   return (

@@ -18,7 +18,7 @@ export const boxHeight = (shards: number) => CHIP.top + Math.ceil(shards / CHIP.
 /** Places the centers of `n` boxes on an ellipse, and returns the size of the drawing. */
 export function arrange(n: number, height: number) {
   const radiusX = n < 2 ? 0 : n === 2 ? 250 : Math.max(330, n * 68);
-  const radiusY = n < 3 ? 0 : Math.max(height * 1.2, n * height * 0.28);
+  const radiusY = n < 3 ? 0 : Math.max(height * 1.5, n * height * 0.28);
   const start = n === 2 ? Math.PI : -Math.PI / 2;
   const raw = Array.from({ length: n }, (_, i) => {
     const angle = start - (2 * Math.PI * i) / n;

@@ -96,6 +96,12 @@ export function Chart<P extends { time_ms: number }>({ label, points, series, fo
             {s.name} <strong>{format(described && s.value(described))}</strong>
           </li>
         ))}
+        {marks.some((time) => time >= from) && (
+          <li>
+            <i className="legend-mark" />
+            Election
+          </li>
+        )}
         {picked && <li className="legend-time">at {clock(picked.time_ms)}</li>}
       </ul>
       <div ref={ref}>
@@ -142,7 +148,8 @@ export function Chart<P extends { time_ms: number }>({ label, points, series, fo
                 return (
                   <g key={i}>
                     <path d={`${path}V${y(0)}H${x(run[0]?.[0] ?? 0)}z`} fill={`url(#${id}${n})`} />
-                    <path className="line" d={path} />
+                    {/* A wider first line stays visible where a second one has the same values. */}
+                    <path className="line" d={path} strokeWidth={n === 0 && lines.length === 2 ? 3 : 1.7} />
                   </g>
                 );
               })}
