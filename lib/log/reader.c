@@ -9,7 +9,7 @@
  *      damage, also where the damage itself was not seen (an index that was made at a start leaves
  *      out what was bad then).
  *      What retention takes is no gap: nobody asks for it, a partition's first offset has risen.
- *      TODO: when a cleaner takes batches out of the middle, it has to leave word of the gaps.
+ *      The store (store-read.c) returns an empty batch for each range that the cleaner has removed.
  *  I3  Where offsets leave a gap, every index that was consulted has been verified whole before it
  *      is called damage.
  *  I4  Positions at or behind the end that a segment had when the fetch was made are never read.
@@ -32,6 +32,7 @@
 #include "batch/batch.h"
 #include "log/cursor.h"
 #include "log/shard-log-internal.h"
+#include "log/store.h"
 
 /* Of one look into an index. As many batches, or this many times INDEX_DISTANCE_BYTES, come from
  * it. */
@@ -84,6 +85,8 @@ struct log_read {
         struct log_position hint;
         struct held_segment *segments;
         size_t n_segments;
+        struct store *store; /* shares; NULL unless the key may be there */
+        struct store_result stored;
 
         /* A run. */
         bool may_block;
@@ -242,7 +245,12 @@ static int log_read_new(struct shard_log *l,
         r->max_bytes = max_bytes;
         r->begun_usec = io_now(l->io);
 
-        k = hold_segments(r, l, hint);
+        if (what == INDEX_KEY_OFFSET
+                    ? key < store_next_offset(l->store, partition_id)
+                    : l->store->n_packs > 0 && (int64_t) key <= l->store->last_time_ms)
+                r->store = store_ref(l->store);
+
+        k = r->store && what == INDEX_KEY_OFFSET ? 0 : hold_segments(r, l, hint);
         if (k < 0)
                 return k;
 
@@ -302,6 +310,8 @@ struct log_read *log_read_free(struct log_read *r) {
                 mem_free(r->segments[i].known);
                 index_builder_free(r->segments[i].built);
         }
+        store_result_done(&r->stored);
+        store_unref(r->store);
         mem_free(r->segments);
         mem_free(r->slices);
         mem_free(r->looked_up);
@@ -1023,6 +1033,26 @@ static int run_once(struct log_read *r) {
         return -EBADMSG;
 }
 
+static int run_store(struct log_read *r) {
+        const int k = store_read(r->io,
+                                 r->store,
+                                 &(struct store_query){
+                                         .partition_id = r->partition_id,
+                                         .what = r->what == INDEX_KEY_OFFSET ? PACK_KEY_OFFSET
+                                                                             : PACK_KEY_APPEND_TIME,
+                                         .key = r->key,
+                                         .limit_offset = r->limit_offset,
+                                         .max_bytes = r->max_bytes,
+                                 },
+                                 &r->stored);
+
+        if (k == -EBADMSG) {
+                r->damage_index = r->stored.bad_pack->info.first_index;
+                r->next_good_offset = r->stored.next_good_offset;
+        }
+        return k;
+}
+
 int log_read_run(struct log_read *r, bool may_block) {
         int k;
 
@@ -1030,6 +1060,10 @@ int log_read_run(struct log_read *r, bool may_block) {
 
         if (r->what == INDEX_KEY_OFFSET && r->key >= r->limit_offset)
                 return 0;
+
+        k = !r->store ? 0 : may_block ? run_store(r) : -EAGAIN;
+        if (k != 0)
+                return k;
 
         r->may_block = may_block;
         r->is_careful = r->what == INDEX_KEY_TIME;
@@ -1053,13 +1087,13 @@ const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *r
         assert(r);
         assert(ret_n);
 
-        *ret_n = r->n_slices;
-        return r->slices;
+        *ret_n = r->stored.n_slices > 0 ? r->stored.n_slices : r->n_slices;
+        return r->stored.n_slices > 0 ? r->stored.slices : r->slices;
 }
 
 void log_read_position(const struct log_read *r, struct log_position *ret) {
         assert(r);
-        assert(r->n_slices > 0);
+        assert(r->n_slices > 0 || r->stored.n_slices > 0);
         assert(ret);
 
         *ret = r->position;
@@ -1076,6 +1110,10 @@ void log_read_damage(const struct log_read *r,
         *ret_next_good_offset = r->next_good_offset;
 }
 
+struct pack *log_read_bad_pack(const struct log_read *r) {
+        return r->stored.bad_pack;
+}
+
 usec_t log_read_begun_usec(const struct log_read *r) {
         assert(r);
 
@@ -1085,11 +1123,13 @@ usec_t log_read_begun_usec(const struct log_read *r) {
 size_t log_read_bytes(const struct log_read *r) {
         assert(r);
 
-        return r->n_held_bytes + r->n_slices_allocated * sizeof(struct log_read_slice);
+        return r->n_held_bytes + r->stored.n_held_bytes +
+               (r->n_slices_allocated + r->stored.n_slices_allocated) *
+                       sizeof(struct log_read_slice);
 }
 
 uint64_t log_read_bytes_read(const struct log_read *r) {
         assert(r);
 
-        return n_bytes_read(r);
+        return n_bytes_read(r) + r->stored.n_bytes_read;
 }

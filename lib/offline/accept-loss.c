@@ -19,7 +19,7 @@
 #include "log/recovery.h"
 #include "log/segment.h"
 #include "log/shard-log.h"
-#include "offline/filler.h"
+#include "batch/filler.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
 #include "state/state.h"

@@ -17,7 +17,7 @@
 #include "log/checkpoint.h"
 #include "log/datadir.h"
 #include "log/shard-log.h"
-#include "offline/filler.h"
+#include "batch/filler.h"
 #include "offline/offline-log.h"
 #include "offline/recover.h"
 #include "offline/walk.h"
