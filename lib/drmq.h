@@ -630,6 +630,70 @@ struct drmq_topic_info {
 int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n);
 int drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_info **ret);
 
+/* Topic settings. The value 0 means "not set", so it also removes a setting. A cluster that does not support
+ * them yet gives -EOPNOTSUPP. */
+enum drmq_setting {
+        DRMQ_SETTING_RETENTION_MS = 0,    /* or DRMQ_RETENTION_FOREVER */
+        DRMQ_SETTING_RETENTION_BYTES = 1, /* for each partition */
+        DRMQ_SETTING_CLEANUP = 2,         /* enum drmq_cleanup */
+        DRMQ_SETTING_TOMBSTONE_MS = 3,    /* of a compacted topic; 1 day if not set */
+};
+#define DRMQ_SETTINGS_MAX 16
+#define DRMQ_RETENTION_FOREVER ((uint64_t) INT64_MAX)
+enum drmq_cleanup {
+        DRMQ_CLEANUP_DELETE = 0,
+        DRMQ_CLEANUP_COMPACT = 1,
+        DRMQ_CLEANUP_ACKED = 2,
+};
+struct drmq_topic_setting {
+        enum drmq_setting key;
+        uint64_t value;
+};
+/* As drmq_topics_create_with(). A topic that already exists keeps its settings. */
+int drmq_topics_create_configured(drmq_client *c,
+                                  const char *const *names,
+                                  size_t n,
+                                  uint32_t n_partitions,
+                                  bool if_missing,
+                                  const char *with,
+                                  const struct drmq_topic_setting *settings,
+                                  size_t n_settings,
+                                  int *ret_results);
+/* Changes the given settings and, unless @n_partitions is 0, the number of partitions, atomically. */
+int drmq_topic_alter(drmq_client *c,
+                     const char *name,
+                     uint32_t n_partitions,
+                     const struct drmq_topic_setting *settings,
+                     size_t n_settings);
+/* Deletes the messages before DRMQ_FROM_END, _TIME or _OFFSET. @partition: -1 for all. @ret_n_messages may be
+ * NULL. */
+int drmq_topic_purge(drmq_client *c,
+                     const char *name,
+                     int32_t partition,
+                     enum drmq_from before,
+                     int64_t value,
+                     uint64_t *ret_n_messages);
+
+struct drmq_partition_usage {
+        uint64_t n_messages, n_bytes; /* live */
+        /* Why the oldest message of a topic with DRMQ_CLEANUP_ACKED is kept; NULL if nothing keeps it. */
+        const char *pinned_state;
+        const char *pinned_by; /* the group; NULL if the state is "no-group" */
+        uint64_t pinned_offset;
+};
+struct drmq_topic_usage {
+        const struct drmq_topic_info *topic;           /* as from drmq_topic_describe() */
+        const struct drmq_partition_usage *partitions; /* topic->n_partitions */
+        uint64_t settings[DRMQ_SETTINGS_MAX];          /* by enum drmq_setting */
+        uint64_t n_messages, n_bytes;                  /* sums over the partitions */
+        bool is_complete;                              /* false: a shard did not respond */
+};
+/* Describes the topic @name, or all topics (without the pinned fields) if it is NULL. */
+int drmq_topics_usage(drmq_client *c,
+                      const char *name,
+                      const struct drmq_topic_usage **ret,
+                      size_t *ret_n);
+
 struct drmq_offset_info {
         uint32_t partition;
         uint64_t offset;
