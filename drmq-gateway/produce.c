@@ -13,6 +13,7 @@
 static void produce_free(struct http_request *q) {
         struct produce *p = q->userdata;
 
+        drmq_operation_free(p->operation);
         mem_free(p->messages);
         mem_free(p->headers);
         mem_free(p->results);
@@ -70,12 +71,13 @@ static void reply_partly_stored(struct produce *p, size_t n_stored) {
 
 void produce_reply(struct produce *p) {
         struct http_request *q = p->request;
+        struct MHD_Response *response;
         size_t n_stored = 0;
         struct writer w;
 
         for (size_t i = 0; i < p->n_messages; i++)
                 n_stored += p->results[i].is_stored;
-        q->gateway->n_produced += n_stored;
+        q->gateway->n_produced += p->is_replayed ? 0 : n_stored;
         if (p->error < 0) {
                 if (n_stored > 0)
                         reply_partly_stored(p, n_stored);
@@ -94,10 +96,14 @@ void produce_reply(struct produce *p) {
         else
                 put_position(&w, p->results);
         writer_put_string(&w, "}\n");
-        (void) http_reply_writer(q, 200, "application/json", &w);
+        response = response_from_writer(q, "application/json", &w);
+        if (response && p->is_replayed)
+                (void) MHD_add_response_header(response, "Idempotent-Replayed", "true");
+        (void) http_reply_response(q, 200, response);
 }
 
 static int produce(struct http_request *q) {
+        const char *key = http_header(q, "Idempotency-Key");
         struct produce *p = new0(struct produce, 1);
         int r;
 
@@ -111,6 +117,8 @@ static int produce(struct http_request *q) {
         r = produce_parse(p);
         if (r < 0)
                 return r;
+        if (key)
+                return produce_once(p, key);
         sender_submit(backend_of(q)->sender, p);
         return 0;
 }

@@ -30,6 +30,10 @@ struct produce {
         int error; /* the first one */
         char *error_text;
 
+        /* With an Idempotency-Key. */
+        drmq_operation *operation;
+        bool is_replayed;
+
         /* For the sender. */
         struct list link;
         struct outlet *outlet;
@@ -41,6 +45,8 @@ struct produce {
 /* Fills in the messages. The whole request is validated before anything is sent. On an error it has
  * replied. */
 int produce_parse(struct produce *p);
+/* Sends the messages under an idempotency key, and replies. */
+int produce_once(struct produce *p, const char *key);
 /* Records the error, unless there is one already. */
 void produce_set_error(struct produce *p, int error, const char *text);
 /* Replies with the results or the error. */

@@ -11,6 +11,7 @@
 #include "base/format.h"
 
 #include "drmq-gateway/areas.h"
+#include "drmq-gateway/backend.h"
 #include "drmq-gateway/message.h"
 
 #define LEASE_MS_DEFAULT 30000u
@@ -78,8 +79,13 @@ static void drop_operation(struct http_request *q) {
         q->userdata = drmq_operation_free(q->userdata);
 }
 
+/* Only a receive needs a client that is meant for long polls. */
+static drmq_client *client_of(struct http_request *q) {
+        return q->client ? http_client(q) : backend_of(q)->client;
+}
+
 static int fail_client(struct http_request *q, int error) {
-        return http_fail_errno(q, error, drmq_client_error(http_client(q)));
+        return http_fail_errno(q, error, drmq_client_error(client_of(q)));
 }
 
 /* Takes @op. @r: the result of starting it. */
@@ -240,7 +246,7 @@ static int settle(struct http_request *q,
                   usec_t delay_usec) {
         drmq_operation *op = NULL;
         const int r =
-                drmq_receipts_settle(http_client(q), outcome, l->receipts, l->n, delay_usec, &op);
+                drmq_receipts_settle(client_of(q), outcome, l->receipts, l->n, delay_usec, &op);
 
         return await_operation(q, r, op, on_settled);
 }
@@ -285,7 +291,7 @@ static int extend(struct http_request *q) {
         if (parse_leases(q, "lease leases lease_ms", &l) < 0 ||
             http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0)
                 return -EINVAL;
-        r = drmq_receipts_extend(http_client(q), l.receipts, l.n, lease_ms * USEC_PER_MSEC, &op);
+        r = drmq_receipts_extend(client_of(q), l.receipts, l.n, lease_ms * USEC_PER_MSEC, &op);
         return await_operation(q, r, op, on_settled);
 }
 
