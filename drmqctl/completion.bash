@@ -5,10 +5,25 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --timeout"
 
         case $prev in
         --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
+                return
+                ;;
+        --before)
+                return
+                ;;
+        --retention)
+                _drmq_offer forever default
+                return
+                ;;
+        --retention-bytes | --tombstone-retention)
+                _drmq_offer default
+                return
+                ;;
+        --cleanup)
+                _drmq_offer delete compact acked
                 return
                 ;;
         --at)
@@ -35,7 +50,8 @@ _drmqctl() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer --json --table --partitions= --if-not-exists --with= --yes --at= --shard= --from= --groups --to= \
+                _drmq_offer --json --table --partitions= --if-not-exists --with= \
+                        --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --data-dir= --accept-loss --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
                 return
         fi
@@ -54,7 +70,7 @@ _drmqctl() {
                 _drmq_offer add remove drain undrain replace recover
                 ;;
         topics)
-                _drmq_offer list create describe alter delete
+                _drmq_offer list create describe alter purge delete
                 ;;
         groups)
                 _drmq_offer list describe why reset ack nack commit pause resume delete
@@ -76,7 +92,7 @@ _drmqctl() {
         config)
                 _drmq_offer show set unset
                 ;;
-        'topics describe'* | 'topics alter'* | 'topics delete'* | offsets*)
+        'topics describe'* | 'topics alter'* | 'topics purge'* | 'topics delete'* | offsets*)
                 _drmq_topics
                 ;;
         'log dump'* | 'log verify'* | 'log salvage'* | 'log accept-loss'*)

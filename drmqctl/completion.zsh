@@ -13,13 +13,18 @@ _arguments -C -s -S \
         '--partitions=[topics create, alter\: number of partitions]:n: ' \
         '--if-not-exists[topics create\: succeed if the topic already exists]' \
         '--with=[topics create\: use the same shards as TOPIC]:topic:_drmq_topics' \
+        '--retention=[topics create, alter\: keep messages for TIME, or forever]:time:(forever default)' \
+        '--retention-bytes=[topics create, alter\: trim each partition to SIZE]:size:(default)' \
+        '--cleanup=[topics create, alter\: delete (default), compact or acked]:policy:(delete compact acked)' \
+        '--tombstone-retention=[topics create, alter\: keep tombstones for TIME (default 1d)]:time:(default)' \
+        '--before=[topics purge\: only messages before this offset or time]:where: ' \
         '--yes[do not ask for confirmation]' \
         '--at=[offsets\: beginning, end (default), or a time]:when:(beginning end)' \
         '--shard=[log dump, node recover\: only this shard]:n: ' \
         '--from=[log dump\: start at this entry]:index: ' \
         '--groups[log dump\: show segment headers, group commits and footers instead of entries]' \
         '--to=[log salvage\: the directory to create; transfer-leader\: the new leader; groups reset\: beginning, end, an offset, -N or a time]:where:->where' \
-        '--partition=[groups why, commit, reset\: the partition]:n: ' \
+        '--partition=[topics purge, groups why, commit, reset\: the partition]:n: ' \
         '--delay=[groups nack\: redeliver after TIME]:time: ' \
         '--rate=[dlq redrive\: maximum message rate]:rate: ' \
         '--interval=[top\: refresh every TIME (default 1s)]:time: ' \
@@ -52,7 +57,7 @@ first)
                 'metrics:print node metrics in Prometheus format'
                 'top:show rates, leaders, lag and leases live'
                 'shell:send, receive and acknowledge messages interactively or from a script on stdin'
-                'topics:list, create, describe, alter, delete'
+                'topics:list, create, describe, alter, purge, delete'
                 'offsets:show the offset of each partition of a topic'
                 'groups:list, describe, why, reset, ack, nack, commit, pause, resume, delete'
                 'dlq:list, show, redrive, purge'
@@ -70,11 +75,12 @@ rest)
                                 'list:list all topics'
                                 'create:create topics; - reads names from stdin'
                                 'describe:show a topic and its partitions'
-                                'alter:add partitions to a topic'
+                                'alter:change the settings of a topic, or add partitions'
+                                'purge:delete the oldest messages of a topic, or all of them'
                                 'delete:delete topics and all of their messages'
                         )
                         _describe verb verbs
-                elif [[ $words[2] == (describe|alter|delete) ]]; then
+                elif [[ $words[2] == (describe|alter|purge|delete) ]]; then
                         _drmq_topics
                 fi
                 ;;

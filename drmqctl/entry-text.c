@@ -153,6 +153,75 @@ static void describe_ordered(struct byte_reader *b, char *line, size_t n_line) {
                 (void) byte_reader_uleb(b);
 }
 
+static void describe_settings(struct byte_reader *b, const char *name, char *line, size_t n_line) {
+        struct policy p;
+
+        if (policy_decode(b, &p) < 0)
+                b->failed = true;
+        (void) snprintf(line,
+                        n_line,
+                        "settings of %s: retention %" PRIu64 " ms, %" PRIu64
+                        " bytes, cleanup %" PRIu64 ", tombstones %" PRIu64 " ms",
+                        name,
+                        p.values[POLICY_RETENTION_MS],
+                        p.values[POLICY_RETENTION_BYTES],
+                        p.values[POLICY_CLEANUP],
+                        p.values[POLICY_TOMBSTONE_MS]);
+}
+
+static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
+        struct byte_reader *b = &t->bytes;
+        _cleanup_(mem_freep) char *topic = NULL;
+        const uint8_t op = byte_reader_u8(b);
+        char name[300];
+        uint64_t n;
+
+        if (op >= POLICY_OP_PARTITION && op <= POLICY_OP_ACKED)
+                partition_name(name, sizeof(name), t->node, byte_reader_uleb(b));
+
+        switch (op) {
+        case POLICY_OP_ENABLE:
+                (void) snprintf(line, n_line, "enable policies");
+                break;
+        case POLICY_OP_TOPIC:
+                topic = byte_reader_string(b, TOPIC_NAME_MAX);
+                describe_settings(b, topic ?: "?", line, n_line);
+                break;
+        case POLICY_OP_PARTITION:
+                describe_settings(b, name, line, n_line);
+                break;
+        case POLICY_OP_TRIM:
+        case POLICY_OP_PURGE:
+                (void) snprintf(line,
+                                n_line,
+                                "%s %s below offset %" PRIu64,
+                                op == POLICY_OP_TRIM ? "trim" : "purge",
+                                name,
+                                byte_reader_uleb(b));
+                if (op == POLICY_OP_TRIM)
+                        (void) byte_reader_uleb(b);
+                break;
+        case POLICY_OP_ACKED:
+                n = byte_reader_uleb(b);
+                (void) snprintf(
+                        line, n_line, "delete %" PRIu64 " acknowledged range(s) of %s", n, name);
+                for (; n > 0 && !b->failed; n--) {
+                        (void) byte_reader_uleb(b);
+                        (void) byte_reader_uleb(b);
+                }
+                break;
+        case POLICY_OP_EXPIRE:
+                (void) snprintf(line,
+                                n_line,
+                                "delete what expired up to %s",
+                                format_time_ms(name, (int64_t) byte_reader_uleb(b)));
+                break;
+        default:
+                (void) snprintf(line, n_line, "unknown policy operation %u", op);
+                b->failed = true;
+        }
+}
+
 static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *topic = NULL;
@@ -208,6 +277,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case ADMIN_ORDERED:
                 describe_ordered(b, line, n_line);
+                break;
+        case ADMIN_POLICY:
+                describe_policy(t, line, n_line);
                 break;
         case ADMIN_CALL:
                 describe_call(b, line, n_line);

@@ -5,18 +5,21 @@
 
 #include "cli/output.h"
 #include "drmq.h"
+#include "drmqctl/topic-settings.h"
 
 struct view {
         drmq_client *client;
         enum output_form form;
         uint32_t n_partitions; /* --partitions; 0: not given */
         bool if_not_exists, yes;
-        const char *at;       /* --at; NULL: not given */
-        const char *to;       /* --to; NULL: not given */
-        const char *data_dir; /* --data-dir; NULL: not given */
-        const char *with;     /* --with; NULL: not given */
-        uint32_t n_replicas;  /* --replicas; 0: not given */
-        uint32_t partition;   /* --partition, where has_partition */
+        struct topic_settings settings; /* --retention and the like */
+        const char *before;             /* --before; NULL: not given */
+        const char *at;                 /* --at; NULL: not given */
+        const char *to;                 /* --to; NULL: not given */
+        const char *data_dir;           /* --data-dir; NULL: not given */
+        const char *with;               /* --with; NULL: not given */
+        uint32_t n_replicas;            /* --replicas; 0: not given */
+        uint32_t partition;             /* --partition, where has_partition */
         bool has_partition;
         uint64_t delay_usec; /* --delay; 0: not given */
         double rate;         /* --rate, a second; 0: not given */
@@ -60,6 +63,7 @@ int topics_list(char **args, size_t n_args, void *userdata);
 int topics_create(char **args, size_t n_args, void *userdata);
 int topics_describe(char **args, size_t n_args, void *userdata);
 int topics_alter(char **args, size_t n_args, void *userdata);
+int topics_purge(char **args, size_t n_args, void *userdata);
 int topics_delete(char **args, size_t n_args, void *userdata);
 
 int groups_list(char **args, size_t n_args, void *userdata);
