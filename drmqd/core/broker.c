@@ -66,6 +66,8 @@ void broker_config_init(struct broker_config *c) {
                 .poll_usec_max = POLL_USEC_MAX_DEFAULT,
                 .partitions_max = PARTITIONS_MAX_DEFAULT,
                 .positions_max = POSITIONS_MAX_DEFAULT,
+                .delayed_max = DELAYED_MAX_DEFAULT,
+                .failed_max = FAILED_MAX_DEFAULT,
                 .snapshots_max = SNAPSHOTS_MAX_DEFAULT,
                 .idle_usec = IDLE_USEC_DEFAULT,
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
@@ -620,6 +622,8 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->poll_usec_max = config->poll_usec_max;
         b->partitions_max = config->partitions_max;
         b->positions_max = config->positions_max;
+        b->delayed_max = config->delayed_max;
+        b->failed_max = config->failed_max;
         b->snapshots_max = config->snapshots_max;
         budget_set_limit(&b->requests, request_bytes, request_bytes / 2);
         budget_set_limit(&b->small_requests, request_bytes / 8, request_bytes / 16);

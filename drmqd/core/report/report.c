@@ -528,6 +528,27 @@ static void report_states(struct report *r) {
                "Maximum number of committed offsets per shard (limits.positions).",
                r->broker->positions_max);
         PER_SHARD(r,
+                  "drmq_delayed_messages",
+                  GAUGE,
+                  "Messages that were sent with a delay and are not due yet.",
+                  groups_n_delayed(&s->state->groups));
+        single(r,
+               "drmq_delayed_messages_limit",
+               GAUGE,
+               "Maximum number of delayed messages per shard (limits.delayed).",
+               r->broker->delayed_max);
+        PER_SHARD(
+                r,
+                "drmq_failed_messages",
+                GAUGE,
+                "Failed messages that wait for a retry or to be dead-lettered, counted once per group.",
+                s->state->groups.n_failed);
+        single(r,
+               "drmq_failed_messages_limit",
+               GAUGE,
+               "Maximum number of failed messages per shard (limits.failed).",
+               r->broker->failed_max);
+        PER_SHARD(r,
                   "drmq_checkpoint_index",
                   GAUGE,
                   "Log index of the latest checkpoint, or 0 if there is none.",
@@ -706,6 +727,11 @@ static void report_process(struct report *r) {
                GAUGE,
                "Maximum number of open file descriptors.",
                u.n_files_max);
+        single(r,
+               "drmq_process_file_waits_total",
+               COUNTER,
+               "File operations that had to wait because no file descriptor was available.",
+               u.n_file_waits);
         report_standard_process(r, &u);
 }
 

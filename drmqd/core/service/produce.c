@@ -22,6 +22,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/format.h"
+#include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -652,6 +653,37 @@ static int produce_route(struct request *r,
         return 0;
 }
 
+/* Whether limits.delayed or limits.failed rejects the request, which then ends here. A retry of a batch
+ * that is already in the log is not rejected. */
+static bool produce_exceeds_limits(struct produce *p,
+                                   const struct produce_slice *rows,
+                                   const struct judged *judged) {
+        struct request *r = p->request;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                const int64_t not_before_ms = (int64_t) le64_get(rows[i].not_before_ms);
+                const struct judged *j = judged + i;
+                struct producer_batch duplicate;
+                struct batch_view v;
+                uint64_t ticket;
+
+                if (!j->shard || p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
+                    !delay_limits_reject(
+                            r->broker, /* r= */ NULL, j->shard, j->partition_id, not_before_ms) ||
+                    batch_view_init(j->batch, j->batch_bytes, &v) != 0 ||
+                    head_judge(&j->shard->head, j->partition_id, &v, &duplicate, &ticket) ==
+                            PRODUCER_DUPLICATE)
+                        continue;
+                if (p->is_silent) {
+                        request_drop(r);
+                        return true;
+                }
+                if (delay_limits_reject(r->broker, r, j->shard, j->partition_id, not_before_ms))
+                        return true;
+        }
+        return false;
+}
+
 /* Takes @p: from here on there is an outcome for each batch. */
 static void produce_go(struct produce *p,
                        const struct produce_slice *rows,
@@ -673,6 +705,8 @@ static void produce_go(struct produce *p,
                         if (j->error == DRMQ_ERROR_NONE && p->once && batch_has_producer(&j->view))
                                 j->error = DRMQ_ERROR_MALFORMED;
                 }
+                if (j->error == DRMQ_ERROR_NONE && le64_get(rows[i].not_before_ms) != 0)
+                        coordinator_index_delays(j->shard->coordinator);
                 fill_result(p->results + i, j, 0);
         }
 
@@ -851,7 +885,7 @@ void produce_judge(struct request *r) {
                         "shards; use drmqctl topics create --with to put topics on the same shard");
                 return;
         }
-        if (!produce_is_refused(p, judged, q->atomic)) {
+        if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged)) {
                 const bool is_atomic = q->atomic;
 
                 p->message = TAKE_PTR(q);
