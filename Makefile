@@ -146,6 +146,7 @@ help:
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
+	@echo 'make check-kafka          real Kafka clients against real nodes'
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
@@ -169,7 +170,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -350,6 +351,11 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 .PHONY: check-gateway
 check-gateway: dashboard-checkers product
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
+
+.PHONY: check-kafka
+check-kafka: deps-check all
+	@tests/lib/deps.sh kafka
+	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
 
 .PHONY: check-storage
 check-storage: deps-more all

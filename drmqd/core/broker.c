@@ -19,6 +19,7 @@
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
+#include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -655,7 +656,11 @@ static const struct conn_events conn_events = {
         .fetches_wait = fetches_wait,
 };
 
-static const struct conn_protocol *const protocols[] = { &http_protocol, &native_protocol };
+static const struct conn_protocol *const protocols[] = {
+        &http_protocol,
+        &kafka_protocol,
+        &native_protocol,
+};
 
 int broker_new(struct io *io,
                const struct broker_config *config,
@@ -703,6 +708,7 @@ int broker_new(struct io *io,
         watch_init(b);
         quorum_init(b);
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
+        kafka_init_metrics(&b->metrics);
         broker_apply(b, config);
         b->node_name = mem_strdup(config->node_name);
         b->advertise = mem_strdup(config->advertise);

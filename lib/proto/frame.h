@@ -204,6 +204,9 @@ void frame_queue_init(struct frame_queue *q);
 void frame_queue_done(struct frame_queue *q);
 /* Plain bytes (the greeting). Return: 0; -ENOMEM. */
 int frame_queue_bytes(struct frame_queue *q, const void *p, size_t n);
+/* Queues a message of another protocol. It shares the slices, none of which may be empty. Return: 0;
+ * -ENOMEM. */
+int frame_queue_slices(struct frame_queue *q, const struct slice *slices, size_t n);
 
 /**
  * frame_queue_push() - put one frame at the end

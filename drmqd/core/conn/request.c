@@ -48,8 +48,7 @@ bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct req
         return true;
 }
 
-int request_new(
-        struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret) {
+int request_new_internal(struct conn *c, uint16_t type, request_send_t send, struct request **ret) {
         struct request *r;
 
         r = new0(struct request, 1);
@@ -62,6 +61,19 @@ int request_new(
         r->send = send;
         r->is_probe = c->protocol->is_monitoring;
         r->begun_usec = io_now(c->broker->io);
+        r->budget = &c->broker->small_requests;
+        list_append(&c->requests, &r->link);
+        c->n_requests++;
+        *ret = r;
+        return 0;
+}
+
+int request_new(
+        struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret) {
+        struct request *r;
+
+        if (request_new_internal(c, type, send, &r) < 0)
+                return -ENOMEM;
         if (f) {
                 r->correlation = f->correlation;
                 r->frame = *f;
@@ -73,7 +85,6 @@ int request_new(
                 r->charged_bytes = c->charged_bytes;
                 c->charged_bytes = 0;
         } else {
-                r->budget = &c->broker->small_requests;
                 if (f)
                         r->charged_bytes = FRAME_PRELUDE_BYTES + r->frame.header.size +
                                            r->frame.table.size + r->frame.body.size;
@@ -81,8 +92,6 @@ int request_new(
         }
 
         c->begun_usec = 0;
-        list_append(&c->requests, &r->link);
-        c->n_requests++;
         *ret = r;
         return 0;
 }

@@ -93,6 +93,9 @@ struct held {
  * Return: 0; -ENOMEM. */
 int request_new(
         struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret);
+/* Creates a request that a protocol issues itself on behalf of a client. The caller fills in the
+ * frame and calls request_recharge(). Return: 0; -ENOMEM. */
+int request_new_internal(struct conn *c, uint16_t type, request_send_t send, struct request **ret);
 /* Charges a response of @n_bytes to the connection. A send function calls it before it queues the
  * response. Return: 0; -ENOBUFS if too many responses are waiting to be read. */
 int request_charge_answer(struct request *r, size_t n_bytes);

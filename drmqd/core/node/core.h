@@ -60,6 +60,7 @@ struct broker {
 
         char *node_name;
         char *advertise;
+        struct listeners *listeners; /* NULL: all clients are given the same addresses */
         char *version;
         uint64_t pid;
         usec_t started_usec;

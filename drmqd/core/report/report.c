@@ -191,6 +191,18 @@ static void report_traffic(struct report *r) {
 
 /* ---- Requests ---- */
 
+static void report_kafka(struct report *r, const char *name, const char *help, bool is_errors) {
+        const struct kafka_counters *c = r->broker->metrics.kafka;
+
+        exposition_family(&r->e, name, COUNTER, help);
+        for (size_t i = 0; i < METRICS_KAFKA_KEYS; i++)
+                if (c[i].api)
+                        exposition_number(&r->e,
+                                          &(struct label){ "api", c[i].api },
+                                          1,
+                                          is_errors ? c[i].n_errors : c[i].n_requests);
+}
+
 static void report_requests(struct report *r) {
         const struct metrics *m = &r->broker->metrics;
 
@@ -216,6 +228,14 @@ static void report_requests(struct report *r) {
                COUNTER,
                "HTTP requests served, including this one.",
                m->n_http_requests);
+        report_kafka(r,
+                     "drmq_kafka_requests_total",
+                     "Kafka requests received, by API.",
+                     /* is_errors= */ false);
+        report_kafka(r,
+                     "drmq_kafka_errors_total",
+                     "Kafka responses that contain an error code, by API.",
+                     /* is_errors= */ true);
         exposition_family(
                 &r->e,
                 "drmq_produce_seconds",

@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The APIs that are served. Each area has a table that ends with an empty row; apis.c lists them. */
+
+#include "drmqd/core/kafka/call.h"
+
+extern const struct kafka_api kafka_metadata_apis[];
+
+/* Returns NULL if the API is not served. */
+const struct kafka_api *kafka_find_api(int16_t key);
