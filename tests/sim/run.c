@@ -19,6 +19,7 @@
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
+#include "tests/sim/owners.h"
 #include "tests/sim/prober.h"
 #include "tests/sim/save.h"
 #include "tests/sim/workers.h"
@@ -54,6 +55,7 @@ struct run {
         struct sim_admin admin;
         uint64_t n_looks_before;
         struct sim_prober prober;
+        struct sim_owners owners; /* all is NULL if there are none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
@@ -400,6 +402,11 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         set_up_history(run);
         set_up_operator(run);
         set_up_workers(run);
+        if (!run->clients.may_find_damage && !run->loses_end &&
+            run->clients.n_topics * run->servers[0].config.default_partitions > 1) {
+                run->owners.all = &run->clients;
+                random_init(&run->owners.random, ~o->seed);
+        }
 
         if (!run->clients.may_find_damage && !run->loses_end) {
                 (void) sim_cluster_check_new(
@@ -451,6 +458,7 @@ static void tear_down(struct run *run) {
         sim_auditor_kill(&run->auditor);
         sim_admin_kill(&run->admin);
         sim_prober_kill(&run->prober);
+        sim_owners_kill(&run->owners);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
@@ -726,6 +734,21 @@ static bool groups_are_done(struct run *run) {
         return look_at_groups(run, /* is_told= */ false);
 }
 
+static bool owners_hold_all(struct run *run) {
+        const struct shard *metadata = leading_shard(run, 0);
+        size_t n = 0;
+
+        for (unsigned i = 0; metadata && i < run->clients.n_topics; i++) {
+                const struct topic *t;
+                char name[32];
+
+                sim_topic_name(name, i);
+                t = state_topic(metadata->state, name);
+                n += t ? t->n_partitions : 0;
+        }
+        return metadata && sim_owners_hold_all(&run->owners, n);
+}
+
 static bool auditor_is_done(struct run *run) {
         return run->auditor.is_done;
 }
@@ -870,6 +893,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_admin_start(&run->admin);
         if (run->history)
                 sim_prober_start(&run->prober);
+        if (run->owners.all)
+                sim_owners_start(&run->owners);
         if (run->n_servers > 1)
                 sim_operator_start(&run->operator);
 
@@ -885,6 +910,12 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_shift_wall(run->servers + i, -run->servers[i].wall_shift_ms);
         sim_trace(run->verdict->trace, "no more faults");
+        if (run->owners.all) {
+                sim_owners_calm(&run->owners);
+                if (!run_until(run, owners_hold_all, "the ordered group shares its partitions"))
+                        return;
+                sim_owners_kill(&run->owners);
+        }
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
