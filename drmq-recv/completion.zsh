@@ -27,7 +27,7 @@ _arguments -s -S \
         '--idle=[exit when no message has arrived for TIME]:time: ' \
         '--fail-if-empty[exit with status 3 if no message was received]' \
         '(-0 --null)'{-0,--null}'[end each message with NUL instead of newline]' \
-        '(-f --format)'{-f+,--format=}'[print FORMAT\: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h headers, %d delivery, %l lease, %s state, %u uncommitted, %% percent, and C escapes]:format: ' \
+        '(-f --format)'{-f+,--format=}'[print FORMAT\: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h headers, %d delivery, %l lease, %s state, %u uncommitted, %z tombstone, %% percent, and C escapes]:format: ' \
         '--json[print one JSON object per line]' \
         '--framed[prefix each value with its 4-byte big-endian length]' \
         '--commit-interval=[with --single -g or --ordered\: commit offsets every TIME (default 1s) and on exit]:time: ' \

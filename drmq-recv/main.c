@@ -155,7 +155,7 @@ static const struct option_spec options[] = {
           "format",
           "FORMAT",
           "print FORMAT: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h "
-          "headers, %d delivery, %l lease, %s state, %u uncommitted, %% percent, and C escapes",
+          "headers, %d delivery, %l lease, %s state, %u uncommitted, %z tombstone, %% percent, and C escapes",
           false },
         { ARG_JSON, "json", NULL, "print one JSON object per line", false },
         { ARG_FRAMED,
