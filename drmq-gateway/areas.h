@@ -13,6 +13,7 @@
         X(topics) \
         X(cluster) \
         X(metrics) \
+        X(topic_usage) \
         X(group_status) \
         X(live) \
         X(dashboard) \

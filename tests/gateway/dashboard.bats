@@ -14,6 +14,7 @@ setup_file() {
 
 teardown_file() {
         stop_gateway
+        stop_drmqd
         cluster_teardown
 }
 
@@ -22,6 +23,23 @@ scenario() {
         node "$BATS_TEST_DIRNAME/../../drmq-gateway/web/tests/$1.js" 3>&-
 }
 
+@test "topics: empty state, creating, sending, tailing, settings, confirmations, and markup as text" {
+        scenario topics
+}
+
+@test "groups: leases, explanations, dead letters, redrive, pause and resume" {
+        scenario groups
+}
+
 @test "graphs follow the load, an election is drawn, and the page recovers from outages" {
         scenario cluster
+}
+
+@test "10,000 topics make neither the page nor the feed large" {
+        stop_gateway
+        cluster_teardown
+        start_drmqd
+        start_gateway
+        seq -f 'topic-%05g' 10000 | drmqctl topics create - >/dev/null
+        scenario many-topics
 }

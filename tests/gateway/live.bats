@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The live feed, the dashboard's files and the routes that describe groups, without a browser.
+# The live feed, the files of the dashboard, and the routes for its figures, without a browser.
 
 load gateway
 
@@ -133,4 +133,31 @@ group_is() { http GET "/consumer-groups/$1" && replies 200 "$2" 2>/dev/null; }
                 [["busy", "queue", 10, 1], ["partly", "queue", 6, 0], ["turns", "ordered", 0, 1]]'
         http GET /consumer-groups/missing
         problem 404 'no group'
+}
+
+@test "sizes and settings are shown, settings are changed, and a topic is purged" {
+        drmqctl topics create sized --partitions 2
+        seq 10 | drmq-send sized
+        http GET /admin/topic-usage
+        replies 200 '.topics[] | select(.name == "sized") | .live_messages == 10 and .live_bytes > 10 and .num_partitions == 2'
+
+        http PATCH /topics/sized/settings -d '{"retention_forever":true,"retention_bytes":1073741824}'
+        replies 204
+        http GET /topics/sized/usage
+        replies 200 '.retention_forever and .retention_ms == null and .retention_bytes == 1073741824'
+        http PATCH /topics/sized/settings -d '{"retention_ms":86400000,"retention_bytes":null,"cleanup":"acked"}'
+        http GET /topics/sized/usage
+        replies 200 '[.retention_forever, .retention_ms, .retention_bytes, .cleanup] == [false, 86400000, null, "acked"] and
+                any(.partitions[]; .pinned_state == "no-group")'
+        for body in '{}' '{"cleanup":"soon"}' '{"retention_ms":0}' '{"retention_ms":1,"retention_forever":true}' '{"age":1}'; do
+                http PATCH /topics/sized/settings -d "$body"
+                problem 400
+        done
+
+        http POST /topics/sized/purge -d '{"before":3}'
+        problem 400
+        http POST /topics/sized/purge
+        replies 200 '.purged == 10'
+        http GET /topics/sized/usage
+        replies 200 '.live_messages == 0 and .appended == 10'
 }

@@ -5,8 +5,11 @@ import { Empty } from "./components/Empty";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
 import { ClusterPage } from "./pages/ClusterPage";
+import { GroupPage } from "./pages/GroupPage";
 import { GroupsPage } from "./pages/GroupsPage";
 import { OverviewPage } from "./pages/OverviewPage";
+import { TopicPage } from "./pages/TopicPage";
+import { TopicsPage } from "./pages/TopicsPage";
 
 function pageFor(page: string, name: string | undefined, tab: string | undefined) {
   switch (page) {
@@ -14,8 +17,10 @@ function pageFor(page: string, name: string | undefined, tab: string | undefined
       return <OverviewPage />;
     case "cluster":
       return <ClusterPage />;
+    case "topics":
+      return name ? <TopicPage key={name} name={name} tab={tab} /> : <TopicsPage />;
     case "groups":
-      return <GroupsPage />;
+      return name ? <GroupPage key={name} name={name} tab={tab} /> : <GroupsPage />;
     default:
       return <Empty icon="search" title="There is no such page" />;
   }

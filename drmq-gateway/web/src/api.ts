@@ -3,15 +3,6 @@
 
 const TIMEOUT_MS = 30_000;
 
-export class ApiError extends Error {
-  constructor(
-    message: string,
-    readonly status: number,
-  ) {
-    super(message);
-  }
-}
-
 /** Paths are relative, so the gateway can be behind a proxy at any prefix. */
 async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
   const signal = options.signal ?? AbortSignal.timeout(TIMEOUT_MS);
@@ -19,11 +10,11 @@ async function request<T>(method: string, path: string, options: { body?: object
   try {
     response = await fetch(path, { method, signal, body: options.body && JSON.stringify(options.body), cache: "no-store" });
   } catch {
-    throw new ApiError(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`, 0);
+    throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
   }
   if (response.ok) return (response.status === 204 ? undefined : await response.json()) as T;
   const problem = (await response.json().catch(() => ({}))) as { detail?: string };
-  throw new ApiError(problem.detail ?? `The gateway responded with status ${response.status}.`, response.status);
+  throw new Error(problem.detail ?? `The gateway responded with status ${response.status}.`);
 }
 
 const topicPath = (topic: string) => `topics/${encodeURIComponent(topic)}`;
@@ -33,12 +24,40 @@ const groupPath = (group: string) => `consumer-groups/${encodeURIComponent(group
 
 export interface Partition {
   partition: number;
+  shard: number;
+  leader: number | null;
+  replicas: number[];
+  in_sync: number[];
   first_offset: number;
   next_offset: number;
 }
 
 export interface Topic {
+  created: number;
+  replication_factor: number;
   partitions: Partition[];
+}
+
+export interface Settings {
+  cleanup: string;
+  retention_ms: number | null;
+  retention_forever: boolean;
+  retention_bytes: number | null;
+  tombstone_retention_ms: number | null;
+}
+
+/** The sums are null if a shard did not respond. */
+export interface TopicRow {
+  name: string;
+  num_partitions: number;
+  live_messages: number | null;
+  live_bytes: number | null;
+  appended: number | null;
+  cleanup: string;
+}
+
+export interface Usage extends TopicRow, Settings {
+  partitions: { live_messages: number | null; live_bytes: number | null; pinned_state: string | null; pinned_by: string | null; pinned_offset: number | null }[];
 }
 
 export type HeaderValue = string | null | { base64: string };
@@ -56,6 +75,10 @@ export interface Message {
 }
 
 export const getTopic = (topic: string, signal: AbortSignal) => request<Topic>("GET", topicPath(topic), { signal });
+export const getUsage = (topic: string, signal: AbortSignal) => request<Usage>("GET", `${topicPath(topic)}/usage`, { signal });
+export const listTopics = async (signal: AbortSignal) => (await request<{ topics: TopicRow[] }>("GET", "admin/topic-usage", { signal })).topics;
+export const changeSettings = (topic: string, body: Partial<Settings>) => request("PATCH", `${topicPath(topic)}/settings`, { body });
+export const purgeTopic = (topic: string) => request<{ purged: number }>("POST", `${topicPath(topic)}/purge`);
 export const createTopic = (topic: string, partitions: number) => request("POST", topicPath(topic), { body: { num_partitions: partitions } });
 export const deleteTopic = (topic: string) => request("DELETE", topicPath(topic));
 
@@ -130,3 +153,45 @@ export async function listGroups(signal: AbortSignal) {
 }
 
 export const getGroup = (group: string, signal: AbortSignal) => request<Group>("GET", groupPath(group), { signal });
+
+// ---- Work queues ----
+
+export interface DeadLetter extends Message {
+  reason: string | null;
+  attempts: number | null;
+}
+
+export interface Explanation {
+  topic: string;
+  partition: number;
+  offset: number;
+  state: string;
+  explanation: string | null;
+  deliveries: number | null;
+  failures: number | null;
+  member: string | null;
+  left_ms: number | null;
+}
+
+export interface Place {
+  topic: string;
+  partition: number;
+  offset: number;
+}
+
+const queuePath = (group: string, topic: string) => `${groupPath(group)}/${topicPath(topic)}`;
+
+export const setPaused = (group: string, topic: string, paused: boolean) => request("POST", `${queuePath(group, topic)}/${paused ? "pause" : "resume"}`);
+
+export function explain(group: string, { topic, partition, offset }: Place, signal: AbortSignal) {
+  return request<Explanation>("GET", `${queuePath(group, topic)}/partitions/${partition}/messages/${offset}`, { signal });
+}
+
+export function listDeadLetters(group: string, topic: string, cursor: string | undefined, signal: AbortSignal) {
+  const path = `${queuePath(group, topic)}/dead-letters?${new URLSearchParams({ limit: "50", ...(cursor && { cursor }) })}`;
+  return request<{ dead_letters: DeadLetter[]; total: number; next_cursor: string | null }>("GET", path, { signal });
+}
+
+export function redrive(group: string, topic: string, limit: number) {
+  return request<{ redriven: number; undecodable: number; remaining: number }>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit } });
+}

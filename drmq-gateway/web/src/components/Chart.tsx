@@ -19,12 +19,12 @@ interface Props<P> {
   isBytes?: boolean;
   now: number;
   spanMs: number;
+  height?: number;
   /** Times of elections, drawn as vertical lines. */
   marks?: number[];
   emptyText?: string;
 }
 
-const HEIGHT = 168;
 const [LEFT, RIGHT, TOP, BOTTOM] = [72, 8, 8, 22];
 /** Points further apart than this are not joined: nothing was measured between them. */
 const GAP_MS = 3500;
@@ -57,7 +57,7 @@ function runs<P extends { time_ms: number }>(points: P[], series: Series<P>): [n
 }
 
 /** A line graph over time. The legend shows the newest values, or those under the pointer or arrow keys. */
-export function Chart<P extends { time_ms: number }>({ label, points, series, format, isBytes = false, now, spanMs, marks = [], emptyText }: Props<P>) {
+export function Chart<P extends { time_ms: number }>({ label, points, series, format, isBytes = false, now, spanMs, height = 168, marks = [], emptyText }: Props<P>) {
   const [ref, { width }] = useSize<HTMLDivElement>();
   const [cursor, setCursor] = useState<number>();
   const id = useId();
@@ -70,7 +70,7 @@ export function Chart<P extends { time_ms: number }>({ label, points, series, fo
   const steps = Math.ceil((highest || 4) / step);
   const plotWidth = Math.max(width - LEFT - RIGHT, 1);
   const x = (time: number) => LEFT + ((time - from) / spanMs) * plotWidth;
-  const y = (value: number) => HEIGHT - BOTTOM - (value / (step * steps)) * (HEIGHT - TOP - BOTTOM);
+  const y = (value: number) => height - BOTTOM - (value / (step * steps)) * (height - TOP - BOTTOM);
 
   const picked = cursor === undefined ? undefined : shown.find((point) => point.time_ms >= cursor - 500);
   const newest = shown.at(-1);
@@ -106,7 +106,7 @@ export function Chart<P extends { time_ms: number }>({ label, points, series, fo
       </ul>
       <div ref={ref}>
         <svg
-          height={HEIGHT}
+          height={height}
           role="img"
           aria-label={`Graph of ${label}`}
           tabIndex={0}
@@ -126,7 +126,7 @@ export function Chart<P extends { time_ms: number }>({ label, points, series, fo
           {timeTicks(from, now, plotWidth)
             .filter((time) => x(time) < width - 26)
             .map((time) => (
-              <text key={time} x={x(time)} y={HEIGHT - 5} textAnchor="middle">
+              <text key={time} x={x(time)} y={height - 5} textAnchor="middle">
                 {clock(time)}
               </text>
             ))}
@@ -158,7 +158,7 @@ export function Chart<P extends { time_ms: number }>({ label, points, series, fo
           ))}
           {picked && <line className="cursor" x1={x(picked.time_ms)} x2={x(picked.time_ms)} y1={TOP} y2={y(0)} />}
           {lines.every((line) => line.runs.length === 0) && (
-            <text className="chart-empty" x={LEFT + plotWidth / 2} y={HEIGHT / 2 - 20} textAnchor="middle">
+            <text className="chart-empty" x={LEFT + plotWidth / 2} y={height / 2 - 20} textAnchor="middle">
               {emptyText ?? "No data yet"}
             </text>
           )}

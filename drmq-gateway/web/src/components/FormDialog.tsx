@@ -8,7 +8,7 @@ interface Props {
   title: string;
   /** The text of the button that submits the form. */
   action: string;
-  /** For an action that destroys data: the name that the user must type first. */
+  /** For an action that destroys data: the name that the user must type first. Also colors the button. */
   confirmName?: string;
   /** The dialog closes if this succeeds, and shows the error if it fails. */
   onSubmit: (field: (name: string) => string) => Promise<unknown>;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useEffect, useMemo, useState, type KeyboardEvent, type ReactNode } from "react";
+import { useMemo, useState, type KeyboardEvent, type ReactNode } from "react";
 import { useSize } from "../hooks";
 
 export interface Column<T> {
@@ -20,8 +20,6 @@ interface Props<T> {
   empty?: ReactNode;
   /** The table takes the height of the window instead of a dozen rows. */
   isTall?: boolean;
-  /** Called with the rows that are rendered. */
-  onVisible?: (rows: T[]) => void;
 }
 
 const ROW_HEIGHT = 41;
@@ -38,7 +36,7 @@ function moveFocus(event: KeyboardEvent) {
 }
 
 /** A sortable table that renders only the rows in view, so the number of rows hardly matters. */
-export function Table<T>({ label, columns, rows, rowKey, empty, isTall, onVisible }: Props<T>) {
+export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<T>) {
   const [ref, { height }] = useSize<HTMLDivElement>();
   const [topRow, setTopRow] = useState(0);
   const [order, setOrder] = useState<{ title: string; sign: number }>();
@@ -54,8 +52,7 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall, onVisibl
 
   const span = Math.ceil(height / ROW_HEIGHT) + 2 * EXTRA_ROWS;
   const first = Math.max(0, Math.min(topRow - EXTRA_ROWS, sorted.length - span));
-  const visible = useMemo(() => sorted.slice(first, first + span), [sorted, first, span]);
-  useEffect(() => onVisible?.(visible), [onVisible, visible]);
+  const visible = sorted.slice(first, first + span);
 
   const sortBy = ({ title, isNumber }: Column<T>) => setOrder({ title, sign: order?.title === title ? -order.sign : isNumber ? -1 : 1 });
   const spacer = (n: number) => n > 0 && <tr aria-hidden="true" style={{ height: n * ROW_HEIGHT }} />;

@@ -15,7 +15,7 @@ function state(member: Member) {
   return member.connected ? <Badge tone="good">connected</Badge> : <Badge>not connected</Badge>;
 }
 
-export function MemberTable({ members, command }: { members: Member[]; command: string }) {
+export function MemberTable({ members, command }: { members: Member[]; command?: string }) {
   return (
     <Table
       label="Members"

@@ -2,13 +2,13 @@
 import type { Message } from "../api";
 import { MessageRow } from "./MessageRow";
 
-interface Props {
-  messages: Message[];
+interface Props<M> {
+  messages: M[];
   /** A column that takes the place of the key. */
-  note?: { title: string; text: (message: Message) => string };
+  note?: { title: string; text: (message: M) => string };
 }
 
-export function MessageList({ messages, note }: Props) {
+export function MessageList<M extends Message>({ messages, note }: Props<M>) {
   return (
     <div className="messages">
       <div className="messages-header" aria-hidden="true">
