@@ -257,7 +257,7 @@ int main(int argc, char **argv) {
                 return options_exit_code(r);
         r = find_brokers(&g.config, &default_brokers);
         if (r < 0)
-                return r == -EINVAL ? EXIT_USAGE : exit_code_of(r);
+                return r == -EINVAL ? EXIT_USAGE : EXIT_FAILED;
 
         r = run(&g);
         backend_free(g.backend);

@@ -61,9 +61,6 @@ static int add_message(struct parser *s, const struct drmq_outgoing *m) {
                 n_bytes += strlen(p->headers[i].name) + p->headers[i].value_size;
         if (n_bytes > MESSAGE_BYTES_MAX)
                 return fail_message(s, 413, "it is larger than the limit of 8M");
-        if (m->expires_at_ms != 0 && m->expires_at_ms <= m->deliver_at_ms)
-                return fail_message(
-                        s, 400, "the TTL must be longer than the delay, because both start now");
         if (p->n_messages == PRODUCE_MESSAGES_MAX)
                 return http_fail(s->request,
                                  413,
@@ -72,7 +69,11 @@ static int add_message(struct parser *s, const struct drmq_outgoing *m) {
         if (!server_charge(s->request, sizeof(*m) + sizeof(*p->results)) ||
             !grow(p->messages, p->n_messages_allocated, p->n_messages + 1))
                 return fail_memory(s);
-        p->messages[p->n_messages++] = *m;
+        p->messages[p->n_messages] = *m;
+        /* As with drmq-send, the TTL counts from when the message is due. */
+        if (m->expires_at_ms != 0 && m->deliver_at_ms != 0)
+                p->messages[p->n_messages].expires_at_ms += m->deliver_at_ms - s->now_ms;
+        p->n_messages++;
         return 0;
 }
 

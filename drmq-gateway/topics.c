@@ -7,7 +7,7 @@
 #include "drmq-gateway/areas.h"
 #include "drmq-gateway/replicas.h"
 
-#define PARTITIONS_MAX 100000u
+#define PARTITIONS_MAX 10000u
 
 static json_t *shard_field(json_t *shards, const struct drmq_partition_info *p, const char *name) {
         return json_object_get(replicas_find(shards, p->shard), name);

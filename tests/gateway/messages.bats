@@ -151,7 +151,6 @@ END
 400 missing {"key":"k"}
 400 unknown.field {"value":1,"dealy_ms":5}
 400 base64 {"value_base64":"!"}
-400 TTL {"value":1,"delay_ms":5,"ttl_ms":5}
 400 milliseconds {"value":1,"ttl_ms":-1}
 400 nesting {"value":$(printf '[%.0s' {1..64})1$(printf ']%.0s' {1..64})}
 400 1000.headers {"value":1,"headers":{"a":[$(seq -s , 1001)]}}
@@ -171,7 +170,7 @@ has_expired() {
 }
 
 @test "groups do not get a delayed message early, and nobody gets an expired one" {
-        http POST "$produce" -d '{"value":"later","delay_ms":3600000}{"value":"gone","ttl_ms":1}'
+        http POST "$produce" -d '{"value":"later","delay_ms":3600000,"ttl_ms":1}{"value":"gone","ttl_ms":1}'
         http POST "$produce?delay=1h" "${raw[@]}" -d later
         http POST "$produce?ttl=1ms" "${raw[@]}" -d gone
         http POST "$produce" -d '{"value":"now"}'
