@@ -140,7 +140,7 @@ product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions)
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
 	@echo 'make dashboard            install what the dashboard needs, and build it; DASHBOARD=debian, npm or no'
-	@echo 'make run, make stop       install what is missing, build, start a node, pipe a file through it; stop it'
+	@echo 'make run, make stop       install what is missing, build, start a node and a gateway, pipe a file through; stop both'
 	@echo 'make run NODES=3          three nodes, whose leader is killed under load; a minute, nothing stays'
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
@@ -454,6 +454,7 @@ format:
 install: product install-dashboard install-monitoring install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
 
+units := $(notdir $(wildcard systemd/*.service systemd/*.socket systemd/*.timer))
 functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
 
 # What is built, without a look at whether it is: what the tests install.
@@ -478,7 +479,7 @@ install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
 # Units, user, folders, catalog: nothing of it is built.
 install-systemd: $(completions)
 	install -d $(DESTDIR)$(UNITDIR)
-	for unit in $(notdir $(wildcard systemd/*@.*)); do \
+	for unit in $(units); do \
 	  sed 's|@BINDIR@|$(BINDIR)|' systemd/$$unit > $(DESTDIR)$(UNITDIR)/$$unit && chmod 644 $(DESTDIR)$(UNITDIR)/$$unit || exit; done
 	install -d $(DESTDIR)$(BASHCOMPLETIONDIR) $(DESTDIR)$(ZSHCOMPLETIONDIR) $(DESTDIR)$(FISHCOMPLETIONDIR)
 	install -m 644 $(tools:%=$(C)/bash/%) $(DESTDIR)$(BASHCOMPLETIONDIR)/
@@ -500,7 +501,7 @@ installed_files = $(tools:%=$(BINDIR)/%) $(INCLUDEDIR)/drmq.h \
   $(foreach page,$(notdir $(wildcard man/*.[1-8])),$(MANDIR)/man$(subst .,,$(suffix $(page)))/$(page)) \
   $(patsubst %,$(MANDIR)/man3/%.3,$(shell $(functions_in_page) man/*.3)) \
   $(addprefix $(EXAMPLEDIR)/,$(notdir $(wildcard man/examples/*) $(filter-out systemd/drmq-%,$(wildcard systemd/*.conf)))) \
-  $(addprefix $(UNITDIR)/,$(notdir $(wildcard systemd/*@.*))) \
+  $(addprefix $(UNITDIR)/,$(units)) \
   $(addprefix $(PKGDATADIR)/,$(monitoring_files)) $(addprefix $(DASHBOARDDIR)/,$(dashboard_names)) \
   $(SYSTEMDDIR)/catalog/drmq.catalog $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf \
   $(tools:%=$(BASHCOMPLETIONDIR)/%) $(tools:%=$(ZSHCOMPLETIONDIR)/_%) $(tools:%=$(FISHCOMPLETIONDIR)/%.fish)
