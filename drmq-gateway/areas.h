@@ -19,6 +19,7 @@
         X(dashboard) \
         X(queues) \
         X(queue_admin) \
+        X(consumer_groups) \
         X(openapi) \
         /* end */
 /* clang-format on */

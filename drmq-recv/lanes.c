@@ -185,9 +185,9 @@ int lanes_assign(struct lanes *ls,
         return subscribe(ls);
 }
 
-static bool lane_has_advanced(const struct lanes *ls, const struct lane *l) {
-        return l->done != l->partition.offset ||
-               (l->is_started && !l->partition.is_committed && ls->from != DRMQ_FROM_BEGINNING);
+/* The start is committed too, so that a topic that keeps unread messages knows of the group. */
+static bool lane_has_advanced(const struct lane *l) {
+        return l->done != l->partition.offset || (l->is_started && !l->partition.is_committed);
 }
 
 /* Does not log errors of the library. */
@@ -205,7 +205,7 @@ static int commit(struct lanes *ls) {
                 /* The consumer passes over expired and corrupt messages by itself. */
                 if (l->n_busy == 0 && !l->is_paused && position != UINT64_MAX)
                         l->next = l->done = MAX(l->done, position);
-                if (!lane_has_advanced(ls, l))
+                if (!lane_has_advanced(l))
                         continue;
                 ps[n] = l->partition;
                 ps[n++].offset = l->done;
@@ -224,7 +224,7 @@ static int commit(struct lanes *ls) {
         if (r < 0)
                 return r;
         FOREACH_LANE(ls, l)
-        if (lane_has_advanced(ls, l)) {
+        if (lane_has_advanced(l)) {
                 l->partition.offset = l->done;
                 l->partition.is_committed = true;
         }

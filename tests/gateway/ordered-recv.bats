@@ -14,7 +14,6 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
 }
 teardown() {
-        touch go
         [ "${#pids[@]}" = 0 ] || kill -KILL "${pids[@]}" 2>/dev/null || true
 }
 
@@ -50,11 +49,12 @@ send_keyed() { # FIRST LAST
         drmqctl topics create "$topic" --partitions 2
         echo 0 | drmq-send "$topic" --partition 0
         echo 1 | drmq-send "$topic" --partition 1
-        member a --lease 2s -P 2 --exec 'echo >>begun; until [ -e go ]; do sleep 0.05; done'
+        mkfifo never
+        member a --lease 4s -P 2 --exec 'echo >>begun; cat never'
         wait_until has_lines begun 2
 
         # The expulsion of a later member shows that a whole session has passed.
-        member b --lease 2s
+        member b --lease 4s
         wait_until described '.members == 2 and any(.positions[]; .revoked)'
         kill -KILL "${pids[1]}"
         patience=20 wait_until described '[.member_list[].partitions] == [2]'

@@ -1,0 +1,147 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Ordered groups over HTTP, on three nodes and through two gateways in turn.
+
+load gateway
+
+setup_file() { cluster_setup && export cluster && cluster_start 3 && start_gateway_as other && start_gateway; }
+teardown_file() {
+        stop_gateway
+        stop_gateway other
+        cluster_teardown
+}
+
+setup() {
+        topic=t$BATS_TEST_NUMBER group=app.$BATS_TEST_NUMBER turn=0
+        drmqctl topics create "$topic" --partitions 4
+}
+
+post() { # PATH BODY
+        local gateways=(gateway other)
+
+        url=$(cat "$BATS_FILE_TMPDIR/${gateways[turn++ % 2]}/url")
+        http POST "/consumer-groups/$group/$1" -d "$2"
+}
+register() { post register "{\"consumer_id\":\"$1\",\"topics\":[\"$topic\"],\"session_timeout_ms\":${2:-600000}}"; }
+beat() { post heartbeat "{\"consumer_id\":\"$1\"${2:+,\"generation\":$2}}"; }
+commit() { post "topics/$topic/partitions/$1/commit" "{\"offset\":$2${3:+,\"consumer_id\":\"$3\"}${4:+,\"generation\":$4}}"; }
+field() { jq -c "$1" "$reply"; }
+owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
+
+@test "a partition moves once its owner acknowledges, and the former owner cannot commit" {
+        local first moved
+
+        register c1
+        replies 200 '.assignment == [range(4) | {topic: "t1", partition: ., offset: 0}]'
+        first=$(field .generation)
+        register c2
+        replies 200 '.assignment == [] and .pending == 2'
+        # Neither heartbeats without a generation nor an old generation prove that c1 knows.
+        owns c1 2
+        owns c1 2
+        beat c1 "$first"
+        owns c2 0
+        moved=$(drmqctl groups describe "$group" --json | jq '[.positions[] | select(.revoked)][0].partition')
+        seq 3 | drmq-send "$topic" --partition "$moved"
+        commit "$moved" 1 c1 "$first"
+        replies 200 '.offset == 1'
+
+        beat c1
+        beat c1 "$(field .generation)"
+        owns c2 2
+        replies 200 ".assignment[0] == {topic: \"t1\", partition: $moved, offset: 1}"
+        commit "$moved" 2 c2 "$(field .generation)"
+        replies 200
+        commit "$moved" 0 c1 "$first"
+        problem 409 'does not own'
+        commit "$moved" 0 c1
+        problem 409
+        http GET "/consumer-groups/$group/topics/$topic/partitions/$moved/commit"
+        replies 200 '.offset == 2'
+        commit "$moved" 3
+        replies 200 '.offset == 3'
+
+        post leave '{"consumer_id":"c2"}'
+        replies 204
+        owns c1 4
+        beat c2
+        problem 404 'no member c2'
+}
+
+@test "heartbeats without a generation suffice, and a silent member is expelled" {
+        both() { owns c1 2 && owns c2 2; }
+
+        register c1 4000
+        register c2
+        patience=30 wait_until both
+        patience=30 wait_until owns c2 4
+        beat c1
+        problem 404
+}
+
+@test "the assignment follows topics that are created, extended and deleted" {
+        post register "{\"consumer_id\":\"c1\",\"topics\":[\"later\",\"$topic\"]}"
+        replies 200 '(.assignment | length) == 4 and .session_timeout_ms == 10000'
+        post register "{\"consumer_id\":\"c1\",\"topics\":[\"later\",\"$topic\"],\"session_timeout_ms\":600000}"
+        drmqctl topics create later --partitions 2
+        owns c1 6
+        drmqctl topics alter later --partitions 3
+        owns c1 7
+        drmqctl topics delete "$topic" --yes
+        owns c1 3
+}
+
+@test "bad requests are problems" {
+        local body
+
+        for body in '{}' '{"consumer_id":"c1"}' '{"consumer_id":"","topics":["a"]}' '{"consumer_id":"a\nb","topics":["a"]}' \
+                '{"consumer_id":"c1","topics":[1]}' '{"consumer_id":"c1","topics":["a b"]}' '{"consumer_id":"c1","topics":["a","a"]}' \
+                '{"consumer_id":"c1","topics":["a"],"session_timeout_ms":1}'; do
+                post register "$body"
+                problem 400
+        done
+        post "topics/$topic/partitions/0/commit" '{"offset":0,"generation":1}'
+        problem 400 'needs a consumer_id'
+        commit 0 1
+        problem 416 'past the end'
+        commit 4 0
+        problem 404 'no partition 4'
+        http GET "/consumer-groups/$group/topics/$topic/partitions/0/commit"
+        problem 404 'no committed offset'
+
+        group=leased
+        drmq-recv "$topic" -g "$group" -e
+        register c1
+        problem 409 'with leases'
+}
+
+@test "members, revocations and offsets survive a killed leader and a restart of all nodes" {
+        local first before node
+
+        seq 3 | drmq-send "$topic" --partition 1
+        register c1
+        first=$(field .generation)
+        commit 1 2 c1 "$first"
+        replies 200
+        register c2
+        beat c1
+        before=$body
+
+        node=$(cluster_leader 0)
+        cluster_kill "$node" KILL
+        patience=60 wait_until owns c1 2
+        [ "$body" = "$before" ]
+        owns c2 0
+
+        for node in $(cluster_live); do cluster_kill "$node" TERM; done
+        for node in 1 2 3; do cluster_node_start "$node"; done
+        patience=60 wait_until owns c1 2
+        [ "$body" = "$before" ]
+        beat c1 "$(field .generation)"
+        owns c2 2
+        commit "$(field '.assignment[0].partition')" 0 c1 "$first"
+        problem 409
+        http GET "/consumer-groups/$group/topics/$topic/partitions/1/commit"
+        replies 200 '.offset == 2'
+}
