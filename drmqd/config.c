@@ -60,6 +60,13 @@ const struct config_key config_keys[] = {
         { "log.max_age", CONFIG_DURATION, MEMBER(broker.log_max_age_usec),
           USEC_PER_SEC, 36500 * USEC_PER_DAY, "off", true,
           "retention limit by age", { { "off", 0 } } },
+        { "log.clean_within", CONFIG_DURATION, MEMBER(broker.clean_within_usec),
+          USEC_PER_SEC, 365 * USEC_PER_DAY, "10min", true,
+          "time until purged messages have left the disk", {} },
+        { "log.clean_rate", CONFIG_SIZE, MEMBER(broker.clean_bytes_per_second), MIB, TIB, "64M", true,
+          "bytes per second that the cleaner reads, per shard", { { "off", 0 } } },
+        { "log.lag_bytes", CONFIG_SIZE, MEMBER(broker.log_lag_bytes), MIB, 1024 * TIB, "1G", true,
+          "log that the cleaner keeps for a lagging replica", { { "off", 0 } } },
 
         { "limits.request_bytes", CONFIG_SIZE, MEMBER(broker.request_budget_bytes),
           17 * MIB, TIB, "48M", true,

@@ -74,6 +74,9 @@ void broker_config_init(struct broker_config *c) {
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
                 .heartbeat_usec = HEARTBEAT_USEC_DEFAULT,
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
+                .clean_within_usec = CLEAN_WITHIN_USEC_DEFAULT,
+                .clean_bytes_per_second = CLEAN_RATE_DEFAULT,
+                .log_lag_bytes = CLEAN_LAG_BYTES_DEFAULT,
                 .peer_window_bytes = PEER_WINDOW_BYTES_DEFAULT,
                 .peer_whole_bytes = PEER_WHOLE_BYTES_DEFAULT,
                 .tail_bytes = TAIL_BYTES_DEFAULT,
@@ -434,6 +437,9 @@ static void broker_shard_config(struct broker *b, const struct broker_config *co
                 .sync_usec = config->sync_usec,
                 .reserve_bytes = config->reserve_bytes,
                 .retention = broker_retention(config, SHARD_METADATA + 1),
+                .cleaner = { .within_usec = config->clean_within_usec,
+                             .bytes_per_second = config->clean_bytes_per_second,
+                             .lag_bytes = config->log_lag_bytes },
                 .tracer = b->tracer,
         };
 }
@@ -749,6 +755,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
 
                 s->checkpoint_bytes = config->checkpoint_bytes;
                 shard_set_retention(s, &limits);
+                cleaner_set_config(s->cleaner, &b->shard_config.cleaner);
                 shard_log_set_reserve(s->log, config->reserve_bytes);
                 if (s->number != SHARD_METADATA)
                         shard_log_set_sync(s->log, config->sync_usec);

@@ -49,6 +49,8 @@
 #define DRMQ_MESSAGE_DISK_SPACE "194bb73f29e54b20a856a279d597205a"
 #define DRMQ_MESSAGE_COPY_ON_WRITE "5e0c7b1fa3d94c6e8b27f41d90a6c358"
 #define DRMQ_MESSAGE_LOG_DROPPED "89a33caf82b2439e85d6f6decf204d45"
+#define DRMQ_MESSAGE_ERASED "b6f1c93e07a54d2c8e4a51d97c30f6a8"
+#define DRMQ_MESSAGE_CLEANER_FAILED "4c8d20e7f95b47a1b3e6097ad2c15f84"
 
 /* Other nodes: one is connected; it is not any more; it is refused, or refuses us; it sent entries
  * that are not what they should be; our clock is far from theirs, or near again. */

@@ -50,6 +50,9 @@ struct broker_config {
         /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
         uint64_t log_max_bytes;
         usec_t log_max_age_usec;
+        usec_t clean_within_usec; /* this and the next two: struct cleaner_config */
+        uint64_t clean_bytes_per_second;
+        uint64_t log_lag_bytes;
         /* half-received and unanswered requests of all connections */
         uint64_t request_budget_bytes;
         uint64_t fetch_budget_bytes;  /* answers to fetches that are being read or sent */

@@ -96,6 +96,8 @@ broker_unreadable(const struct broker *b, uint64_t partition_id, const struct lo
 
         if (error != DRMQ_ERROR_NONE)
                 return error;
+        if (read && log_read_bad_pack(read))
+                return DRMQ_ERROR_DAMAGED;
         if (read) {
                 log_read_damage(read, &index, &next_good_offset);
                 begun_usec = log_read_begun_usec(read);

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
+#include "drmqd/core/shard/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/ends.h"
 
@@ -266,19 +267,30 @@ static int list_segments(const struct retention *r,
                          size_t *ret_n,
                          uint64_t *ret_open_bytes) {
         const struct shard *s = r->shard;
+        const struct store *store = shard_log_store(s->log);
         const size_t n = shard_log_n_segments(s->log);
         struct retention_segment *segments;
 
-        segments = new (struct retention_segment, MAX(n, (size_t) 1));
+        segments = new (struct retention_segment, store->n_packs + n + 1);
         if (!segments)
                 return -ENOMEM;
 
         *ret_n = 0;
         *ret_open_bytes = 0;
+        /* Deleted messages in packs do not count, because the cleaner is about to free them. */
+        for (size_t i = 0; i < store->n_packs; i++)
+                segments[(*ret_n)++] = (struct retention_segment){
+                        .last_index = store->packs[i]->info.last_index,
+                        .n_bytes = pack_live_bytes(store->packs[i]),
+                        .live_bytes = pack_live_bytes(store->packs[i]),
+                        .last_time_ms = store->packs[i]->info.last_time_ms,
+                };
         for (size_t i = 0; i < n; i++) {
                 struct shard_log_segment g;
 
                 shard_log_segment(s->log, i, &g);
+                if (g.is_closed && g.last_index <= store->last_index)
+                        continue;
                 if (g.is_closed)
                         segments[(*ret_n)++] = (struct retention_segment){
                                 .last_index = g.last_index,
@@ -359,7 +371,7 @@ static void retention_look(struct retention *r) {
 }
 
 /* What was decided is dropped by every replica for itself (I1), but not by one that does not know
- * where its log ends. */
+ * where its log ends. Once the shard has policies, the cleaner removes segments instead. */
 static int retention_drop(struct retention *r) {
         struct shard *s = r->shard;
         uint64_t drop_index = MIN(s->checkpoint_log_start_index, s->previous_checkpoint_index);
@@ -368,7 +380,8 @@ static int retention_drop(struct retention *r) {
                 drop_index = s->state->log_start_index;
 
         if (s->has_failed || s->is_stopping || !shard_knows_its_end(s) ||
-            s->state->policies.n_exempt > 0 || drop_index < shard_log_first_index(s->log))
+            s->state->policies.n_exempt > 0 || shard_log_store(s->log)->sequence > 0 ||
+            drop_index < shard_log_first_index(s->log))
                 return 0;
 
         return shard_log_drop(s->log, drop_index);

@@ -57,6 +57,7 @@ static void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome 
                       s->number,
                       o->index);
                 retention_check(s->retention);
+                cleaner_check(s->cleaner);
         } else {
                 shard_go_back_to(s, o->base_index, o->log_start_index);
                 s->n_checkpoint_failures++;

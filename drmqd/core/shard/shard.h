@@ -33,6 +33,7 @@
 #include "base/list.h"
 #include "base/trace.h"
 #include "drmqd/core/shard/checkpointer.h"
+#include "drmqd/core/shard/cleaner.h"
 #include "drmqd/core/shard/clock.h"
 #include "drmqd/core/shard/head.h"
 #include "drmqd/core/shard/load.h"
@@ -138,6 +139,7 @@ struct shard_config {
         usec_t sync_usec;          /* see struct shard_log_config */
         uint64_t reserve_bytes;
         struct retention_limits retention;
+        struct cleaner_config cleaner;
         usec_t election_timeout_usec; /* see struct raft_config; 0: the default, and so with the next */
         usec_t heartbeat_usec;
         uint64_t window_bytes;
@@ -280,6 +282,7 @@ struct shard {
 
         uint64_t checkpoint_log_start_index; /* what the newest checkpoint says of it */
         struct retention *retention;
+        struct cleaner *cleaner;
         bool is_stopping;       /* decides nothing by itself any more */
         bool has_handed_over;   /* or tried: shard_hand_over() */
         bool is_checkpoint_due; /* the broker's: while it stops */
