@@ -782,26 +782,30 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
         assert_return(c, -EINVAL);
         assert_return(group, -EINVAL);
 
-        /* Standalone consumers are looked up first, so that one lookup of the group decides both the result
-         * and the error message. The group can appear between two lookups. */
-        k = single_gather(c, group, topic, &alone);
-        if (k < 0)
-                return k;
         r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
-        if (r >= 0)
-                return change_all(c,
-                                  on ? DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE
-                                     : DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME,
-                                  infos,
-                                  n);
-        if (r != -ENOENT || k == 0)
+        if (r == -ENOENT) {
+                k = single_gather(c, group, topic, &alone);
+                if (k < 0)
+                        return k;
+                if (k > 0) {
+                        client_say(
+                                c,
+                                "the group reads topic %s as a standalone consumer, which %s",
+                                alone[0].topic,
+                                on ? "cannot be paused; stop the consumer instead"
+                                   : "has no pause to end; start the consumer to continue reading");
+                        return -EBUSY;
+                }
+                /* This lookup restores the error message, or finds a group that has just appeared. */
+                r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
+        }
+        if (r < 0)
                 return r;
-        client_say(c,
-                   "the group reads topic %s as a standalone consumer, which %s",
-                   alone[0].topic,
-                   on ? "cannot be paused; stop the consumer instead"
-                      : "has no pause to end; start the consumer to continue reading");
-        return -EBUSY;
+        return change_all(c,
+                          on ? DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE
+                             : DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME,
+                          infos,
+                          n);
 }
 
 _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *topic) {
