@@ -26,6 +26,7 @@
  *                   what groups make of messages (check-groups.h)
  *     owners, fenced
  *                   what the members of an ordered group are told (owners.h)
+ *     once          a request with an idempotency key is appended once (keyed.h)
  *     durable       what was on disk, and named durable, is there after a start, as it was
  *     (check-disk.c)
  *     hardstate     nothing that was answered for is forgotten: each start has a higher term and

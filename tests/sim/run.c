@@ -17,6 +17,7 @@
 #include "tests/sim/admin.h"
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
+#include "tests/sim/keyed.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
 #include "tests/sim/owners.h"
@@ -55,6 +56,7 @@ struct run {
         struct sim_admin admin;
         uint64_t n_looks_before;
         struct sim_prober prober;
+        struct sim_keyed keyed;
         struct sim_owners owners; /* all is NULL if there are none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
@@ -458,6 +460,7 @@ static void tear_down(struct run *run) {
         sim_auditor_kill(&run->auditor);
         sim_admin_kill(&run->admin);
         sim_prober_kill(&run->prober);
+        sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
@@ -564,6 +567,7 @@ static bool step(struct run *run, usec_t until) {
                 sim_cluster_check_look(run->check, sim_world_stepped(run->world));
         look_at_loss(run);
         look_at_workers(run);
+        sim_keyed_look(&run->keyed);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_settle(run->servers + i);
         if (run->has_nemesis)
@@ -645,6 +649,10 @@ static bool senders_are_done(struct run *run) {
                 if (!sim_sender_is_done(run->senders + i))
                         return false;
         return true;
+}
+
+static bool keyed_is_done(struct run *run) {
+        return sim_keyed_is_done(&run->keyed);
 }
 
 static bool operator_is_done(struct run *run) {
@@ -893,6 +901,11 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_admin_start(&run->admin);
         if (run->history)
                 sim_prober_start(&run->prober);
+        if (run->check && o->seed % 2 == 0) {
+                run->keyed = (struct sim_keyed){ .all = &run->clients, .servers = run->servers };
+                random_init(&run->keyed.random, o->seed);
+                sim_keyed_start(&run->keyed);
+        }
         if (run->owners.all)
                 sim_owners_start(&run->owners);
         if (run->n_servers > 1)
@@ -919,6 +932,10 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
+        sim_keyed_stop(&run->keyed);
+        if (!run_until(run, keyed_is_done, "a request with an idempotency key succeeds"))
+                return;
+        sim_keyed_kill(&run->keyed);
         for (unsigned i = 0; i < run->n_senders; i++)
                 sim_sender_stop(run->senders + i);
         if (!run_until(run, senders_are_done, "all that was sent has an outcome"))
