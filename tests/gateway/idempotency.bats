@@ -66,8 +66,7 @@ stored() { drmq-recv "$topic" -e | sort -n; }
         problem 404 'no partition 4'
         [ "$(stored)" = 1 ]
 
-        topic=$topic.new
-        send k '{"value":"2"}'
+        http POST "/topics/$topic.new/produce" -H 'Idempotency-Key: k' -d '{"value":"2"}'
         replies 200 '.offset == 0'
 }
 
@@ -93,6 +92,7 @@ stored() { drmq-recv "$topic" -e | sort -n; }
 @test "a node below feature level 6 rejects keys and leases" {
         start_drmqd_as level5 --set cluster.feature_level=5
         DRMQ_BROKERS=unix:$(drmqd_dir level5)/socket
+        export DRMQ_BROKERS
         start_gateway_as old
         send k '{"value":"1"}'
         problem 403 'feature level 6'

@@ -12,6 +12,7 @@ setup_file() {
         cluster_start 3
         drmqctl shards add >/dev/null
         cluster_wait_healthy
+        cluster_keep_leaders 1 2 # a leader change can add a delivery
         start_gateway_as one
         start_gateway_as two
 }

@@ -94,3 +94,24 @@ checkpoint_version() {
         drmq-snapshot restore old.tar.zst --data-dir "$data"
         opens_with_current
 }
+
+@test "the release runs on a directory that was kept at feature level 5, and refuses level 6" {
+        write_with_release
+        stop_drmqd "$node"
+        start_drmqd_as "$node" --set cluster.feature_level=5
+        drmq-send extra one
+        stop_drmqd "$node"
+        old start_drmqd_as "$node"
+        old contents | cmp - expected
+        [ "$(old drmq-recv extra -e)" = one ]
+        stop_drmqd "$node"
+
+        start_drmqd_as "$node"
+        wait_until is_at_level 6
+        stop_drmqd "$node"
+        run -78 old timeout 20 drmqd --data-dir "$data" --port 0
+        [[ $output == *'feature level 6'* ]]
+        opens_with_current
+}
+
+is_at_level() { drmqctl log dump "$data" --shard 0 --json | jq -r '.what[]?' | grep -qx "feature level $1"; }
