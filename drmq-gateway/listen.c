@@ -91,7 +91,7 @@ static int open_tcp(const struct address *a) {
         int fd;
 
         (void) snprintf(port, sizeof(port), "%u", a->port);
-        if (getaddrinfo(a->host, port, &hints, &found) != 0)
+        if (getaddrinfo(a->host, port, &hints, &found) != 0 || !found)
                 return -EADDRNOTAVAIL;
         for (chosen = found; chosen && chosen->ai_family != AF_INET;)
                 chosen = chosen->ai_next;

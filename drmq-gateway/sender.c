@@ -141,6 +141,8 @@ static void send_messages(struct sender *s, struct produce *p, uint32_t n_partit
         const uint32_t turn = s->turns[murmur2(topic, strlen(topic)) % ELEMENTSOF(s->turns)]++;
         drmq_producer *producer = p->outlet->producer;
 
+        assert(n_partitions > 0);
+
         /* Several messages get batches of their own, because a partial failure cannot be retried. */
         if (p->n_messages > 1)
                 (void) drmq_producer_flush(producer);

@@ -27,6 +27,8 @@
 #define SLOWEST_BYTES_PER_SEC (64u << 10)
 /* A request may always buffer this much, so that large requests cannot lock out small ones. */
 #define FREE_BYTES (16u << 10)
+/* Holds a request's headers. libmicrohttpd zeroes it after each request, so its size costs time. */
+#define CONNECTION_BYTES (16u << 10)
 
 struct connection {
         struct list link;
@@ -104,6 +106,7 @@ static int on_sweep(sd_event_source *source, _unused_ uint64_t usec, void *userd
                         expire(s, c);
         for (size_t i = 0; i < s->n_listeners; i++)
                 (void) sd_event_source_set_enabled(s->listeners[i], SD_EVENT_ON);
+        server_kick(s); /* for libmicrohttpd's own timeouts */
         if (now >= s->stop_deadline_usec)
                 return sd_event_exit(s->gateway->event, 0);
         return sd_event_source_set_time(source, now + SWEEP_USEC);
@@ -267,10 +270,21 @@ static void request_free(struct http_request *q) {
         mem_free(q);
 }
 
+/* Only libmicrohttpd sees whether a large response makes progress. 0 turns its timeout off. */
+static void limit_stall(struct http_request *q, usec_t usec) {
+        if (q->response_size > SLOWEST_BYTES_PER_SEC)
+                (void) MHD_set_connection_option(
+                        q->connection,
+                        MHD_CONNECTION_OPTION_TIMEOUT,
+                        (unsigned) ((usec + USEC_PER_SEC - 1) / USEC_PER_SEC));
+}
+
 static void on_completed(_unused_ void *userdata,
                          _unused_ struct MHD_Connection *connection,
                          void **context,
-                         _unused_ enum MHD_RequestTerminationCode code) {
+                         enum MHD_RequestTerminationCode code) {
+        if (*context && code == MHD_REQUEST_TERMINATED_COMPLETED_OK)
+                limit_stall(*context, 0);
         if (*context)
                 request_free(TAKE_PTR(*context));
 }
@@ -321,7 +335,9 @@ static enum MHD_Result take_body(struct http_request *q, const char *data, size_
         }
         memcpy(q->body + q->body_size, data, n);
         q->body_size = size;
-        q->peer->deadline_usec = usec_add(q->peer->deadline_usec, transfer_usec(n));
+        /* Sending quickly earns no time for a later stall. */
+        q->peer->deadline_usec = MIN(usec_add(q->peer->deadline_usec, transfer_usec(n)),
+                                     now_monotonic_usec() + q->gateway->config.client_timeout_usec);
         return MHD_YES;
 }
 
@@ -337,6 +353,7 @@ static enum MHD_Result send_response(struct http_request *q) {
                 q->peer->deadline_usec = USEC_INFINITY;
         else
                 set_deadline(q, q->response_size);
+        limit_stall(q, READ_PATIENCE * q->gateway->config.client_timeout_usec);
         return MHD_queue_response(q->connection, q->status, q->response);
 }
 
@@ -466,7 +483,7 @@ void server_stop(struct server *s) {
                 usec_add(now_monotonic_usec() + USEC_PER_SEC, g->config.timeout_usec);
         /* A callback may watch its request again. */
         for (uint64_t n = g->n_requests; n > 0 && !list_is_empty(&g->watched); n--)
-                (void) wake(list_first(&g->watched, struct http_request, in_watched),
+                (void) wake(list_entry(g->watched.next, struct http_request, in_watched),
                             HTTP_STOPPING);
         server_kick(s);
 }
@@ -485,6 +502,7 @@ int server_new(struct gateway *g, struct server **ret) {
                 MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE,
                 0, NULL, NULL, on_request, s,
                 MHD_OPTION_CONNECTION_LIMIT, (unsigned) g->config.max_connections + 1,
+                MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t) CONNECTION_BYTES,
                 MHD_OPTION_URI_LOG_CALLBACK, on_request_line, s,
                 MHD_OPTION_NOTIFY_COMPLETED, on_completed, s,
                 MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,

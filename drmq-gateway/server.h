@@ -6,6 +6,10 @@
 
 #include "drmq-gateway/http.h"
 
+/* A client may pause reading for this many times --client-timeout. Socket buffers hide short pauses
+ * and slow progress alike. */
+#define READ_PATIENCE 6u
+
 int server_new(struct gateway *g, struct server **ret);
 /* All requests must have their replies. Takes NULL, returns NULL. */
 struct server *server_free(struct server *s);

@@ -15,8 +15,6 @@
 
 #define BLOCK_BYTES (16u << 10)
 #define HEARTBEAT_USEC (15 * USEC_PER_SEC)
-/* A stream's client may pause for this many times --client-timeout. */
-#define PATIENCE 6u
 
 struct stream {
         struct http_request *request;
@@ -106,7 +104,7 @@ static ssize_t on_read(void *userdata, _unused_ uint64_t position, char *dest, s
         n = MIN(n, s->buffer.n - s->n_sent);
         memcpy(dest, s->buffer.data + s->n_sent, n);
         s->n_sent += n;
-        server_extend(q, PATIENCE * q->gateway->config.client_timeout_usec);
+        server_extend(q, READ_PATIENCE * q->gateway->config.client_timeout_usec);
         return (ssize_t) n;
 }
 

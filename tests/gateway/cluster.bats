@@ -73,9 +73,8 @@ produce() { # FIRST LAST
 @test "the gateway starts before its broker, and reports that it is missing" {
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/late/socket
         start_gateway --timeout 100ms
-        for request in 'GET /health' 'GET /topics' 'GET /topics/t/partitions/0/consume' 'POST /topics/t/produce -d {"value":1}'; do
-                # shellcheck disable=SC2086 # words
-                http $request
+        for request in 'GET /health' 'GET /topics' 'GET /topics/t/partitions/0/consume' 'POST /topics/t/produce'; do
+                http "${request% *}" "${request#* }" -d '{"value":1}'
                 replies "$code" '.retriable and (.status == 503 or .status == 504)'
         done
         http GET /metrics

@@ -51,7 +51,7 @@ is_healthy() { http GET /health && replies 200; }
 }
 
 @test "a client that keeps sending a byte at a time is disconnected" {
-        start_gateway --client-timeout 200ms
+        start_gateway --client-timeout 500ms
         for start in 'X-Slow: ' 'Content-Length: 100000\r\n\r\n'; do
                 send_raw "POST %s HTTP/1.1\r\nHost: localhost\r\n$start" "$produce"
                 for _ in {1..500}; do
@@ -62,6 +62,22 @@ is_healthy() { http GET /health && replies 200; }
         done
         send_raw ''
         timeout 10 cat <&"$socket"
+}
+
+@test "a client that stops in the middle of a large body or response is disconnected" {
+        start_gateway --client-timeout 500ms
+        send_raw 'POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9000000\r\n\r\n' "$produce"
+        head -c 8M /dev/zero >&"$socket" || true
+        wait_until is_buffering_nothing
+
+        # In JSON, each of these bytes takes six. The responses are larger than any socket buffer.
+        head -c 8000000 /dev/zero | drmq-send zeroes --compress zstd
+        for route in consume 'stream?offset=0'; do
+                send_raw 'GET /topics/zeroes/partitions/0/%s HTTP/1.0\r\n\r\n' "$route"
+                read -r -t 20 line <&"$socket"
+                [[ $line == *' 200 '* ]]
+        done
+        patience=20 wait_until has_requests 0
 }
 
 @test "connections over the limit get a problem" {
