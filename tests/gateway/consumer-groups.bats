@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Ordered groups over HTTP, on three nodes and through two gateways in turn.
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154 # setup() and gateway.bash set and use the variables
 
 load gateway
 
@@ -144,4 +145,21 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
         problem 409
         http GET "/consumer-groups/$group/topics/$topic/partitions/1/commit"
         replies 200 '.offset == 2'
+}
+
+@test "drmq-recv --ordered keeps each key in order while the leader is killed" {
+        local log=$BATS_TEST_TMPDIR/log pids=() pid
+
+        cluster_wait_healthy
+        seq 200 | awk '{ print "{\"key\":\"k" $1 % 8 "\",\"value\":\"" $1 "\"}" }' | drmq-send "$topic" --json
+        for pid in 1 2; do
+                timeout 100 drmq-recv "$topic" -g "$group" --ordered -e --lease 1min --commit-interval 1ms \
+                        --exec "echo \$DRMQ_KEY \$(cat) >>'$log'" 3>&- &
+                pids+=($!)
+        done
+        patience=30 wait_until has_lines "$log" 10
+        cluster_kill "$(cluster_leader 0)" KILL
+        for pid in "${pids[@]}"; do wait "$pid"; done
+        [ "$(wc -l <"$log")" = 200 ]
+        awk '$2 <= last[$1] { exit 1 } { last[$1] = $2 }' "$log"
 }

@@ -3,6 +3,7 @@
 #
 # drmq-recv --ordered, and ordered groups in drmqctl.
 # shellcheck disable=SC2016 # the commands of --exec expand their own variables
+# shellcheck disable=SC2030,SC2031 # setup() sets the variables for each test
 
 load gateway
 
