@@ -6,7 +6,6 @@
  */
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "api/api.h"
@@ -776,7 +775,6 @@ single_gather(drmq_client *c, const char *group, const char *topic, struct drmq_
 
 _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *topic, bool on) {
         _cleanup_(mem_freep) struct drmq_group_info *alone = NULL;
-        char alone_topic[TOPIC_NAME_MAX + 1] = "";
         struct drmq_group_info *infos;
         size_t n;
         int r, k;
@@ -784,8 +782,6 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
         assert_return(c, -EINVAL);
         assert_return(group, -EINVAL);
 
-        if (k > 0) /* the next lookup frees the name */
-                (void) snprintf(alone_topic, sizeof(alone_topic), "%s", alone[0].topic);
         r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
         if (r == -ENOENT) {
                 k = single_gather(c, group, topic, &alone);
@@ -795,7 +791,7 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
                         client_say(
                                 c,
                                 "the group reads topic %s as a standalone consumer, which %s",
-                                alone_topic,
+                                alone[0].topic,
                                 on ? "cannot be paused; stop the consumer instead"
                                    : "has no pause to end; start the consumer to continue reading");
                         return -EBUSY;
