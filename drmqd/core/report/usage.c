@@ -6,6 +6,7 @@
 /* Returns what the group is doing with its oldest unfinished message. */
 static const char *oldest_state(const struct group *g) {
         const struct waiting *w = group_waiting(g, g->first_offset);
+        struct offsets *pending = delays_pending(&g->groups->delays, g->partition->id);
 
         if (group_lease(g, g->first_offset))
                 return "leased";
@@ -13,6 +14,8 @@ static const char *oldest_state(const struct group *g) {
                 return w->state == WAITING_DYING ? "dying"
                        : w->n_failures > 0       ? "backing-off"
                                                  : "delayed";
+        if (pending && offsets_has(pending, g->first_offset))
+                return "delayed";
         if (g->pause != GROUP_RUNS)
                 return "paused";
         return w ? "waiting" : "new";
