@@ -24,6 +24,8 @@
  *                   what brokers are to each other (check-cluster.h)
  *     leases, stale, kept, again, due, ends, half, forgotten
  *                   what groups make of messages (check-groups.h)
+ *     deleted, revived
+ *                   what topic settings and purges delete (keeper.h)
  *     owners, fenced
  *                   what the members of an ordered group are told (owners.h)
  *     once          a request with an idempotency key is appended once (keyed.h)

@@ -18,6 +18,7 @@
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/keyed.h"
+#include "tests/sim/keeper.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
 #include "tests/sim/owners.h"
@@ -57,7 +58,8 @@ struct run {
         uint64_t n_looks_before;
         struct sim_prober prober;
         struct sim_keyed keyed;
-        struct sim_owners owners; /* all is NULL if there are none */
+        struct sim_keeper *keeper; /* NULL if there is none */
+        struct sim_owners owners;  /* all is NULL if there are none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
@@ -462,6 +464,7 @@ static void tear_down(struct run *run) {
         sim_prober_kill(&run->prober);
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
+        sim_keeper_free(run->keeper);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
@@ -757,6 +760,10 @@ static bool owners_hold_all(struct run *run) {
         return metadata && sim_owners_hold_all(&run->owners, n);
 }
 
+static bool keeper_is_done(struct run *run) {
+        return sim_keeper_is_done(run->keeper);
+}
+
 static bool auditor_is_done(struct run *run) {
         return run->auditor.is_done;
 }
@@ -908,6 +915,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         }
         if (run->owners.all)
                 sim_owners_start(&run->owners);
+        if (run->check && o->seed % 2 == 0)
+                run->keeper = sim_keeper_start(&run->clients, o->seed);
         if (run->n_servers > 1)
                 sim_operator_start(&run->operator);
 
@@ -923,6 +932,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_shift_wall(run->servers + i, -run->servers[i].wall_shift_ms);
         sim_trace(run->verdict->trace, "no more faults");
+        if (run->keeper)
+                sim_keeper_calm(run->keeper);
         if (run->owners.all) {
                 sim_owners_calm(&run->owners);
                 if (!run_until(run, owners_hold_all, "the ordered group shares its partitions"))
@@ -940,6 +951,10 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_sender_stop(run->senders + i);
         if (!run_until(run, senders_are_done, "all that was sent has an outcome"))
                 return;
+        if (run->keeper &&
+            !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
+                return;
+        run->keeper = sim_keeper_free(run->keeper);
         /* What a member has not settled is its own as long as it lives. */
         for (unsigned i = 0; i < run->n_workers; i++) {
                 sim_worker_kill(run->workers + i);
