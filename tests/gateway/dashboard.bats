@@ -14,7 +14,7 @@ setup_file() {
 
 teardown_file() {
         stop_gateway
-        stop_drmqd
+        [ ! -e "$(drmqd_dir d)/pid" ] || stop_drmqd
         cluster_teardown
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useEffect, useRef } from "react";
+import { useEffect, useLayoutEffect, useRef } from "react";
 import { ConnectionBanner } from "./components/ConnectionBanner";
 import { Empty } from "./components/Empty";
 import { PAGES, Sidebar } from "./components/Sidebar";
@@ -28,7 +28,7 @@ function pageFor(page: string, name: string | undefined, tab: string | undefined
 
 /** "g" and a letter opens a page, and "/" goes to the search field. */
 function useShortcuts() {
-  useEffect(() => {
+  useLayoutEffect(() => {
     let previous = "";
     function onKey(event: KeyboardEvent) {
       const isTyping = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");

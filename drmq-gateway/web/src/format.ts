@@ -49,8 +49,11 @@ export const dateTime = known((ms) => {
   return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())} ${clock(ms)}`;
 });
 
+/** A duration in its largest unit only. */
+export const roughly = known((ms) => duration(ms).split(" ").slice(0, 2).join(" "));
+
 export function ago(ms: number, now: number): string {
-  return now - ms < 2000 ? "just now" : `${duration(now - ms).split(" ").slice(0, 2).join(" ")} ago`;
+  return now - ms < 2000 ? "just now" : `${roughly(now - ms)} ago`;
 }
 
 export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Badge } from "../components/Badge";
 import { Table } from "../components/Table";
-import { bytes, count, duration, percent, UNKNOWN } from "../format";
+import { bytes, count, percent, roughly, UNKNOWN } from "../format";
 import type { Cluster, Sample } from "../telemetry";
 import { DiskBar } from "./DiskBar";
 import { nodeState } from "./NodeBox";
@@ -17,11 +17,11 @@ export function NodeTable({ cluster, sample }: { cluster: Cluster; sample: Sampl
         { title: "State", cell: (node) => <Badge tone={nodeState(node).tone}>{nodeState(node).text}</Badge>, width: "116px" },
         { title: "Address", cell: (node) => <code title={node.address}>{node.address}</code>, width: "15%" },
         { title: "Version", cell: (node) => node.details?.version ?? UNKNOWN },
-        { title: "Uptime", cell: (node) => duration(node.details && node.details.uptime_seconds * 1000), isNumber: true },
+        { title: "Uptime", cell: (node) => roughly(node.details && node.details.uptime_seconds * 1000), isNumber: true },
         { title: "Clients", cell: (node) => count(node.details?.connections), isNumber: true },
-        { title: "CPU", cell: (node) => percent(sample?.nodes.find((rates) => rates.id === node.id)?.cpu), isNumber: true },
-        { title: "Memory", cell: (node) => bytes(node.details?.resident_bytes), isNumber: true },
-        { title: "Log size", cell: (node) => bytes(node.details?.log_bytes), isNumber: true },
+        { title: "CPU", cell: (node) => percent(sample?.nodes.find((rates) => rates.id === node.id)?.cpu), isNumber: true, width: "64px" },
+        { title: "Memory", cell: (node) => bytes(node.details?.resident_bytes), isNumber: true, width: "92px" },
+        { title: "Log size", cell: (node) => bytes(node.details?.log_bytes), isNumber: true, width: "92px" },
         { title: "Disk", cell: (node) => <DiskBar details={node.details} />, width: "19%" },
       ]}
     />

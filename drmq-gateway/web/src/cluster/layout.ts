@@ -17,7 +17,7 @@ export const boxHeight = (shards: number) => CHIP.top + Math.ceil(shards / CHIP.
 
 /** Places the centers of `n` boxes on an ellipse, and returns the size of the drawing. */
 export function arrange(n: number, height: number) {
-  const radiusX = n < 2 ? 0 : n === 2 ? 250 : Math.max(330, n * 68);
+  const radiusX = n < 2 ? 0 : n === 2 ? 250 : Math.max(296, n * 68);
   const radiusY = n < 3 ? 0 : Math.max(height * 1.5, n * height * 0.28);
   const start = n === 2 ? Math.PI : -Math.PI / 2;
   const raw = Array.from({ length: n }, (_, i) => {
@@ -25,7 +25,7 @@ export function arrange(n: number, height: number) {
     return { x: radiusX * Math.cos(angle), y: radiusY * Math.sin(angle) };
   });
   const top = Math.min(...raw.map((p) => p.y)) - height / 2 - 40;
-  const width = Math.max(900, 2 * radiusX + BOX_WIDTH + 40);
+  const width = Math.max(790, 2 * Math.max(...raw.map((p) => p.x)) + BOX_WIDTH + 40);
   const centers = raw.map((p) => ({ x: p.x + width / 2, y: p.y - top }));
   return { centers, width, height: Math.max(...centers.map((p) => p.y)) + height / 2 + 24 };
 }

@@ -27,9 +27,9 @@ export function GroupTable({ rows, empty, isTall }: { rows: GroupRow[]; empty: R
       empty={empty}
       isTall={isTall}
       columns={[
-        { title: "Group", sort: (row) => row.group, cell: (row) => <a href={link("groups", row.group)}>{row.group}</a>, width: "17%" },
-        { title: "Topic", sort: (row) => row.topic, cell: (row) => <a href={link("topics", row.topic)}>{row.topic}</a>, width: "17%" },
-        { title: "Kind", sort: (row) => row.kind, cell: (row) => KINDS[row.kind] },
+        { title: "Group", sort: (row) => row.group, cell: (row) => <a href={link("groups", row.group)}>{row.group}</a>, width: "15%" },
+        { title: "Topic", sort: (row) => row.topic, cell: (row) => <a href={link("topics", row.topic)}>{row.topic}</a>, width: "15%" },
+        { title: "Kind", sort: (row) => row.kind, cell: (row) => KINDS[row.kind], width: "116px" },
         { title: "State", sort: (row) => stateOf(row).text, cell: (row) => <Badge tone={stateOf(row).tone}>{stateOf(row).text}</Badge>, width: "122px" },
         { title: "Members", sort: (row) => row.members, cell: (row) => count(row.kind === "offsets" ? null : row.members), isNumber: true },
         { title: "Leased", sort: (row) => row.leased ?? -1, cell: (row) => count(row.leased), isNumber: true },
