@@ -106,7 +106,7 @@ Try it yourself:
     drmq-recv numbers -e | sha256sum
     drmqctl topics list
 
-The HTTP gateway is at $url/
+The dashboard and the HTTP API are at $url/
     curl $url/topics/greetings/produce -d '{"value":"Hello, World!"}'
     curl $url/topics/greetings/partitions/0/consume
 
