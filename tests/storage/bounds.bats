@@ -71,6 +71,7 @@ has_no_spares() { # PID
         cluster_wipe "$follower"
         cluster_node_start "$follower"
         cluster_wait_healthy "$(volume 120 1200)"
+        grep -q 'files installed' "$cluster/$follower/log"
         for node in 1 2 3; do cluster_kill "$node" TERM; done
         [ "$(drmq-recv --dir "$(cluster_data "$follower")" t -e | cksum)" = "$(lines "$n_files" | cksum)" ]
 }
@@ -79,6 +80,7 @@ has_no_spares() { # PID
         local pid sender
         start_drmqd_as "$name" --set log.segment_size=1M --set log.checkpoint_size=1M
         pid=$(cat "$dir/pid")
+        drmqctl topics create t
         mkfifo "$dir/in"
         drmq-send t <"$dir/in" 3>&- &
         sender=$!
@@ -96,6 +98,33 @@ has_no_spares() { # PID
 
         [ "$(drmq-recv t -e | cksum)" = "$( (echo first && lines 6) | cksum)" ]
         drmqctl status
+}
+
+@test "clients that hold every descriptor after the limit was lowered do not stop the log" {
+        local pid sender address fd i
+        start_drmqd_as "$name" --set log.segment_size=1M --set log.checkpoint_size=1M
+        pid=$(cat "$dir/pid")
+        address=$(cat "$dir/address")
+        drmqctl topics create t
+        mkfifo "$dir/in"
+        drmq-send t <"$dir/in" 3>&- &
+        sender=$!
+        exec 5>"$dir/in"
+        echo first >&5
+        [ "$(drmq-recv t -n 1)" = first ]
+
+        for ((i = 0; i < 100; i++)); do
+                # shellcheck disable=SC2034 # the connections stay open until the test ends
+                exec {fd}<>"/dev/tcp/${address/://}"
+        done
+        wait_until test -e "/proc/$pid/fd/100"
+        prlimit --pid "$pid" --nofile=64:
+        lines 30 >&5
+        exec 5>&-
+        wait "$sender"
+
+        prlimit --pid "$pid" --nofile=256:
+        [ "$(drmq-recv t -e | cksum)" = "$( (echo first && lines 30) | cksum)" ]
 }
 
 @test "limits.delayed rejects only delayed messages, also after a restart" {
