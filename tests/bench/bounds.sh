@@ -38,7 +38,7 @@ delayed() {
                 wait "$i" || die "a consumer failed"
         done
         peak "the same until all are due, $active groups consuming"
-        kill_node
+        kill_node KILL
         rm -rf "$work/delayed"
 }
 
@@ -66,7 +66,7 @@ quiet() {
         read_quiet "read per quiet message, standalone" "$n"
         read_quiet "read per quiet message, group" "$n" -g all
         read_quiet "read per quiet message, group, one at a time" "$n" -g one --take 1
-        kill_node
+        kill_node KILL
 }
 
 for part in ${PARTS:-quiet delayed}; do

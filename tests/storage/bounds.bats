@@ -71,7 +71,7 @@ has_no_spares() { # PID
         cluster_wipe "$follower"
         cluster_node_start "$follower"
         cluster_wait_healthy "$(volume 120 1200)"
-        grep -q 'files installed' "$cluster/$follower/log"
+        grep -q 'files installed' "$(cluster_node_dir "$follower")/log"
         for node in 1 2 3; do cluster_kill "$node" TERM; done
         [ "$(drmq-recv --dir "$(cluster_data "$follower")" t -e | cksum)" = "$(lines "$n_files" | cksum)" ]
 }
