@@ -3,8 +3,10 @@
 #include "drmq-gateway/backend.h"
 
 #include "base/alloc.h"
+#include "base/logging.h"
 #include "cli/connect.h"
 
+#include "drmq-gateway/discovery.h"
 #include "drmq-gateway/sender.h"
 #include "drmq-gateway/server.h"
 
@@ -42,7 +44,7 @@ int backend_connect(struct backend *b, drmq_client **ret) {
         const struct gateway *g = b->gateway;
         int r;
 
-        r = drmq_client_new(g->config.brokers, &c);
+        r = drmq_client_new(b->brokers, &c);
         if (r >= 0)
                 r = drmq_client_set_timeout(c, g->config.timeout_usec);
         if (r >= 0)
@@ -68,6 +70,24 @@ static int replace_current(struct backend *b) {
         return 0;
 }
 
+/* A client that has not connected yet knows only its own list, so all are replaced. Work in progress
+ * keeps its old client. */
+static void on_brokers(const char *brokers, void *userdata) {
+        struct backend *b = userdata;
+        drmq_client *c = NULL;
+
+        log_info("Using the brokers at %s", brokers);
+        b->brokers = brokers;
+        (void) pool_set_brokers(b->pool, brokers);
+        (void) pool_set_brokers(b->probes, brokers);
+        (void) replace_current(b);
+        if (backend_connect(b, &c) < 0)
+                return;
+        sender_set_client(b->sender, c);
+        drmq_client_free(b->client);
+        b->client = c;
+}
+
 int backend_new(struct gateway *g, struct backend **ret) {
         struct backend *b = new0(struct backend, 1);
         int r;
@@ -75,6 +95,7 @@ int backend_new(struct gateway *g, struct backend **ret) {
         if (!b)
                 return -ENOMEM;
         b->gateway = g;
+        b->brokers = g->config.brokers;
         r = backend_connect(b, &b->client);
         if (r >= 0)
                 r = replace_current(b);
@@ -84,6 +105,8 @@ int backend_new(struct gateway *g, struct backend **ret) {
                 r = pool_new(g->event, g->config.brokers, POOL_THREADS, &b->pool);
         if (r >= 0)
                 r = pool_new(g->event, g->config.brokers, PROBE_THREADS, &b->probes);
+        if (r >= 0)
+                r = discovery_new(g, b->probes, on_brokers, b, &b->discovery);
         if (r < 0) {
                 backend_free(b);
                 return r;
@@ -98,6 +121,7 @@ struct backend *backend_free(struct backend *b) {
 
         pool_free(b->pool);
         pool_free(b->probes);
+        discovery_free(b->discovery);
         sender_free(b->sender);
         shared_client_unref(b->current);
         drmq_client_free(b->client);

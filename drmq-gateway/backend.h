@@ -8,6 +8,8 @@
 
 struct backend {
         struct gateway *gateway;
+        const char *brokers; /* for new clients */
+        struct discovery *discovery;
         drmq_client
                 *client; /* attached to the event loop; for the sender, and never for long polls */
         struct shared_client *current; /* for http_client() */

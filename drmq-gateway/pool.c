@@ -15,12 +15,14 @@ struct worker {
         drmq_client *client;
         pthread_t thread;
         bool is_started;
+        bool needs_client;
 };
 
 struct pool {
-        pthread_mutex_t lock; /* protects queued, finished and is_stopping */
+        pthread_mutex_t lock; /* protects the next fields and the workers */
         pthread_cond_t has_work;
         struct list queued, finished;
+        char *brokers;
         bool is_stopping;
 
         int wake_fd;
@@ -41,6 +43,17 @@ static void run_job(struct job *j, drmq_client *c) {
         j->run(j, c);
 }
 
+/* Called with the lock held; creating a client does not block. If it fails, the old one stays. */
+static void replace_client(struct worker *w) {
+        drmq_client *c;
+
+        if (drmq_client_new(w->pool->brokers, &c) < 0)
+                return;
+        drmq_client_free(w->client);
+        w->client = c;
+        w->needs_client = false;
+}
+
 static void *worker_main(void *userdata) {
         struct worker *w = userdata;
         struct pool *p = w->pool;
@@ -53,9 +66,16 @@ static void *worker_main(void *userdata) {
                         pthread_cond_wait(&p->has_work, &p->lock);
                         continue;
                 }
+                if (w->needs_client)
+                        replace_client(w);
                 pthread_mutex_unlock(&p->lock);
                 run_job(j, w->client);
                 pthread_mutex_lock(&p->lock);
+                /* A client keeps asking the node that it first reached, even if that node hangs. The
+                 * other threads may be connected to it too. */
+                if (j->has_run && now_monotonic_usec() >= j->deadline_usec)
+                        for (unsigned i = 0; i < p->n_workers; i++)
+                                p->workers[i].needs_client = true;
                 list_append(&p->finished, &j->link);
                 (void) eventfd_write(p->wake_fd, 1);
         }
@@ -101,8 +121,12 @@ int pool_new(sd_event *event, const char *brokers, unsigned n_threads, struct po
         r = p->wake_fd < 0 ? -errno
                            : sd_event_add_io(event, &p->wake, p->wake_fd, EPOLLIN, on_wake, p);
 
+        if (r >= 0)
+                r = pool_set_brokers(p, brokers);
+
         for (struct worker *w = p->workers; r >= 0 && w < p->workers + n_threads; w++) {
                 w->pool = p;
+                w->needs_client = false;
                 r = drmq_client_new(brokers, &w->client);
                 if (r >= 0)
                         r = -pthread_create(&w->thread, NULL, worker_main, w);
@@ -134,7 +158,22 @@ struct pool *pool_free(struct pool *p) {
         complete_jobs(p, &p->queued);
         sd_event_source_disable_unref(p->wake);
         fd_close(p->wake_fd);
+        mem_free(p->brokers);
         return mem_free(p);
+}
+
+int pool_set_brokers(struct pool *p, const char *brokers) {
+        char *copy = mem_strdup(brokers);
+
+        if (!copy)
+                return -ENOMEM;
+        pthread_mutex_lock(&p->lock);
+        mem_free(p->brokers);
+        p->brokers = copy;
+        for (unsigned i = 0; i < p->n_workers; i++)
+                p->workers[i].needs_client = true;
+        pthread_mutex_unlock(&p->lock);
+        return 0;
 }
 
 int pool_submit(struct pool *p, struct job *j, usec_t timeout_usec) {

@@ -27,5 +27,8 @@ int pool_new(sd_event *event, const char *brokers, unsigned n_threads, struct po
 /* Interrupts the running jobs and completes all jobs. Takes NULL, returns NULL. */
 struct pool *pool_free(struct pool *p);
 
+/* Each thread replaces its client before its next job. Returns 0 or -ENOMEM. */
+int pool_set_brokers(struct pool *p, const char *brokers);
+
 /* Returns 0, or -EBUSY if the queue is full. */
 int pool_submit(struct pool *p, struct job *j, usec_t timeout_usec);

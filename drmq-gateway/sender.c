@@ -16,6 +16,7 @@
 /* A producer and the number of its users: requests, and the sender while it is the shared one. */
 struct outlet {
         struct sender *sender;
+        drmq_client *client; /* lives as long as the producer */
         drmq_producer *producer;
         unsigned n_refs, n_lookups;
         uint32_t n_partitions; /* from the last on_partition() */
@@ -105,6 +106,7 @@ static struct outlet *outlet_new(struct sender *s) {
         if (!o || drmq_producer_new(s->client, &o->producer) < 0)
                 return mem_free(o);
         o->sender = s;
+        o->client = s->client;
         o->n_refs = 1;
         (void) drmq_producer_set_linger(o->producer, 0);
         /* --max-memory limits the requests, so one stalled shard cannot fill the buffer for all. */
@@ -162,7 +164,7 @@ static void send_messages(struct sender *s, struct produce *p, uint32_t n_partit
                 r = drmq_producer_send(producer, &m);
                 if (r < 0) {
                         p->n_pending--;
-                        produce_set_error(p, r, drmq_client_error(s->client));
+                        produce_set_error(p, r, drmq_client_error(p->outlet->client));
                 }
         }
         if (p->n_messages > 1)
@@ -184,11 +186,11 @@ static bool try_send(struct sender *s, struct produce *p) {
         move_to(&s->sent, p);
         p->n_pending = 1; /* deliveries may arrive before the last message is sent */
         if (r < 0)
-                produce_set_error(p,
-                                  r,
-                                  r == -EAGAIN
-                                          ? "The brokers did not respond in time. Nothing was sent."
-                                          : drmq_client_error(s->client));
+                produce_set_error(
+                        p,
+                        r,
+                        r == -EAGAIN ? "The brokers did not respond in time. Nothing was sent."
+                                     : drmq_client_error(p->outlet ? p->outlet->client : NULL));
         else
                 check_partitions(p, p->outlet->n_partitions);
         if (p->error == 0)
@@ -213,6 +215,11 @@ static void start(struct sender *s, struct produce *p) {
         p->outlet->n_lookups++;
         move_to(&s->waiting, p);
         schedule_poll(s);
+}
+
+void sender_set_client(struct sender *s, drmq_client *client) {
+        s->client = client;
+        s->shared = outlet_unref(s->shared);
 }
 
 void sender_submit(struct sender *s, struct produce *p) {

@@ -59,6 +59,17 @@ produce() { # FIRST LAST
         patience=30 wait_until eval 'http GET /health; problem 503 "no leader" 2>/dev/null'
 }
 
+@test "the gateway goes on when the only node that it was given hangs" {
+        cluster_start 3
+        DRMQ_BROKERS=$(cluster_address 1) start_gateway --timeout 2s
+        wait_until grep "$(cluster_address 3)" "$BATS_FILE_TMPDIR/gateway/log"
+        cluster_pause 1
+        patience=30 wait_until produce 1 1
+        patience=30 wait_until gets /topics/orders/partitions/0/consume '.messages[0].value == "1"'
+        patience=30 wait_until gets /cluster/status '.reported_by != 1'
+        patience=30 wait_until gets /health '.status == "ok"'
+}
+
 @test "the plan shows a move that cannot finish yet" {
         cluster_start 3
         start_gateway
