@@ -128,7 +128,7 @@
  * Checkpoint, file "checkpoint-INDEX" (20 digits)
  *     0    4  checksum of bytes 4..63
  *     4    4  magic "DRCP"
- *     8    4  format version, 1
+ *     8    4  format version, 1; 2 if the shard may have a store
  *    12    4  checksum of the body
  *    16    8  shard
  *    24    8  index: the state after this entry

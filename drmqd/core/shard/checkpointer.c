@@ -92,6 +92,7 @@ static int checkpoint_run(struct io_job *job) {
                         .append_time_ms = s->time_ms,
                         .body = w.data,
                         .body_bytes = w.size,
+                        .may_have_store = s->policies.is_enabled,
                 };
 
                 j->outcome.hash = checkpoint_hash(&c);

@@ -64,6 +64,9 @@ struct cleaner {
         uint64_t request_index;                      /* cleaner_request(); 0: none */
         uint64_t bad_index;                          /* the last adoption failed at this entry */
         usec_t adopt_usec, rewrite_usec, flush_usec; /* not before, after a failure */
+        struct shard_read barrier; /* a request first waits for earlier deletions */
+        bool awaits_barrier;
+        int barrier_error;
         struct waiter waiter;
         bool is_proposing;
 

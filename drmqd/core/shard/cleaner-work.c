@@ -540,13 +540,12 @@ static void on_proposed(struct waiter *w, int error) {
                 cleaner_wake(c, 0);
 }
 
-/* A checkpoint needs an entry that the previous one does not have. This one changes nothing. */
-static void propose_entry(struct cleaner *c) {
+void cleaner_log_entry(struct cleaner *c) {
         _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
 
         policy_write_enable(&w);
-        if (!p || proposal_take_body(p, &w) < 0)
+        if (c->is_proposing || !p || proposal_take_body(p, &w) < 0)
                 return;
 
         c->is_proposing = true;
@@ -583,7 +582,7 @@ static void continue_flush(struct cleaner *c) {
         } else if (s->state->index >= end && has_news)
                 (void) shard_checkpoint(s);
         else if (s->state->index >= end && shard_is_writable(s))
-                propose_entry(c);
+                cleaner_log_entry(c); /* the second checkpoint needs an entry of its own */
 }
 
 /* ---- Choosing ---- */

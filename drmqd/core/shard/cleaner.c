@@ -18,6 +18,13 @@ void cleaner_wake(struct cleaner *c, usec_t usec) {
                 c->wake_usec = usec;
 }
 
+const char *cleaner_error_text(int error) {
+        if (error == -EAGAIN)
+                return "the shard has no leader, or this replica lags, so recent deletions may be missing";
+
+        return error == -EBADMSG ? "a file is corrupt" : strerrordesc_np(-error);
+}
+
 void cleaner_note_failure(struct cleaner *c, int error) {
         struct shard *s = c->shard;
 
@@ -31,7 +38,7 @@ void cleaner_note_failure(struct cleaner *c, int error) {
                       FIELDS(FIELD_SHARD(s->number), FIELD_ERROR(error)),
                       "Cannot free the space of deleted messages in shard %" PRIu64 " now: %s",
                       s->number,
-                      error == -EBADMSG ? "a file is corrupt" : strerrordesc_np(-error));
+                      cleaner_error_text(error));
         c->status.error = error;
 }
 
@@ -297,6 +304,7 @@ void cleaner_on_applied(struct cleaner *c) {
                 c->enabled_index = state->index;
         if (c->deleted_usec == 0)
                 c->deleted_usec = MAX(io_now(c->shard->io), (usec_t) 1);
+        c->barrier_error = 0;
         c->has_erasures |= is_first || ps->n_erasures != c->seen_erasures;
         c->seen_deletions = ps->n_deletions;
         c->seen_erasures = ps->n_erasures;
@@ -304,10 +312,13 @@ void cleaner_on_applied(struct cleaner *c) {
         cleaner_wake(c, c->survey_usec);
 }
 
-void cleaner_request(struct cleaner *c) {
+static void on_barrier(struct shard_read *read, int error) {
+        struct cleaner *c = CONTAINER_OF(read, struct cleaner, barrier);
         struct shard *s = c->shard;
 
-        if (!s->state->policies.is_enabled)
+        c->awaits_barrier = false;
+        c->barrier_error = error < 0 ? -EAGAIN : 0;
+        if (error == -ECANCELED || !s->state->policies.is_enabled)
                 return;
 
         c->status.is_cleaning = true;
@@ -318,6 +329,13 @@ void cleaner_request(struct cleaner *c) {
         c->has_erasures = c->must_survey = true;
         c->survey_usec = c->adopt_usec = c->rewrite_usec = 0;
         cleaner_wake(c, 0);
+}
+
+void cleaner_request(struct cleaner *c) {
+        if (c->awaits_barrier)
+                shard_read_cancel(&c->barrier);
+        c->awaits_barrier = true;
+        shard_read_barrier(c->shard, &c->barrier, on_barrier);
 }
 
 void cleaner_flush(struct cleaner *c) {
@@ -344,6 +362,9 @@ bool cleaner_yield(struct cleaner *c) {
 
 void cleaner_status(const struct cleaner *c, struct cleaner_status *ret) {
         *ret = c->status;
+        ret->is_cleaning |= c->awaits_barrier;
+        if (ret->error == 0)
+                ret->error = c->barrier_error;
         ret->is_overdue = c->erase_usec > 0 &&
                           io_now(c->shard->io) > usec_add(c->erase_usec, c->config.within_usec);
 }

@@ -19,7 +19,7 @@
  *  I3  The manifest is switched only after the log is synced up to the decisions that the task relied on.
  *  I4  A segment leaves the Raft log only if the older checkpoint covers it. A follower cannot log the
  *      entry that a second checkpoint would need, so in a flush it may rely on one, and on its peers.
- *  I5  The first manifest follows a checkpoint of version 7, which makes older releases reject the shard.
+ *  I5  The first manifest follows a checkpoint in a format that makes older releases reject the shard.
  *  I6  No timer is set while nothing is left to do.
  */
 
@@ -82,6 +82,8 @@ void cleaner_check(struct cleaner *c);
 void cleaner_on_applied(struct cleaner *c);
 /* Frees now what is worth freeing, without the usual delays: drmqctl clean. */
 void cleaner_request(struct cleaner *c);
+/* On the leader: logs an entry that enables policies in the shard, and changes nothing else. */
+void cleaner_log_entry(struct cleaner *c);
 /* Moves all applied entries to the store soon, whether or not they are deleted. */
 void cleaner_flush(struct cleaner *c);
 /* Queues a task, which must not be queued already. Tasks alternate with the cleaner's own. A task that
@@ -90,3 +92,5 @@ void cleaner_submit(struct cleaner *c, struct cleaner_task *t);
 /* Ends the current task before an installation. Returns false if the manifest is being switched. */
 bool cleaner_yield(struct cleaner *c);
 void cleaner_status(const struct cleaner *c, struct cleaner_status *ret);
+/* Describes cleaner_status.error. */
+const char *cleaner_error_text(int error);
