@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/format.h"
+#include "drmqd/config-listeners.h"
 #include "log/shard-log.h"
 #include "state/cluster.h"
 
@@ -30,6 +31,8 @@ const struct config_key config_keys[] = {
           "addresses to listen on", {} },
         { "node.advertise", CONFIG_ADDRESS, MEMBER(advertise), 0, 0, "the first address", false,
           "address that clients and other nodes connect to", {} },
+        { "node.advertise_on", CONFIG_LISTENERS, MEMBER(advertise_on), 0, BROKER_LISTENERS_MAX, "none", false,
+          "addresses for clients that connect to particular ports", {} },
         { "node.log_level", CONFIG_CHOICE, MEMBER(log_level), 0, 0, "info", true,
           "lowest severity that is logged",
           { { "err", LOG_ERR }, { "warning", LOG_WARNING }, { "notice", LOG_NOTICE },
@@ -39,6 +42,8 @@ const struct config_key config_keys[] = {
           "create a missing topic when a producer sends to it", {} },
         { "topics.partitions", CONFIG_COUNT, MEMBER(broker.default_partitions), 1, 10000, "1", true,
           "default number of partitions of a new topic", {} },
+        { "topics.verify_compressed", CONFIG_BOOL, MEMBER(broker.verify_compressed), 0, 1, "no", true,
+          "decompress produced batches to check their messages", {} },
 
         { "log.segment_size", CONFIG_SIZE, MEMBER(broker.segment_bytes),
           SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX, "64M", false,
@@ -157,6 +162,7 @@ void config_done(struct config *c) {
         c->node_name = mem_free(c->node_name);
         c->data_dir = mem_free(c->data_dir);
         c->advertise = mem_free(c->advertise);
+        c->advertise_on = mem_free(c->advertise_on);
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
         c->secret_file = mem_free(c->secret_file);
@@ -243,6 +249,8 @@ char *config_key_describe(const struct config_key *k) {
                 return mem_strdup("a file");
         case CONFIG_ADDRESS:
                 return mem_strdup("HOST:PORT or unix:PATH");
+        case CONFIG_LISTENERS:
+                return mem_asprintf("NAME:PORT=HOST:PORT, up to %" PRIu64 " of them", k->max);
         case CONFIG_PEERS:
                 return mem_asprintf("NUMBER:HOST:PORT, up to %" PRIu64 " of them", k->max);
         case CONFIG_ASKED:
@@ -314,6 +322,12 @@ static int set_address(char **s, const char *value) {
 
         address_done(&address);
         return set_string(s, value);
+}
+
+static int set_listeners(char **s, const char *value) {
+        _cleanup_(config_listeners_done) struct config_listeners listeners = {};
+
+        return config_listeners_parse(value, &listeners) ?: set_string(s, value);
 }
 
 /* Blanks part as commas do. A trailing comma is dropped. */
@@ -514,6 +528,7 @@ static void set_default(struct config *c, const struct config_key *k) {
         case CONFIG_PATH:
         case CONFIG_FILENAME:
         case CONFIG_ADDRESS:
+        case CONFIG_LISTENERS:
         case CONFIG_PEERS:
         case CONFIG_ASKED:
                 *(char **) member = mem_free(*(char **) member);
@@ -572,6 +587,9 @@ int config_assign(struct config *c,
         case CONFIG_ADDRESS:
                 r = set_address(member, value);
                 break;
+        case CONFIG_LISTENERS:
+                r = set_listeners(member, value);
+                break;
         case CONFIG_PEERS:
         case CONFIG_ASKED:
                 r = set_nodes(member, k->type == CONFIG_PEERS, value, origin->source != source);
@@ -622,6 +640,7 @@ char *config_format(const struct config *c, const struct config_key *k) {
         case CONFIG_PATH:
         case CONFIG_FILENAME:
         case CONFIG_ADDRESS:
+        case CONFIG_LISTENERS:
         case CONFIG_PEERS:
         case CONFIG_ASKED:
                 return mem_strdup(*(char *const *) member ? *(char *const *) member

@@ -17,6 +17,7 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "drmqd/config-cluster.h"
+#include "drmqd/config-listeners.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
@@ -52,7 +53,10 @@ struct shell {
         struct passed_fd *passed;
         size_t n_passed;
         struct sockets sockets;
-        struct io_stream *early[EARLY_MAX];
+        struct {
+                struct io_stream *stream;
+                uint16_t port;
+        } early[EARLY_MAX];
         size_t n_early;
         struct broker *broker;
         bool is_ready;
@@ -73,7 +77,7 @@ static void shell_done(struct shell *s) {
         config_nodes_free(s->nodes, s->n_nodes);
         secret_done(&s->secret);
         for (size_t i = 0; i < s->n_early; i++)
-                io_stream_close(s->early[i]);
+                io_stream_close(s->early[i].stream);
         sockets_close(&s->sockets);
         passed_fds_free(s->passed, s->n_passed);
         if (s->loop)
@@ -173,10 +177,10 @@ static void tell_refused(struct shell *s) {
         s->refused_usec = usec_add(now, REFUSED_USEC);
 }
 
-static void shell_let_in(struct shell *s, struct io_stream *stream) {
+static void shell_let_in(struct shell *s, struct io_stream *stream, uint16_t port) {
         int r;
 
-        r = broker_accept(s->broker, stream);
+        r = broker_accept_on(s->broker, stream, port);
         if (r == -EMFILE)
                 tell_refused(s);
         status_line_on_connection(&s->status);
@@ -185,18 +189,18 @@ static void shell_let_in(struct shell *s, struct io_stream *stream) {
 static void on_accept(struct listener *l, struct io_stream *stream, void *userdata) {
         struct shell *s = userdata;
 
-        (void) l;
         if (s->is_ready || s->lets_in)
-                shell_let_in(s, stream);
-        else if (s->n_early < EARLY_MAX)
-                s->early[s->n_early++] = stream;
-        else
+                shell_let_in(s, stream, listener_port(l));
+        else if (s->n_early < EARLY_MAX) {
+                s->early[s->n_early].stream = stream;
+                s->early[s->n_early++].port = listener_port(l);
+        } else
                 io_stream_close(stream); /* it comes again */
 }
 
 static void shell_let_early_in(struct shell *s) {
         for (size_t i = 0; i < s->n_early; i++)
-                shell_let_in(s, s->early[i]);
+                shell_let_in(s, s->early[i].stream, s->early[i].port);
         s->n_early = 0;
 }
 
@@ -467,13 +471,48 @@ static const char *sandbox_hint(int r, const char *dir) {
                "/var/lib/drmq/NAME it must be added to ReadWritePaths= with \"systemctl edit\"";
 }
 
+/* Fails if a listener's port is not among the sockets, which may have been passed by systemd. */
+static int check_listeners(const struct shell *s, const struct config_listeners *l) {
+        for (size_t i = 0; i < l->n; i++) {
+                bool is_open = false;
+
+                for (size_t k = 0; k < s->sockets.n; k++)
+                        is_open = is_open ||
+                                  listener_port(s->sockets.listeners[k]) == l->items[i].port;
+                if (!is_open) {
+                        log_event(
+                                LOG_ERR,
+                                DRMQ_MESSAGE_START_FAILED,
+                                NULL,
+                                "node.advertise_on gives listener %s port %u, but the node does not "
+                                "listen on that port. Add it to node.listen",
+                                l->items[i].name,
+                                l->items[i].port);
+                        return EX_CONFIG;
+                }
+        }
+        return EX_OK;
+}
+
 static int shell_open(struct shell *s, usec_t started_usec) {
         _cleanup_(mem_freep) char *what = NULL;
         struct config *c = s->config;
         struct broker_config b = c->broker;
+        _cleanup_(config_listeners_done) struct config_listeners listeners = {};
         const char *hint;
         int r;
 
+        if (config_listeners_parse(c->advertise_on, &listeners) <
+            0) { /* it was valid when it was set */
+                log_event(LOG_ERR, DRMQ_MESSAGE_START_FAILED, NULL, "Out of memory");
+                return EX_OSERR;
+        }
+        r = check_listeners(s, &listeners);
+        if (r != EX_OK)
+                return r;
+
+        b.listeners = listeners.items;
+        b.n_listeners = listeners.n;
         b.data_dir = c->data_dir;
         b.node_name = c->node_name;
         b.advertise = c->advertise;

@@ -22,6 +22,7 @@
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/mend.h"
@@ -30,6 +31,7 @@
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
+#include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/service.h"
 #include "log/recovery.h"
 
@@ -384,6 +386,10 @@ static const struct shard_events shard_events = {
 };
 
 int broker_accept(struct broker *b, struct io_stream *s) {
+        return broker_accept_on(b, s, /* port= */ 0);
+}
+
+int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port) {
         struct conn *c;
         int r;
 
@@ -400,6 +406,7 @@ int broker_accept(struct broker *b, struct io_stream *s) {
                 return r;
         }
 
+        c->listener = listeners_find(b, port);
         b->metrics.n_accepted++;
         broker_settle(b);
         return 0;
@@ -621,6 +628,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
 
         b->idle_usec = config->idle_usec;
         b->auto_create = config->auto_create;
+        b->verify_compressed = config->verify_compressed;
         b->default_partitions = (uint32_t) config->default_partitions;
         b->connections_max = config->connections_max;
         b->requests_per_connection = config->requests_per_connection;
@@ -706,6 +714,7 @@ int broker_new(struct io *io,
         list_init(&b->waiting_fetches);
         list_init(&b->waiting_jobs);
         list_init(&b->all_queries);
+        list_init(&b->openings);
         list_init(&b->topic_changes);
         list_init(&b->decisions);
         list_init(&b->hand_overs);
@@ -719,7 +728,8 @@ int broker_new(struct io *io,
         b->node_name = mem_strdup(config->node_name);
         b->advertise = mem_strdup(config->advertise);
         b->version = mem_strdup(config->version);
-        if (!b->node_name || !b->advertise || !b->version)
+        if (!b->node_name || !b->advertise || !b->version ||
+            listeners_open(b, config->listeners, config->n_listeners) < 0)
                 return -ENOMEM;
 
         r = ordered_coordinator_new(b, &b->ordered);
@@ -786,6 +796,7 @@ struct broker *broker_free(struct broker *b) {
         b->peers = peers_free(b->peers);
         fetch_free_all(b);
         offsets_free_all(b);
+        produce_openings_free(b);
         topics_free_all(b);
         decisions_free_all(b);
         hand_overs_free_all(b);
@@ -803,6 +814,7 @@ struct broker *broker_free(struct broker *b) {
         quorum_done(b);
         metrics_done(&b->metrics);
         mem_free(b->node_name);
+        listeners_close(b);
         mem_free(b->advertise);
         mem_free(b->version);
         return mem_free(b);

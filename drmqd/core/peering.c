@@ -8,6 +8,7 @@
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/report/watch.h"
@@ -105,6 +106,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         for (size_t i = 0; i < ping.n_lag; i++)
                 lag_pointers[i] = lags + i;
         ping.lag = lag_pointers;
+        listeners_fill_ping(b, &ping);
         (void) message_pack(&ping, w); /* @w knows */
 }
 
@@ -125,6 +127,7 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                 return r == -EBADMSG ? r : 0; /* without memory: the next one */
 
         clock_hear(&b->clock, node_id, ping->time_ms);
+        listeners_on_ping(b, node_id, ping);
         for (size_t i = 0; i < ping->n_checkpoint; i++) {
                 const Drmq__Proto__PeerCheckpoint *c = ping->checkpoint[i];
                 struct shard *s = broker_find_shard(b, c->shard);

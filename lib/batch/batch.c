@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * Reads record batches: header, checks, records. Writes nothing but the 21 bytes that are the
- * leader's.
+ * Reads record batches: header, checks, records. Writes only the 21 bytes that are the leader's,
+ * and a maximum timestamp that the producer got wrong.
  *
  *  I1  No byte is read before a comparison with what is left has allowed it.
  *  I2  An iterator's p never moves past end; a record's fields lie inside the record's own length.
@@ -95,16 +95,13 @@ int batch_verify_produced(const struct batch_view *v, unsigned flags) {
 
         if (v->base_offset != 0 || v->n_records == 0 || v->last_offset_delta != v->n_records - 1)
                 return -EPROTO;
-        if (v->max_timestamp_ms < v->base_timestamp_ms)
+        if ((size_t) v->n_records > BATCH_UNPACKED_BYTES_MAX / RECORD_BYTES_MIN)
                 return -EPROTO;
 
-        if (v->producer_id == -1) {
-                if (v->producer_epoch != -1 || v->base_sequence != -1 || batch_is_transactional(v))
-                        return -EPROTO;
-        } else if (v->producer_id < 0 || v->producer_epoch < 0 || v->base_sequence < 0)
-                return -EPROTO;
-
-        return 0;
+        /* Without a producer id, clients put all kinds of values in epoch and sequence. */
+        if (v->producer_id == -1)
+                return batch_is_transactional(v) ? -EPROTO : 0;
+        return v->producer_id < 0 || v->producer_epoch < 0 || v->base_sequence < 0 ? -EPROTO : 0;
 }
 
 void batch_assign(void *p, int64_t base_offset, int32_t leader_epoch) {
@@ -251,7 +248,8 @@ void batch_iterator_done(struct batch_iterator *it) {
         *it = (struct batch_iterator){};
 }
 
-static bool record_decode(struct batch_iterator *it, struct record *ret) {
+__attribute__((always_inline)) static inline bool record_decode(struct batch_iterator *it,
+                                                                struct record *ret) {
         const uint8_t *p = it->p, *end;
         int32_t length, offset_delta, n_headers;
         int64_t timestamp_delta;
@@ -311,6 +309,32 @@ int batch_iterator_next(struct batch_iterator *it, struct record *ret) {
 
         it->failed = true;
         return -EBADMSG;
+}
+
+int batch_verify_records(struct batch_view *v) {
+        struct batch_header *h = (struct batch_header *) v->data;
+        struct batch_iterator opened, it;
+        int64_t max_ms = INT64_MIN;
+        struct record record;
+        int r;
+
+        r = batch_iterator_init(&opened, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        if (r < 0)
+                return r == -EBADMSG ? -EPROTO : r;
+
+        /* The address of the copy does not escape, so the loop can keep it in registers. */
+        for (it = opened; it.n_left > 0 && record_decode(&it, &record); it.n_left--)
+                max_ms = MAX(max_ms, record.timestamp_ms);
+        r = it.n_left == 0 && it.p == it.end ? 0 : -EPROTO;
+        batch_iterator_done(&opened);
+        if (r < 0 || max_ms == v->max_timestamp_ms)
+                return r;
+
+        v->max_timestamp_ms = max_ms;
+        h->max_timestamp_ms = be64_of((uint64_t) max_ms);
+        v->crc = crc32c(0, v->data + BATCH_CHECKED_FROM, v->size - BATCH_CHECKED_FROM);
+        h->crc = be32_of(v->crc);
+        return 0;
 }
 
 void header_iterator_init(struct header_iterator *it, const struct record *record) {

@@ -83,9 +83,11 @@ struct kafka_schema {
         struct kafka_records: KAFKA_RECORDS)
 
 /* Defines NAME_schema, a kafka_schema_t for struct NAME. The fields are in wire order. */
-#define KAFKA_SCHEMA(name, ...)                                                                    \
+#define KAFKA_SCHEMA(name, ...) KAFKA_SCHEMA_OF(name, name, __VA_ARGS__)
+/* The same for struct TYPE, which can thus serve both a request and its response. */
+#define KAFKA_SCHEMA_OF(name, type, ...)                                                           \
         static const struct kafka_schema *name##_schema(void) {                                    \
-                typedef struct name kafka_self;                                                    \
+                typedef struct type kafka_self;                                                    \
                 static const struct kafka_field fields[] = { __VA_ARGS__, {} };                    \
                 static const struct kafka_schema schema = { sizeof(kafka_self), fields };          \
                 return &schema;                                                                    \

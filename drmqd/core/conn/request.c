@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 
 void error_init(Drmq__Proto__Error *e,
@@ -19,7 +20,8 @@ void error_init(Drmq__Proto__Error *e,
         e->node_id = datadir_identity(b->datadir)->node_id;
 }
 
-void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t shard) {
+void error_set_leader(Drmq__Proto__Error *e, const struct request *r, uint64_t shard) {
+        const struct broker *b = r->broker;
         const struct shard *s = broker_find_shard(b, shard);
         const char *address;
 
@@ -30,7 +32,8 @@ void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t sh
         e->leader_node_id = broker_leader(b, shard, &address);
         e->leader_term = s && s->raft ? raft_term(s->raft) : 0;
         if (address && e->code == DRMQ_ERROR_NOT_LEADER)
-                e->leader = (char *) address;
+                e->leader =
+                        (char *) listeners_translate(b, r->conn ? r->conn->listener : 0, address);
 }
 
 bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r)) {
@@ -162,6 +165,7 @@ static void request_free(struct request *r) {
         if (r->on_free)
                 r->on_free(r);
         mem_free(r->batch_offsets);
+        mem_free(r->batch_results);
         frame_done(&r->frame);
         budget_release(r->budget, r->charged_bytes);
         mem_free(r);
@@ -252,7 +256,7 @@ __attribute__((format(printf, 4, 0))) static void request_fail_va(struct request
         (void) vsnprintf(text, sizeof(text), format, ap);
         error_init(&error, r->broker, code, text);
         if (shard)
-                error_set_leader(&error, r->broker, *shard);
+                error_set_leader(&error, r, *shard);
         if (!r->is_probe)
                 metrics_count_error(&r->broker->metrics, code);
         answer.error = &error;

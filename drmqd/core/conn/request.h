@@ -69,6 +69,8 @@ struct request {
          * Other bytes may lie between the batches. NULL: they are adjacent and fill the body.
          * mem_free() */
         uint32_t *batch_offsets;
+        /* Produce only: for each row, what a job found in its batch (produce-open.h). mem_free() */
+        int *batch_results;
 
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and
@@ -144,7 +146,7 @@ void conn_take_up_line(struct conn *c);
  * up then, and can say who they are. */
 bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r));
 /* Says who leads a shard, where that is why something cannot be done here. */
-void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t shard);
+void error_set_leader(Drmq__Proto__Error *e, const struct request *r, uint64_t shard);
 
 /* await.c */
 enum awaited {

@@ -6,6 +6,10 @@
 #include "drmqd/core/kafka/call.h"
 
 extern const struct kafka_api kafka_metadata_apis[];
+extern const struct kafka_api kafka_produce_apis[];
+extern const struct kafka_api kafka_fetch_apis[];
+extern const struct kafka_api kafka_list_offsets_apis[];
+extern const struct kafka_api kafka_coordinator_apis[];
 
 /* Returns NULL if the API is not served. */
 const struct kafka_api *kafka_find_api(int16_t key);

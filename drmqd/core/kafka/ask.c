@@ -47,14 +47,13 @@ static void reply_store(struct reply *reply,
                         size_t n_body) {
         _cleanup_(message_freep) void *message = NULL;
         struct kafka_call *call = reply->call;
-        uint8_t *rows = kafka_new(call, uint8_t, table.size);
-        struct slice *slices = kafka_new(call, struct slice, n_body);
+        const size_t n_bytes = n_body * sizeof(struct slice) + table.size;
+        _cleanup_(mem_freep) struct slice *slices = mem_alloc(n_bytes + 1); /* and the table */
 
-        if (!rows || !slices ||
-            message_unpack(type == FRAME_ERROR ? &drmq__proto__error_response__descriptor
-                                               : reply->descriptor,
-                           header,
-                           &message) < 0) {
+        if (!slices || message_unpack(type == FRAME_ERROR ? &drmq__proto__error_response__descriptor
+                                                          : reply->descriptor,
+                                      header,
+                                      &message) < 0) {
                 reply_fail(reply, DRMQ_ERROR_NO_MEMORY);
                 return;
         }
@@ -64,18 +63,19 @@ static void reply_store(struct reply *reply,
         }
 
         if (table.size > 0)
-                memcpy(rows, table.data, table.size);
+                memcpy(slices + n_body, table.data, table.size);
         for (size_t i = 0; i < n_body; i++)
                 slices[i] = slice_ref(body[i]);
-        call->reply_bytes += header.size;
+        call->reply_bytes += header.size + n_bytes;
         reply->result = (struct kafka_reply){
                 .error_text = "",
                 .message = TAKE_PTR(message),
-                .table = rows,
+                .table = slices + n_body,
                 .table_bytes = table.size,
                 .body = slices,
                 .n_body = n_body,
         };
+        TAKE_PTR(slices);
 }
 
 static int local_send(struct request *r,
@@ -228,5 +228,8 @@ void kafka_free_replies(struct kafka_call *call) {
                 message_free((void *) reply->result.message);
                 for (size_t i = 0; i < reply->result.n_body; i++)
                         slice_done((struct slice *) reply->result.body + i);
+                mem_free((void *) reply->result.body);
         }
+        list_init(&call->replies);
+        call->reply_bytes = 0;
 }

@@ -101,7 +101,8 @@ bool kafka_charge_as_poll(struct kafka_call *call);
 /* Encodes the response at once, or sends none if @response is NULL. It may also be called from
  * outside the steps of a sleeping call. Always returns 0: a failure closes the connection. */
 int kafka_respond(struct kafka_call *call, const void *response);
+/* Frees the replies so far, which become invalid. For a handler that asks in a loop. */
+void kafka_free_replies(struct kafka_call *call);
 
 /* For conn.c. */
 void kafka_abandon_requests(struct kafka_call *call);
-void kafka_free_replies(struct kafka_call *call);

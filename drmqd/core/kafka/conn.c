@@ -170,7 +170,7 @@ static void conn_run(struct conn *c) {
 /* A producer with acks=0 may close its connection while its last requests are still queued. */
 static bool conn_has_queued_produce(const struct conn *c) {
         LIST_FOREACH(conn_calls(c), call, struct kafka_call, link)
-                if (call->api->overlaps && !call->may_overlap && !call->is_finished)
+                if (call->api->overlaps && !call->is_finished)
                         return true;
         return false;
 }

@@ -56,6 +56,11 @@ const struct kafka_reply *kafka_refresh(struct kafka_call *call) {
                          });
 }
 
+int kafka_refresh_then(struct kafka_call *call, kafka_step_t step) {
+        (void) kafka_refresh(call);
+        return kafka_then(call, step, KAFKA_REFRESH_USEC);
+}
+
 bool kafka_is_fresh(const struct kafka_reply *refresh) {
         return refresh->error == DRMQ_ERROR_NONE &&
                ((const Drmq__Proto__MetadataResponse *) refresh->message)->is_current;
@@ -135,6 +140,7 @@ enum kafka_error kafka_partition_error(enum drmq_error error) {
                 return KAFKA_CORRUPT_MESSAGE;
         case DRMQ_ERROR_MALFORMED:
         case DRMQ_ERROR_INVALID_ARGUMENT:
+        case DRMQ_ERROR_COMPACTED:
                 return KAFKA_INVALID_RECORD;
         case DRMQ_ERROR_TOO_LARGE:
                 return KAFKA_MESSAGE_TOO_LARGE;

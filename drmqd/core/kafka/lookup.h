@@ -22,6 +22,8 @@ const struct kafka_reply *kafka_refresh(struct kafka_call *call);
 /* Whether the refresh succeeded. If it did not, a topic that this node lacks may still exist. */
 bool kafka_is_fresh(const struct kafka_reply *refresh);
 #define KAFKA_REFRESH_USEC (1 * USEC_PER_SEC)
+/* Refreshes, and then runs @step whatever the result. */
+int kafka_refresh_then(struct kafka_call *call, kafka_step_t step);
 
 struct kafka_node {
         int32_t id;
@@ -41,3 +43,5 @@ const char *kafka_cluster_id(struct kafka_call *call);
 
 /* The error of a partition in Produce, Fetch or ListOffsets. Transient errors become retriable ones. */
 enum kafka_error kafka_partition_error(enum drmq_error error);
+
+#define KAFKA_NO_TRANSACTIONS "DRMQ does not support Kafka transactions. Remove transactional.id"

@@ -33,15 +33,27 @@
 /* A report of so many is one step of the event loop, and one frame. */
 #define METRICS_PARTITIONS_MAX 5000u
 
+#define BROKER_LISTENERS_MAX 8u
+
+/* See listeners.h. */
+struct broker_listener {
+        const char *name;
+        uint16_t port;       /* that its clients connect to on this node */
+        const char *address; /* that they are given for this node */
+};
+
 struct broker_config {
         const char *data_dir;
         const char *node_name;
         uint64_t node_id;      /* 0: whoever the directory says */
         const char *advertise; /* address that metadata gives out */
+        const struct broker_listener *listeners;
+        size_t n_listeners;
         const char *version;
         uint64_t pid;        /* for status */
         usec_t started_usec; /* io_now() when the process began: for status */
         bool auto_create;    /* a topic is made when it is first sent to */
+        bool verify_compressed; /* check the records of compressed batches too */
         uint64_t default_partitions;
         uint64_t segment_bytes; /* of data shards */
         uint64_t checkpoint_bytes;

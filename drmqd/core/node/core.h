@@ -67,6 +67,7 @@ struct broker {
         usec_t ready_usec;
         usec_t idle_usec;
         bool auto_create;
+        bool verify_compressed;
         uint32_t default_partitions;
         uint64_t connections_max;
         uint64_t requests_per_connection;
@@ -114,6 +115,9 @@ struct broker {
         size_t waiting_job_bytes;    /* what they have charged */
         unsigned n_fetch_jobs;
         struct list all_queries; /* offsets.c */
+        struct timestamps *timestamps; /* timestamps.c */
+        struct list openings;          /* produce-open.c */
+        uint64_t producer_counter;     /* producer-ids.c */
 
         struct metrics metrics;
         struct chronicle chronicle;

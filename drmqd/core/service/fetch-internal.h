@@ -48,6 +48,9 @@ struct fetch {
         bool is_due;       /* answer with what there is, even nothing */
         struct io_job job;
         size_t max_bytes;
+        size_t min_bytes;
+        uint64_t appended_bytes; /* fetch_appended_bytes() when it last began to read */
+        size_t missing_bytes;    /* to min_bytes, at that time; 0: it found nothing */
         size_t share_bytes; /* of this reading: no more than max_bytes */
         size_t n_bytes;
         size_t charged_bytes;

@@ -342,7 +342,7 @@ size_t fetch_member_fill_partitions(const struct fetch *f,
                            item->error,
                            (char *) drmq_error_text(item->error));
                 error_set_leader(errors + n - 1,
-                                 f->broker,
+                                 f->request,
                                  broker_shard_number(f->broker, item->partition_id));
                 partitions[n - 1].error = errors + n - 1;
                 metrics_count_error(&f->broker->metrics, item->error);

@@ -170,7 +170,7 @@ static void fetch_fill_header(const struct fetch *f,
                                    item->error,
                                    (char *) drmq_error_text(item->error));
                         error_set_leader(errors + n,
-                                         f->broker,
+                                         f->request,
                                          broker_shard_number(f->broker, item->partition_id));
                         p->error = errors + n;
                         metrics_count_error(&f->broker->metrics, item->error);
@@ -348,12 +348,12 @@ member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slic
                 fetch_fail(f);
                 return;
         }
-        r = fetch_let_go(f);
         answer.n_delivery = fetch_member_fill_deliveries(f, deliveries, pointers);
         answer.delivery = pointers;
         answer.n_partition =
                 fetch_member_fill_partitions(f, partitions, partition_pointers, errors);
         answer.partition = partition_pointers;
+        r = fetch_let_go(f);
         fetch_send(f, r, &answer, rows, body, n);
 }
 
@@ -386,16 +386,76 @@ static void fetch_answer(struct fetch *f) {
                 member_answer(f, rows, body, n);
                 return;
         }
-        r = fetch_let_go(f);
         fetch_fill_header(f, partitions, pointers, errors, &answer.n_partition);
+        r = fetch_let_go(f);
         answer.partition = pointers;
         fetch_send(f, r, &answer, rows, body, n);
 }
 
+/* The bytes that have ever been appended to the partitions of a fetch. */
+static uint64_t fetch_appended_bytes(const struct fetch *f) {
+        uint64_t n_bytes = 0;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct partition *p = NULL;
+                struct shard *s;
+
+                if (broker_route(f->broker, f->items[i].partition_id, &s) == DRMQ_ERROR_NONE)
+                        p = state_partition(s->state, f->items[i].partition_id);
+                n_bytes += p ? p->n_bytes : 0;
+        }
+        return n_bytes;
+}
+
+/* Whether the fetch has read all there is, and that is less than min_bytes. If so, it drops what it
+ * has read and notes how much more must be appended. */
+static bool fetch_falls_short(struct fetch *f) {
+        size_t n_bytes = 0;
+
+        if (f->min_bytes <= 1 || f->at < f->n_items || f->broker->stage != BROKER_SERVING)
+                return false;
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = f->items + i;
+                const struct log_read_slice *slices;
+                struct log_position position;
+                uint64_t first, next;
+                size_t n;
+
+                if (item->n_dead > 0)
+                        return false;
+                if (!item->read)
+                        continue;
+                log_read_position(item->read, &position);
+                partition_bounds(f->broker, item->partition_id, &first, &next);
+                if (position.offset < next)
+                        return false;
+                for (slices = log_read_slices(item->read, &n); n > 0; n--)
+                        n_bytes += slices[n - 1].batch.size;
+        }
+        /* An idle partition may have received messages during a job, and nobody was watching. */
+        if (n_bytes >= f->min_bytes ||
+            (f->has_waited && fetch_appended_bytes(f) != f->appended_bytes))
+                return false;
+
+        for (size_t i = 0; i < f->n_items; i++)
+                f->items[i].read = log_read_free(f->items[i].read);
+        f->n_bytes = f->n_slices = 0;
+        f->missing_bytes = f->min_bytes - n_bytes;
+        return true;
+}
+
+static int fetch_item_watch(struct fetch *f, struct fetch_item *item);
+
 static void fetch_on_change(struct watch *w) {
         struct fetch_item *item = CONTAINER_OF(w, struct fetch_item, watch);
+        struct fetch *f = item->fetch;
 
-        fetch_try(item->fetch);
+        /* Until enough has been appended, reading again would be wasted. */
+        if (f->missing_bytes > 0 &&
+            fetch_appended_bytes(f) - f->appended_bytes < f->missing_bytes &&
+            fetch_item_watch(f, item) >= 0)
+                return;
+        fetch_try(f);
 }
 
 static void fetch_on_timeout(struct io_timer *t, void *userdata) {
@@ -694,7 +754,9 @@ static void fetch_read(struct fetch *f) {
                         has_news || f->items[i].error != DRMQ_ERROR_NONE || f->items[i].has_removed;
         if (f->member != 0 && f->has_waited)
                 fetch_member_drop_ended(f);
-        if (f->n_slices > 0 || has_news || f->is_due)
+        if (f->n_slices > 0 && !has_news && !f->is_due && fetch_falls_short(f))
+                fetch_park(f);
+        else if (f->n_slices > 0 || has_news || f->is_due)
                 fetch_answer(f);
         else if (f->broker->stage != BROKER_SERVING)
                 fetch_refuse(f);
@@ -740,6 +802,8 @@ static void fetch_try(struct fetch *f) {
 
         f->charged_bytes = f->share_bytes;
         f->stage = FETCH_READING;
+        f->missing_bytes = 0;
+        f->appended_bytes = f->min_bytes > 1 ? fetch_appended_bytes(f) : 0;
         c->is_fetching = true;
         fetch_read(f);
 }
@@ -893,6 +957,7 @@ void handle_fetch(struct request *r) {
         if (!f)
                 return;
         f->from_leader = q->from_leader;
+        f->min_bytes = MIN((size_t) q->min_bytes, f->max_bytes);
         for (size_t i = 0; i < n; i++) {
                 f->items[i].partition_id = le64_get(wants[i].partition_id);
                 f->items[i].offset = le64_get(wants[i].offset);

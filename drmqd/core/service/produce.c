@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Produce: the leader checks each batch (never the messages in it), judges it against the head of
+ * Produce: the leader checks each batch and its uncompressed records, judges it against the head of
  * the log, gives offsets, and proposes all that is accepted as one entry; where its batches are on
  * several shards, as one entry for each of them. The answer waits until everything that it rests
  * on, also the entry of a duplicate, is committed; where only the leader was asked for, until that
@@ -27,6 +27,8 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/produce-once.h"
+#include "drmqd/core/service/produce-open.h"
+#include "drmqd/core/service/producer-ids.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
@@ -51,6 +53,7 @@ struct produce {
         struct request *request;
         bool is_silent;     /* acks none */
         bool is_weak;       /* acks leader */
+        bool has_dated_ids; /* see producer-ids.h */
         bool lacks_space;   /* nothing of it is in the log: there was no room */
         unsigned n_pending; /* parts that are not done */
         unsigned n_parts;
@@ -243,6 +246,10 @@ static enum drmq_error verify_error(int r) {
                 return DRMQ_ERROR_UNKNOWN_CODEC;
         case -EPROTO:
                 return DRMQ_ERROR_MALFORMED;
+        case -EMSGSIZE:
+                return DRMQ_ERROR_TOO_LARGE;
+        case -ENOMEM:
+                return DRMQ_ERROR_NO_MEMORY;
         default:
                 return DRMQ_ERROR_CORRUPT_BATCH;
         }
@@ -277,16 +284,20 @@ struct judged {
         unsigned part;
 };
 
-static enum drmq_error judge_batch(const struct broker *b, struct judged *j) {
+static enum drmq_error judge_batch(const struct request *request, unsigned i, struct judged *j) {
         int r;
 
-        if (j->batch_bytes > b->batch_bytes_max)
+        if (j->batch_bytes > request->broker->batch_bytes_max)
                 return DRMQ_ERROR_TOO_LARGE;
 
         r = batch_view_init(j->batch, j->batch_bytes, &j->view);
         if (r != 0)
                 return DRMQ_ERROR_CORRUPT_BATCH;
         r = batch_verify_produced(&j->view, 0);
+        if (r >= 0 && batch_codec(&j->view) == CODEC_NONE)
+                r = batch_verify_records(&j->view);
+        else if (r >= 0 && request->batch_results)
+                r = request->batch_results[i];
         return r < 0 ? verify_error(r) : DRMQ_ERROR_NONE;
 }
 
@@ -306,11 +317,19 @@ check_settings(const struct broker *b, const struct produce_slice *row, struct j
 
 /* Against the head of the log. What is accepted is noted there at once, so that later batches of
  * this request see it. */
-static enum drmq_error
-judge_sequence(struct shard *s, struct judged *j, uint64_t ticket, int64_t time_ms) {
+static enum drmq_error judge_sequence(const struct produce *p,
+                                      struct shard *s,
+                                      struct judged *j,
+                                      uint64_t ticket,
+                                      int64_t time_ms) {
         enum producer_verdict verdict;
 
         verdict = head_judge(&s->head, j->partition_id, &j->view, &j->duplicate, &j->ticket);
+        /* A ticket of 0 means that no batch of the producer is in flight. */
+        if (verdict == PRODUCER_OUT_OF_SEQUENCE && p->has_dated_ids && j->ticket == 0 &&
+            !state_producer(s->state, j->partition_id, j->view.producer_id) &&
+            producer_id_may_be_forgotten(s->state, j->view.producer_id))
+                verdict = PRODUCER_NEXT;
         if (verdict != PRODUCER_NEXT)
                 return verdict_error(verdict);
 
@@ -490,7 +509,7 @@ static void produce_propose(struct produce *p,
                 if (j->error == DRMQ_ERROR_NONE)
                         j->error = refusal;
                 if (verdict > 0 && j->error == DRMQ_ERROR_NONE)
-                        j->error = judge_sequence(s, j, ticket, time_ms);
+                        j->error = judge_sequence(p, s, j, ticket, time_ms);
                 p->parts[part].must_confirm |= j->error == DRMQ_ERROR_OUT_OF_SEQUENCE;
                 if (j->error == DRMQ_ERROR_DUPLICATE) {
                         if (!BUG(DUPLICATE_EARLY))
@@ -698,7 +717,7 @@ static void produce_go(struct produce *p,
                 if (j->part != NO_PART) {
                         j->error = p->parts[j->part].refusal;
                         if (j->error == DRMQ_ERROR_NONE)
-                                j->error = judge_batch(p->request->broker, j);
+                                j->error = judge_batch(p->request, i, j);
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = check_settings(p->request->broker, rows + i, j);
                         /* The key replaces sequence numbers, so a partition can have several batches. */
@@ -834,6 +853,8 @@ void produce_judge(struct request *r) {
         struct key_hash key = {};
 
         request_take_up(r);
+        if (produce_awaits_opening(r, produce_judge))
+                return;
         if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
                 return;
         if (is_once && !once_admit(r, q, &key))
@@ -854,6 +875,7 @@ void produce_judge(struct request *r) {
                 p->key = key;
                 p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
                 p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
+                p->has_dated_ids = q->has_dated_ids;
                 p->n_results = (unsigned) n;
                 p->part_of = new (unsigned, n);
                 p->results = new0(struct produce_result, n);

@@ -20,6 +20,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -328,6 +329,9 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         answer.topic = m.topic_pointers;
         answer.n_topic = m.n_topics;
         metadata_fill_cluster(&m, b, &answer);
+        for (size_t i = 0; r->conn && i < answer.n_node; i++)
+                m.nodes[i].address =
+                        (char *) listeners_translate(b, r->conn->listener, m.nodes[i].address);
         answer.is_current =
                 r->awaited & AWAITED_METADATA && shard_knows_its_end(broker_metadata(b));
         request_answer(r, &answer, NULL, 0, NULL, 0);

@@ -241,10 +241,21 @@ TEST(producers_may_not_set_what_is_the_brokers) {
         b = bytes_of(&sample_b);
         header_of(&b)->base_offset = be64_of(1);
         ASSERT_ERROR(verify_produced(&b, 0), EPROTO);
+}
 
-        b = bytes_of(&sample_b);
-        header_of(&b)->max_timestamp_ms = be64_of(0);
-        ASSERT_ERROR(verify_produced(&b, 0), EPROTO);
+TEST(a_wrong_maximum_timestamp_is_corrected) {
+        const struct bytes right = bytes_of(&sample_b);
+        struct bytes b = right;
+        struct batch_view v;
+
+        header_of(&b)->max_timestamp_ms = be64_of(UINT64_MAX);
+        ASSERT_OK(verify_produced(&b, 0));
+        ASSERT_OK(batch_view_init(b.data, b.size, &v));
+        ASSERT_OK(batch_verify_records(&v));
+        ASSERT_MEM(b.data, right.data, b.size);
+
+        b.data[BATCH_HEADER_BYTES] += 2; /* the length of the first record */
+        ASSERT_ERROR(batch_verify_records(&v), EPROTO);
 }
 
 TEST(producers_may_not_use_an_unknown_codec) {
@@ -257,7 +268,7 @@ TEST(producers_may_not_use_an_unknown_codec) {
         }
 }
 
-TEST(producer_fields_are_there_together_or_not_at_all) {
+TEST(a_producer_id_needs_an_epoch_and_a_sequence) {
         static const struct {
                 int64_t id;
                 int16_t epoch;
@@ -268,8 +279,8 @@ TEST(producer_fields_are_there_together_or_not_at_all) {
                 { -1, -1, -1, 0, 0 },
                 { 0, 0, 0, 0, 0 },
                 { INT64_MAX, INT16_MAX, INT32_MAX, 0, 0 },
-                { -1, 0, -1, 0, -EPROTO },
-                { -1, -1, 0, 0, -EPROTO },
+                { -1, 0, -1, 0, 0 },
+                { -1, -1, 0, 0, 0 },
                 { 1, -1, 0, 0, -EPROTO },
                 { 1, 0, -1, 0, -EPROTO },
                 { -2, 0, 0, 0, -EPROTO },
