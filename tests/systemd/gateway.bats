@@ -1,18 +1,17 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# drmq-gateway.socket and drmq-gateway.service under a real systemd.
+# drmq-gateway@.socket and drmq-gateway@.service under a real systemd.
 
 load machine
 
-unit=drmq-gateway.service
+unit=drmq-gateway@8080.service
 
 setup_file() {
         install_drmq
 }
 
 teardown() {
-        systemctl -q stop drmq-gateway.socket "$unit"
         reset_machine
 }
 
@@ -22,11 +21,11 @@ request() { # PATH [CURL OPTION]...
 
 @test "a request starts the confined gateway, and the socket outlives a crash" {
         # Installing opens no port.
-        has_property drmq-gateway.socket ActiveState inactive
-        has_property drmq-gateway.socket UnitFileState disabled
+        has_property drmq-gateway@8080.socket ActiveState inactive
+        has_property drmq-gateway@8080.socket UnitFileState disabled
 
         echo 'DRMQ_GATEWAY_OPTIONS=--allow-host queue.example' >/etc/drmq/gateway.env
-        systemctl start drmqd@node1 drmq-gateway.socket
+        systemctl start drmqd@node1 drmq-gateway@8080.socket
         has_property "$unit" ActiveState inactive
         request /topics/orders/produce -d '{"value":"one"}' -H 'Host: queue.example'
         has_property "$unit" ActiveState active
