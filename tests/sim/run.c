@@ -122,6 +122,9 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every third seed, every other node has 4096-byte sectors. */
                 if (seed % 3 == 0 && i % 2 == 0)
                         sim_disk_set_large_sectors(s->disk, /* destroys= */ true);
+                /* With every fifth seed, senders run into these limits. */
+                if (seed % 5 == 0)
+                        s->config.delayed_max = s->config.failed_max = 50;
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
