@@ -44,7 +44,7 @@ setup() {
 
 @test "the HTTP API" {
         follow docs/http.md
-        shows 'The HTTP gateway is at http://127.0.0.1:8080/'
+        shows 'The dashboard and the HTTP API are at http://127.0.0.1:8080/'
         shows '"value":"Hello, World!","headers":{"source":"web-app"}'
         shows '{"messages":[],"next_offset":4}'
         shows 'data: {"topic":"greetings","partition":0,"offset":3'
