@@ -24,6 +24,7 @@
 #include "drmqd/status-line.h"
 #include "drmqd/usage.h"
 #include "io/fd-cache.h"
+#include "io/io-posix.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
@@ -257,6 +258,7 @@ static void on_broker_usage(void *userdata, struct broker_usage *ret) {
         const struct shell *s = userdata;
 
         usage_read(ret);
+        ret->n_file_waits = fd_cache_n_waits(io_base_fd_cache(io_loop_io(s->loop)));
         ret->start_time_usec = s->start_time_usec;
         io_loop_traffic(s->loop, &ret->received_bytes, &ret->sent_bytes);
 }
@@ -670,7 +672,7 @@ static int shell_start(struct shell *s) {
                 return r;
         }
 
-        fd_cache_enable_waiting();
+        fd_cache_enable_waiting(io_base_fd_cache(io_loop_io(s->loop)));
         broker_start(s->broker);
         tell_unborn(s);
         s->lets_in = s->n_nodes > 0;

@@ -9,8 +9,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "io/fd-cache.h"
-
 #define FD_DIR "/proc/self/fd"
 
 static void read_memory(struct broker_usage *u) {
@@ -57,7 +55,6 @@ void usage_read(struct broker_usage *ret) {
 
         *ret = (struct broker_usage){ .n_files = open_files() };
         read_memory(ret);
-        ret->n_file_waits = fd_cache_n_waits();
         if (getrusage(RUSAGE_SELF, &u) >= 0)
                 ret->cpu_usec = usec_add(usec_of(&u.ru_utime), usec_of(&u.ru_stime));
         if (getrlimit(RLIMIT_NOFILE, &limit) >= 0)

@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The process's cache of file descriptors. A struct cached_fd stands for an open file, but holds a
+ * A cache of file descriptors, one for each struct io. A struct cached_fd stands for an open file, but holds a
  * descriptor only while the file is in use or was used recently. A process can therefore keep any
  * number of files open through struct io. All functions may be called from any thread.
  *
@@ -18,6 +18,7 @@
 #include "base/macro.h"
 
 struct cached_fd;
+struct fd_cache;
 
 enum fd_use {
         FD_USE_READ,
@@ -26,8 +27,17 @@ enum fd_use {
         FD_USE_LOCK,
 };
 
+/* Returns NULL if there is no memory. All files must be freed before the cache. */
+struct fd_cache *fd_cache_new(void);
+struct fd_cache *fd_cache_free(struct fd_cache *cache);
+
 /* Like fs_open_at(). @dir_fd must stay open until cached_fd_free(). */
-int cached_fd_open(int dir_fd, const char *path, int flags, unsigned mode, struct cached_fd **ret);
+int cached_fd_open(struct fd_cache *cache,
+                   int dir_fd,
+                   const char *path,
+                   int flags,
+                   unsigned mode,
+                   struct cached_fd **ret);
 struct cached_fd *cached_fd_free(struct cached_fd *c);
 
 /* A descriptor that stays valid until fd_loan_done(). */
@@ -44,15 +54,15 @@ void fd_loan_synced(const struct fd_loan *loan);
 void fd_loan_done(struct fd_loan *loan);
 
 /* Like openat(), for a descriptor that the caller closes soon. Returns it, or a negative errno. */
-int fd_cache_open_briefly(int dir_fd, const char *path, int flags);
-int fd_cache_unlink(int dir_fd, const char *path);
-int fd_cache_rename(int dir_fd, const char *from, const char *to);
+int fd_cache_open_briefly(struct fd_cache *cache, int dir_fd, const char *path, int flags);
+int fd_cache_unlink(struct fd_cache *cache, int dir_fd, const char *path);
+int fd_cache_rename(struct fd_cache *cache, int dir_fd, const char *from, const char *to);
 
 /* For a server that has started. From now on the cache keeps a few spare descriptors, and an open that
  * fails with EMFILE or ENFILE even after using them waits until it succeeds. */
-void fd_cache_enable_waiting(void);
+void fd_cache_enable_waiting(struct fd_cache *cache);
 /* Replaces the spare descriptors that were used. Returns false if the process is short of descriptors;
  * the caller should then not accept a connection. */
-bool fd_cache_refill_spares(void);
+bool fd_cache_refill_spares(struct fd_cache *cache);
 /* The number of opens that had to wait. */
-uint64_t fd_cache_n_waits(void);
+uint64_t fd_cache_n_waits(struct fd_cache *cache);

@@ -113,13 +113,17 @@ static int posix_open(struct io *io, const char *path, unsigned flags, struct io
                 return -ENOMEM;
 
         f->is_direct = flags & IO_OPEN_DIRECT;
-        r = cached_fd_open(b->root_fd, path, open_flags(flags), FILE_MODE, &f->fd);
+        r = cached_fd_open(b->fds, b->root_fd, path, open_flags(flags), FILE_MODE, &f->fd);
         if (r < 0)
                 return r;
 
         if (f->is_direct && (flags & IO_OPEN_READ)) {
-                r = cached_fd_open(
-                        b->root_fd, path, O_RDONLY | O_CLOEXEC | O_DIRECT, 0, &f->direct_fd);
+                r = cached_fd_open(b->fds,
+                                   b->root_fd,
+                                   path,
+                                   O_RDONLY | O_CLOEXEC | O_DIRECT,
+                                   0,
+                                   &f->direct_fd);
                 if (r < 0 && r != -EINVAL) {
                         cached_fd_free(f->fd);
                         return r;
@@ -360,7 +364,7 @@ static int posix_stat(struct io *io, const char *path, struct io_stat *ret) {
 }
 
 static int posix_rename(struct io *io, const char *from, const char *to) {
-        return fd_cache_rename(base_of(io)->root_fd, from, to);
+        return fd_cache_rename(base_of(io)->fds, base_of(io)->root_fd, from, to);
 }
 
 static int posix_link(struct io *io, const char *from, const char *to) {
@@ -370,7 +374,7 @@ static int posix_link(struct io *io, const char *from, const char *to) {
 }
 
 static int posix_unlink(struct io *io, const char *path) {
-        return fd_cache_unlink(base_of(io)->root_fd, path);
+        return fd_cache_unlink(base_of(io)->fds, base_of(io)->root_fd, path);
 }
 
 static int posix_mkdir(struct io *io, const char *path) {
@@ -406,7 +410,8 @@ static int posix_list(struct io *io, const char *path, char ***ret_names, size_t
         _cleanup_(close_folder) DIR *d = NULL;
         int fd;
 
-        fd = fd_cache_open_briefly(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (fd < 0)
                 return fd;
 
@@ -453,7 +458,8 @@ static int posix_list(struct io *io, const char *path, char ***ret_names, size_t
 static int posix_sync_dir(struct io *io, const char *path) {
         _cleanup_(fd_closep) int fd = -EBADF;
 
-        fd = fd_cache_open_briefly(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (fd < 0)
                 return fd;
 
@@ -464,7 +470,8 @@ static int posix_space(struct io *io, const char *path, uint64_t *ret_free, uint
         _cleanup_(fd_closep) int fd = -EBADF;
         struct statvfs st;
 
-        fd = fd_cache_open_briefly(base_of(io)->root_fd, path, O_PATH | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_PATH | O_CLOEXEC);
         if (fd < 0)
                 return fd;
         if (fstatvfs(fd, &st) < 0)
@@ -485,14 +492,16 @@ static uint32_t posix_sector_size(struct io_file *file) {
 static int posix_disable_cow(struct io *io, const char *path) {
         _cleanup_(fd_closep) int fd = -EBADF;
 
-        fd = fd_cache_open_briefly(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         return fd < 0 ? fd : storage_disable_cow(fd);
 }
 
 static const char *posix_cow_name(struct io *io, const char *path) {
         _cleanup_(fd_closep) int fd = -EBADF;
 
-        fd = fd_cache_open_briefly(base_of(io)->root_fd, path, O_RDONLY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_CLOEXEC);
         return fd < 0 ? NULL : storage_cow_name(fd);
 }
 
@@ -564,6 +573,10 @@ static const struct io_ops base_ops = {
         .timer_cancel = posix_timer_cancel,
 };
 
+struct fd_cache *io_base_fd_cache(struct io *io) {
+        return base_of(io)->fds;
+}
+
 int io_base_init(struct io_base *b, const char *root) {
         int fd = AT_FDCWD;
 
@@ -573,6 +586,12 @@ int io_base_init(struct io_base *b, const char *root) {
                 fd = open(root, O_PATH | O_DIRECTORY | O_CLOEXEC);
                 if (fd < 0)
                         return -errno;
+        }
+
+        b->fds = fd_cache_new();
+        if (!b->fds) {
+                fd_close(fd);
+                return -ENOMEM;
         }
 
         b->ops = base_ops;
@@ -585,6 +604,7 @@ int io_base_init(struct io_base *b, const char *root) {
 
 void io_base_done(struct io_base *b) {
         heap_done(&b->timers);
+        b->fds = fd_cache_free(b->fds);
         if (b->root_fd >= 0)
                 b->root_fd = fd_close(b->root_fd);
 }

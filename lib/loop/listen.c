@@ -77,7 +77,7 @@ static int on_connection(_unused_ sd_event_source *source,
 
         loop_note_event(l->loop, &l->round);
 
-        if (!fd_cache_refill_spares()) {
+        if (!fd_cache_refill_spares(l->loop->base.fds)) {
                 pause_accepting(l);
                 return 0;
         }

@@ -166,9 +166,9 @@ TEST(a_server_waits_for_a_descriptor) {
         begin();
         set_limit(0);
         ASSERT_ERROR(io_sync_dir(io, "d"), EMFILE);
-        fd_cache_enable_waiting();
+        fd_cache_enable_waiting(io_base_fd_cache(io));
         ASSERT_EQ(pthread_create(&thread, NULL, run_reader, NULL), 0);
-        while (fd_cache_n_waits() == 0)
+        while (fd_cache_n_waits(io_base_fd_cache(io)) == 0)
                 sched_yield();
         set_limit(LIMIT);
         ASSERT_EQ(pthread_join(thread, NULL), 0);
