@@ -52,13 +52,16 @@ _drmqctl() {
         if [[ $cur == -* ]]; then
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --data-dir= --accept-loss --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
+                        --replicas= --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader node watch metrics top shell topics offsets groups dlq log config help
+                _drmq_offer status leader nodes shards transfer-leader node watch metrics clean top shell topics offsets groups dlq log config help
+                ;;
+        clean)
+                _drmq_offer status
                 ;;
         shards)
                 _drmq_offer add alter

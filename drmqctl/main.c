@@ -38,6 +38,7 @@ enum {
         ARG_CLEANUP,
         ARG_TOMBSTONE_RETENTION,
         ARG_BEFORE,
+        ARG_WAIT,
 };
 
 /* As many as a node gives a topic. */
@@ -119,7 +120,8 @@ static const struct option_spec options[] = {
           "node recover: perform the recovery; data that only other nodes "
           "had is lost",
           true },
-        { ARG_PROGRESS, "progress", NULL, "log verify, salvage: show progress", true },
+        { ARG_WAIT, "wait", NULL, "clean: wait until the work is finished", true },
+        { ARG_PROGRESS, "progress", NULL, "clean, log verify, salvage: show progress", true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
@@ -143,6 +145,7 @@ static const int top_options[] = { ARG_INTERVAL, 'n', 0 };
 static const int redrive_options[] = { ARG_RATE, 0 };
 static const int offsets_options[] = { ARG_AT, 0 };
 static const int dump_options[] = { ARG_SHARD, ARG_FROM, ARG_GROUPS, 0 };
+static const int clean_options[] = { ARG_WAIT, ARG_PROGRESS, 0 };
 static const int verify_options[] = { ARG_PROGRESS, 0 };
 static const int salvage_options[] = { ARG_TO, ARG_PROGRESS, 0 };
 
@@ -285,6 +288,22 @@ static const struct verb verbs[] = {
           "print node metrics in Prometheus format",
           metrics_show,
           .example = "metrics" },
+        { "clean",
+          "",
+          0,
+          0,
+          clean_options,
+          "free the disk space of deleted messages now, on all nodes",
+          clean_start,
+          .example = "clean --wait" },
+        { "clean status",
+          "",
+          0,
+          0,
+          NULL,
+          "show the cleaner of each replica",
+          clean_status,
+          .example = "clean status --table" },
         { "top",
           "",
           0,
@@ -614,6 +633,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_TO:
                 arg_view.to = value;
+                return 0;
+        case ARG_WAIT:
+                arg_view.wait = true;
                 return 0;
         case ARG_PROGRESS:
                 arg_view.progress = true;

@@ -26,7 +26,7 @@ struct view {
         bool accept_loss;
         uint64_t shard; /* --shard, where has_shard */
         uint64_t from_index;
-        bool has_shard, groups, progress;
+        bool has_shard, groups, progress, wait;
         uint64_t n_rounds;      /* --count; 0: not given */
         uint64_t interval_usec; /* --interval; 0: not given */
 };
@@ -56,6 +56,8 @@ int node_undrain(char **args, size_t n_args, void *userdata);
 int node_replace(char **args, size_t n_args, void *userdata);
 int watch_show(char **args, size_t n_args, void *userdata);
 int metrics_show(char **args, size_t n_args, void *userdata);
+int clean_start(char **args, size_t n_args, void *userdata);
+int clean_status(char **args, size_t n_args, void *userdata);
 int shell_run(char **args, size_t n_args, void *userdata);
 int top_show(char **args, size_t n_args, void *userdata);
 

@@ -694,6 +694,19 @@ int drmq_topics_usage(drmq_client *c,
                       const struct drmq_topic_usage **ret,
                       size_t *ret_n);
 
+/* The cleaner of one replica: drmq_clean(3). */
+struct drmq_cleaner_info {
+        uint64_t node_id, shard;
+        uint64_t log_bytes, n_packs, store_bytes, dead_bytes, pending_bytes;
+        uint64_t read_bytes, written_bytes, freed_bytes; /* since the node started */
+        const char *failure; /* why the last attempt failed; NULL if it did not */
+        bool is_cleaning;    /* a requested run has not finished */
+        bool is_overdue;
+};
+/* Reports on the cleaners of the connected node. With @start, they first begin to free the space of deleted
+ * messages without their usual delays. Does not wait for them. */
+int drmq_clean(drmq_client *c, bool start, const struct drmq_cleaner_info **ret, size_t *ret_n);
+
 struct drmq_offset_info {
         uint32_t partition;
         uint64_t offset;

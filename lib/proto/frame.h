@@ -104,6 +104,7 @@ enum frame_type {
         FRAME_ORDERED_COMMIT = 58,
         /* topic settings */
         FRAME_PURGE = 59,
+        FRAME_CLEAN = 60,
         _FRAME_TYPE_MAX,
 };
 

@@ -10,6 +10,7 @@
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/clean.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -25,6 +26,7 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_TOPIC_ALTER] = handle_topic_alter,
                 [FRAME_TOPIC_DELETE] = handle_topic_delete,
                 [FRAME_PURGE] = handle_purge,
+                [FRAME_CLEAN] = handle_clean,
                 [FRAME_POSITION_COMMIT] = handle_position_commit,
                 [FRAME_POSITION_FETCH] = handle_position_fetch,
                 [FRAME_PARTITION] = handle_partition,

@@ -86,6 +86,16 @@ static bool find_bad_data(const struct broker *b, const struct reason *why) {
                         return explain(why,
                                        "shard %" PRIu64 " differs from another replica",
                                        b->shards[i]->number);
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct cleaner_status cleaner;
+
+                cleaner_status(b->shards[i]->cleaner, &cleaner);
+                if (cleaner.is_overdue)
+                        return explain(why,
+                                       "shard %" PRIu64
+                                       " has kept purged messages for longer than log.clean_within",
+                                       b->shards[i]->number);
+        }
         return false;
 }
 

@@ -99,6 +99,7 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_SHARD_CHANGE] = "shard_change",
         [FRAME_APPEND_PART] = "append_part",
         [FRAME_PURGE] = "purge",
+        [FRAME_CLEAN] = "clean",
 };
 
 static void
@@ -395,6 +396,52 @@ static void report_per_connection(struct report *r) {
                 }                                                                                  \
         } while (0)
 
+static struct cleaner_status cleaner_of(const struct shard *s) {
+        struct cleaner_status status;
+
+        cleaner_status(s->cleaner, &status);
+        return status;
+}
+
+static void report_store(struct report *r) {
+        PER_SHARD(r, "drmq_store_packs", GAUGE, "Number of packs in the store.", log->n_packs);
+        PER_SHARD(r,
+                  "drmq_store_size_bytes",
+                  GAUGE,
+                  "Total size of the packs in the store.",
+                  log->store_bytes);
+        PER_SHARD(r,
+                  "drmq_store_dead_bytes",
+                  GAUGE,
+                  "Bytes in the store that are no longer needed.",
+                  cleaner_of(s).dead_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_overdue",
+                  GAUGE,
+                  "1 if purged messages have been on disk for longer than log.clean_within.",
+                  cleaner_of(s).is_overdue);
+        PER_SHARD(r,
+                  "drmq_cleaner_read_bytes_total",
+                  COUNTER,
+                  "Bytes read by the cleaner.",
+                  cleaner_of(s).read_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_written_bytes_total",
+                  COUNTER,
+                  "Bytes of packs written by the cleaner.",
+                  cleaner_of(s).written_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_freed_bytes_total",
+                  COUNTER,
+                  "Disk space freed by the cleaner.",
+                  cleaner_of(s).freed_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_failures_total",
+                  COUNTER,
+                  "Failed attempts of the cleaner.",
+                  cleaner_of(s).n_failures);
+}
+
 static void report_raft(struct report *r) {
         exposition_family(
                 &r->e,
@@ -460,13 +507,14 @@ static void report_logs(struct report *r) {
         PER_SHARD(r,
                   "drmq_log_size_bytes",
                   GAUGE,
-                  "Total size of the log's segment files.",
+                  "Total size of the log's segment files and the store's packs.",
                   log->n_bytes);
         PER_SHARD(r,
                   "drmq_log_segments",
                   GAUGE,
                   "Number of segment files in the log.",
                   log->n_segments);
+        report_store(r);
         PER_SHARD(r,
                   "drmq_log_written_bytes_total",
                   COUNTER,

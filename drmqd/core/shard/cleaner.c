@@ -265,7 +265,7 @@ static void look(struct cleaner *c) {
         else if (!s->state->policies.is_enabled ||
                  /* Until catch-up and backups handle packs, the cleaner is opt-in. */
                  (c->config.within_usec == CLEAN_WITHIN_USEC_DEFAULT &&
-                  shard_log_store(s->log)->sequence == 0))
+                  shard_log_store(s->log)->sequence == 0 && !c->status.is_cleaning))
                 c->status.is_cleaning = false;
         else if (is_blocked(s)) {
                 if (!s->install && c->status.is_cleaning) {

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* drmqctl clean: runs the cleaner on all nodes, and shows how far it is. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "base/alloc.h"
+#include "base/format.h"
+#include "base/logging.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/progress.h"
+#include "drmqctl/view.h"
+
+struct node {
+        uint64_t id;
+        drmq_client *client;                   /* NULL: it is down, or has failed */
+        bool is_first;                         /* the client is the view's */
+        const struct drmq_cleaner_info *infos; /* its last response */
+        size_t n_infos;
+};
+
+struct nodes {
+        struct node *all;
+        size_t n;
+        int status; /* of the first node that failed */
+};
+
+static void node_close(struct node *n) {
+        if (!n->is_first)
+                drmq_client_free(n->client);
+        n->client = NULL;
+        n->n_infos = 0;
+}
+
+static void nodes_done(struct nodes *ns) {
+        for (size_t i = 0; i < ns->n; i++)
+                node_close(ns->all + i);
+        mem_free(ns->all);
+}
+
+static int nodes_find(const struct view *v, struct nodes *ns) {
+        const struct drmq_cluster_info *info;
+        int r;
+
+        r = drmq_nodes(v->client, &info);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the nodes");
+        ns->all = new0(struct node, info->n_nodes + 1);
+        if (!ns->all)
+                return log_oom();
+
+        ns->all[ns->n++] =
+                (struct node){ .id = info->node_id, .client = v->client, .is_first = true };
+        for (const struct drmq_cluster_node *n = info->nodes; n < info->nodes + info->n_nodes;
+             n++) {
+                if (n->node_id == info->node_id || n->incarnation == 0 ||
+                    streq(n->state, "removed"))
+                        continue;
+                if (!n->is_up) {
+                        log_warning("Node %" PRIu64
+                                    " is down. It will clean its replicas after it returns",
+                                    n->node_id);
+                        ns->status = EXIT_FAILED;
+                        continue;
+                }
+                ns->all[ns->n].id = n->node_id;
+                r = drmq_client_new(n->address, &ns->all[ns->n++].client);
+                if (r < 0)
+                        return log_error_errno(
+                                r, "Cannot connect to node %" PRIu64 ": %m", n->node_id);
+        }
+        return 0;
+}
+
+/* Asks all nodes that have not failed. Returns whether any of them is still cleaning. */
+static bool nodes_ask(struct nodes *ns, bool start) {
+        bool is_cleaning = false;
+
+        for (struct node *n = ns->all; n < ns->all + ns->n; n++) {
+                int r;
+
+                if (!n->client)
+                        continue;
+                r = drmq_clean(n->client, start, &n->infos, &n->n_infos);
+                if (r < 0) {
+                        r = connect_error(
+                                n->client, r, "Cannot use the cleaner of node %" PRIu64, n->id);
+                        ns->status = ns->status != 0 ? ns->status : r;
+                        node_close(n);
+                }
+                for (size_t i = 0; i < n->n_infos; i++)
+                        is_cleaning = is_cleaning || n->infos[i].is_cleaning;
+        }
+        return is_cleaning;
+}
+
+struct totals {
+        uint64_t pending_bytes, read_bytes, freed_bytes, n_finished;
+};
+
+static struct totals nodes_sum(const struct nodes *ns) {
+        struct totals sum = { 0 };
+
+        for (const struct node *n = ns->all; n < ns->all + ns->n; n++)
+                for (size_t i = 0; i < n->n_infos; i++) {
+                        sum.pending_bytes += n->infos[i].pending_bytes;
+                        sum.read_bytes += n->infos[i].read_bytes;
+                        sum.freed_bytes += n->infos[i].freed_bytes;
+                        sum.n_finished += !n->infos[i].is_cleaning;
+                }
+        return sum;
+}
+
+static void nodes_wait(const struct view *v, struct nodes *ns) {
+        const struct totals first = nodes_sum(ns);
+        struct progress progress;
+        bool is_cleaning;
+
+        progress_init(
+                &progress, v->progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL, "replicas", 0);
+        do {
+                const struct timespec pause = { .tv_nsec = 50L * 1000 * 1000 };
+                char freed[FORMAT_MAX], note[FORMAT_MAX + 16];
+                struct totals sum;
+                struct progress_state state;
+
+                (void) nanosleep(&pause, NULL); /* the next request notices an interruption */
+                is_cleaning = nodes_ask(ns, /* start= */ false);
+                sum = nodes_sum(ns);
+                sum.read_bytes -= MIN(sum.read_bytes, first.read_bytes);
+                sum.freed_bytes -= MIN(sum.freed_bytes, first.freed_bytes);
+                (void) snprintf(
+                        note, sizeof(note), "%s freed", format_bytes(freed, sum.freed_bytes));
+                state = (struct progress_state){
+                        .n = sum.n_finished,
+                        .n_bytes = sum.read_bytes,
+                        .done = sum.read_bytes,
+                        .note = note,
+                };
+                progress.total = sum.read_bytes + sum.pending_bytes;
+                (is_cleaning ? progress_update : progress_finish)(&progress, &state);
+        } while (is_cleaning && ns->all[0].client);
+}
+
+static void add_row(struct output *o, const struct drmq_cleaner_info *c) {
+        output_number(o, c->node_id);
+        output_number(o, c->shard);
+        output_text(o,
+                    c->is_cleaning  ? "cleaning"
+                    : c->failure    ? "failed"
+                    : c->is_overdue ? "overdue"
+                                    : "ok");
+        output_number(o, c->log_bytes);
+        output_number(o, c->n_packs);
+        output_number(o, c->store_bytes);
+        output_number(o, c->dead_bytes);
+        output_number(o, c->pending_bytes);
+        output_number(o, c->freed_bytes);
+        output_number(o, c->written_bytes);
+        output_number(o, c->read_bytes);
+        output_number(o, c->is_overdue);
+        output_text(o, c->failure);
+}
+
+static int nodes_show_cleaners(const struct view *v, struct nodes *ns) {
+        static const struct output_column columns[] = {
+                { "NODE", "node", OUTPUT_NUMBER },
+                { "SHARD", "shard", OUTPUT_NUMBER },
+                { "STATE", "state", OUTPUT_TEXT },
+                { "LOG", "log_bytes", OUTPUT_BYTES },
+                { "PACKS", "packs", OUTPUT_NUMBER },
+                { "STORE", "store_bytes", OUTPUT_BYTES },
+                { "DEAD", "dead_bytes", OUTPUT_BYTES },
+                { "PENDING", "pending_bytes", OUTPUT_BYTES },
+                { "FREED", "freed_bytes", OUTPUT_BYTES },
+                { "WRITTEN", "written_bytes", OUTPUT_BYTES },
+                { NULL, "read_bytes", OUTPUT_BYTES },
+                { NULL, "overdue", OUTPUT_YES_NO },
+                { NULL, "failure", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        int r;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+
+        for (const struct node *n = ns->all; n < ns->all + ns->n; n++)
+                for (const struct drmq_cleaner_info *c = n->infos; c < n->infos + n->n_infos; c++) {
+                        add_row(o, c);
+                        if (c->failure && !c->is_cleaning) {
+                                log_error("Node %" PRIu64 " cannot clean shard %" PRIu64 ": %s",
+                                          c->node_id,
+                                          c->shard,
+                                          c->failure);
+                                ns->status = ns->status != 0 ? ns->status : EXIT_FAILED;
+                        }
+                }
+        r = output_size(o) > 0 ? view_show(v, o) : 0;
+        return r < 0 ? r : ns->status;
+}
+
+static int run(const struct view *v, bool start) {
+        _cleanup_(nodes_done) struct nodes ns = { 0 };
+        int r;
+
+        r = nodes_find(v, &ns);
+        if (r != 0)
+                return r;
+
+        if (nodes_ask(&ns, start) && v->wait)
+                nodes_wait(v, &ns);
+        return nodes_show_cleaners(v, &ns);
+}
+
+int clean_start(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+        return run(userdata, /* start= */ true);
+}
+
+int clean_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+        return run(userdata, /* start= */ false);
+}
