@@ -45,6 +45,8 @@
 #define FETCH_SHARE_BYTES_MIN (UINT32_C(64) << 10)
 /* The pool has fewer threads: the others are there when one is done. */
 #define FETCH_JOBS_MAX 8u
+/* A quarter of the shortest lease. */
+#define MEMBER_READ_USEC (250 * USEC_PER_MSEC)
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
@@ -709,13 +711,20 @@ static void fetch_rewind(struct fetch *f) {
 }
 
 /* Reads item after item until there is enough, then answers. May hand over to a job and return. */
+/* Leases run while a member's fetch reads. On a slow disk, many short runs could take longer than the leases last,
+ * and the member would never receive anything. Such a fetch therefore responds with what it has. */
+static bool fetch_is_overdue(const struct fetch *f) {
+        return f->member != 0 && f->has_waited && f->n_slices > 0 &&
+               io_now(f->broker->io) >= usec_add(f->begun_usec, MEMBER_READ_USEC);
+}
+
 static void fetch_read(struct fetch *f) {
         struct shard *s = NULL;
         bool has_news = false;
         uint64_t limit = 0;
         int r;
 
-        while (f->at < f->n_items &&
+        while (f->at < f->n_items && !fetch_is_overdue(f) &&
                f->n_bytes < MIN(f->share_bytes, (size_t) FETCH_MORE_BYTES_MAX)) {
                 struct fetch_item *item = f->items + f->at;
                 size_t max_bytes = MIN(f->share_bytes - f->n_bytes, item->max_bytes);

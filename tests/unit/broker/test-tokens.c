@@ -11,10 +11,8 @@
 
 #define MESSAGES 300u
 #define MEMBERS 3u
-/* If reads take about as long as a lease, a few messages need many rounds. Both limits only detect a run that
- * never ends. */
-#define DELIVERIES 1024u
-#define LIMIT_USEC (2000 * USEC_PER_SEC)
+#define DELIVERIES 64u
+#define LIMIT_USEC (200 * USEC_PER_SEC)
 #define HELD_MAX 64u
 #define BAD_USEC (30 * USEC_PER_SEC)
 
