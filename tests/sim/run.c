@@ -19,6 +19,7 @@
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/keyed.h"
 #include "tests/sim/keeper.h"
+#include "tests/sim/kafka.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
 #include "tests/sim/owners.h"
@@ -57,6 +58,7 @@ struct run {
         struct sim_admin admin;
         uint64_t n_looks_before;
         struct sim_prober prober;
+        struct sim_kafka *kafka; /* NULL if there is none */
         struct sim_keyed keyed;
         struct sim_keeper *keeper; /* NULL if there is none */
         struct sim_owners owners;  /* all is NULL if there are none */
@@ -468,6 +470,7 @@ static void tear_down(struct run *run) {
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
+        sim_kafka_free(run->kafka);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
@@ -655,6 +658,10 @@ static bool senders_are_done(struct run *run) {
                 if (!sim_sender_is_done(run->senders + i))
                         return false;
         return true;
+}
+
+static bool kafka_is_done(struct run *run) {
+        return sim_kafka_is_done(run->kafka);
 }
 
 static bool keyed_is_done(struct run *run) {
@@ -920,6 +927,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_owners_start(&run->owners);
         if (run->check && o->seed % 2 == 0)
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
+        if (run->check && o->seed % 2 == 1)
+                run->kafka = sim_kafka_start(&run->clients, o->seed);
         if (run->n_servers > 1)
                 sim_operator_start(&run->operator);
 
@@ -946,6 +955,12 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
+        if (run->kafka) {
+                sim_kafka_stop(run->kafka);
+                if (!run_until(run, kafka_is_done, "the Kafka client has read its last message"))
+                        return;
+                run->kafka = sim_kafka_free(run->kafka);
+        }
         sim_keyed_stop(&run->keyed);
         if (!run_until(run, keyed_is_done, "a request with an idempotency key succeeds"))
                 return;
