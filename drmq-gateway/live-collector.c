@@ -104,10 +104,13 @@ static void follow_nodes(struct live_collector *c, const json_t *cluster) {
         size_t i;
 
         /* The advertised address of a single node need not be reachable: clients never use it. */
-        json_array_foreach(nodes, i, node) if (json_array_size(nodes) == 1)
-                source_ensure(c, live_number(node, "id"), c->brokers);
-        else if (live_string(node, "address")[0])
-                source_ensure(c, live_number(node, "id"), live_string(node, "address"));
+        json_array_foreach(nodes, i, node) {
+                const char *address =
+                        json_array_size(nodes) == 1 ? c->brokers : live_string(node, "address");
+
+                if (address[0])
+                        source_ensure(c, live_number(node, "id"), address);
+        }
         LIST_FOREACH(&c->sources, s, struct source, link)
                 if (!s->is_stopped && s->node_id != 0 && !live_find(cluster, "nodes", s->node_id))
                         source_stop(s);

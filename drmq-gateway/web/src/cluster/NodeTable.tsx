@@ -20,7 +20,7 @@ export function NodeTable({ cluster, sample }: { cluster: Cluster; sample: Sampl
         { title: "Uptime", cell: (node) => roughly(node.details && node.details.uptime_seconds * 1000), isNumber: true },
         { title: "Clients", cell: (node) => count(node.details?.connections), isNumber: true },
         { title: "CPU", cell: (node) => percent(sample?.nodes.find((rates) => rates.id === node.id)?.cpu), isNumber: true, width: "64px" },
-        { title: "Memory", cell: (node) => bytes(node.details?.resident_bytes), isNumber: true, width: "92px" },
+        { title: "Memory", cell: (node) => bytes(node.details?.resident_bytes || null), isNumber: true, width: "92px" },
         { title: "Log size", cell: (node) => bytes(node.details?.log_bytes), isNumber: true, width: "92px" },
         { title: "Disk", cell: (node) => <DiskBar details={node.details} />, width: "19%" },
       ]}
