@@ -474,6 +474,7 @@ bool enforcer_defers_limits(struct enforcer *e) {
         if (!e->limits_wait)
                 e->round_usec = 0;
         e->limits_wait = true;
+        enforcer_settle(e);
         return true;
 }
 
