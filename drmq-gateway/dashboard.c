@@ -24,7 +24,7 @@
 static const struct {
         const char *name, *type;
 } files[] = {
-        { "index.html", "text/html; charset=utf-8" },
+        { "index", "text/html; charset=utf-8" },
         { "main.js", "text/javascript; charset=utf-8" },
         { "main.css", "text/css; charset=utf-8" },
         { "icon.svg", "image/svg+xml" },

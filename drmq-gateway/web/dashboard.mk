@@ -21,7 +21,8 @@ endif
 # drmq-gateway looks for the files relative to itself.
 D := $(B)/share/drmq/dashboard
 DASHBOARDDIR = $(dir $(BINDIR:/=))share/drmq/dashboard
-dashboard_names := index.html icon.svg main.js main.css
+# The page is installed without its suffix, which would make lintian take it for documentation.
+dashboard_names := index icon.svg main.js main.css
 dashboard_files := $(addprefix $(D)/,$(dashboard_names))
 
 # The build needs only the dependencies. The linters and the browser driver are installed in a directory of their own.
@@ -42,7 +43,7 @@ $(dashboard_files) &: $(B)/dashboard-source $(if $(filter npm,$(DASHBOARD)),$(W)
   $(addprefix $(web)/,dashboard.mk index.html icon.svg) $(wildcard $(web)/src/*.* $(web)/src/*/*.*)
 	$(if $(filter no,$(DASHBOARD)),$(error The dashboard needs Node.js 18 or later and npm))
 	$(call say,ESBUILD)$(esbuild_$(DASHBOARD)) $(web)/src/main.tsx --bundle --minify --target=es2022 --log-level=warning --outdir=$(D)
-	$(quiet)cp $(web)/index.html $(web)/icon.svg $(D)
+	$(quiet)cp $(web)/index.html $(D)/index && cp $(web)/icon.svg $(D)
 
 .PHONY: dashboard dashboard-files dashboard-if-possible dashboard-checkers install-dashboard
 dashboard-files: $(dashboard_files)
@@ -67,7 +68,7 @@ all run install-dashboard: dashboard-if-possible
 endif
 
 install-dashboard:
-	$(quiet)[ ! -e $(D)/index.html ] || install -D -m 644 -t $(DESTDIR)$(DASHBOARDDIR) $(dashboard_files)
+	$(quiet)[ ! -e $(D)/index ] || install -D -m 644 -t $(DESTDIR)$(DASHBOARDDIR) $(dashboard_files)
 
 # eslint, tsc and the browser driver.
 dashboard-checkers: deps-more

@@ -38,7 +38,7 @@ setup() {
 }
 
 @test "the dashboard is where the gateway looks for it" {
-        [ "$(cd drmq/usr/bin/../share/drmq/dashboard && echo *)" = 'icon.svg index.html main.css main.js' ]
+        [ "$(cd drmq/usr/bin/../share/drmq/dashboard && echo *)" = 'icon.svg index main.css main.js' ]
 }
 
 @test "the tools and the library are hardened" {
