@@ -7,7 +7,7 @@ bats_require_minimum_version 1.5.0
 
 found() { # BUG
         # shellcheck disable=SC2016 # for the inner shell
-        run -1 bash -c 'ulimit -t 60; exec drmq-sim --first 2 --count 1000000 --plant "$1"' - "$1"
+        run -1 bash -c 'ulimit -t 60; exec drmq-sim --first 2 --count 1000000 --seconds-simulated 15 --plant "$1"' - "$1"
         [[ $output == *'FAILED checker deleted: '* ]]
 }
 

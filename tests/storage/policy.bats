@@ -1,5 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2030,SC2031 # a test that changes $topic changes it only for itself
 #
 # Topic settings and logical deletion: retention, purge, cleanup=acked, and exemption from the limits of the log.
 
