@@ -21,6 +21,8 @@
 /* An entry is read in parts only if that saves this much, and this much more for each further read. */
 #define PARTS_SAVING_BYTES 4096u
 #define PART_SAVING_BYTES 256u
+/* With more slices than this the system calls dominate, and each must save PARTS_SAVING_BYTES. */
+#define PARTS_FEW 256u
 
 void segment_cursor_init(struct segment_cursor *c,
                          const struct segment *s,
@@ -213,7 +215,10 @@ static int
 cursor_read_parts(struct segment_cursor *c, uint64_t pos, size_t length, unsigned n_slices) {
         const size_t n_front = ENTRY_HEADER_BYTES + (size_t) n_slices * SLICE_HEADER_BYTES;
         const size_t n_saving_min =
-                MAX(length / 2, PARTS_SAVING_BYTES + (size_t) n_slices * PART_SAVING_BYTES);
+                MAX(length / 2,
+                    PARTS_SAVING_BYTES + (size_t) n_slices * (n_slices > PARTS_FEW
+                                                                      ? PARTS_SAVING_BYTES
+                                                                      : PART_SAVING_BYTES));
         _cleanup_(buf_unrefp) struct buf *b = NULL;
         size_t at = n_front, n_others = 0;
         const uint8_t *front;
