@@ -83,6 +83,10 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         py_case messages long_poll "$topic"
 }
 
+@test "requests that are queued behind long polls do not lock out other clients" {
+        py_case messages queued_behind_a_poll "$topic"
+}
+
 @test "a fetch of 5000 partitions lists all of them and starves none" {
         drmqctl topics create wide --partitions 5000
         py_case messages many_partitions wide 5000

@@ -223,8 +223,9 @@ def long_poll(topic):
 def many_partitions(topic, count):
     """Like the real clients, it moves the partitions that it has received from to the end."""
     c, one, count = Connection(), batch([PADDING]), int(count)
-    results = c.call(produce_request(topic, {i: one for i in range(count)})).topics[0][1]
-    assert all(r[1] == 0 for r in results)
+    for first in range(0, count, 50):
+        results = c.call(produce_request(topic, {i: one for i in range(first, first + 50)})).topics[0][1]
+        assert all(r[1] == 0 for r in results)
     offsets = {i: 0 for i in range(count)}
     while 0 in offsets.values():
         result = fetch(c, topic, offsets, total=50 << 20)
@@ -234,6 +235,19 @@ def many_partitions(topic, count):
         for i in received:
             del offsets[i]
             offsets[i] = 1
+
+
+def queued_behind_a_poll(topic):
+    """Together the queued requests are larger than the node's budget for small requests."""
+    waiting = [Connection() for _ in range(8)]
+    request = produce_request(topic, {1: batch([b"." * 3000])})
+    for c in waiting:
+        c.send(fetch_request(topic, {0: 0}, wait=300000))
+        c.socket.sendall(c.frame(0, 7, request.encode()) * 300)
+    assert produce(Connection(), topic, batch([b"x"])) == (0, 0)
+    for c in waiting:
+        assert fetched(c.receive(fetch_request(topic, {}).RESPONSE_TYPE, 1))[0].records
+        assert all(c.receive(request.RESPONSE_TYPE, 2).topics[0][1][0][1] == 0 for _ in range(300))
 
 
 def gap_at_the_end(topic, offset):

@@ -16,6 +16,10 @@ teardown_file() { stop_drmqd; }
                 (.topics[0].partitions | map([.partition, .leader, .isrs[0].id])) == [[0, 1, 1], [1, 1, 1], [2, 1, 1]]'
 }
 
+@test "docs/kafka.md lists exactly the APIs and versions that are served" {
+        py_case metadata documented "$BATS_TEST_DIRNAME/../../docs/kafka.md"
+}
+
 @test "an unknown version of ApiVersions gets the response of version 0" {
         py_case metadata versions
 }

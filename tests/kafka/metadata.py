@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cases of metadata.bats that need single requests."""
+import re
+
 from kafka.protocol.admin import ApiVersionRequest, ApiVersionResponse
 from kafka.protocol.metadata import MetadataRequest
 
@@ -15,6 +17,14 @@ def versions():
     c.socket.sendall(c.frame(18, 99, b"from the future"))
     response = c.receive(ApiVersionResponse[0], c.correlation)
     assert response.error_code == 35 and (18, 0, 4) in response.api_versions, response
+
+
+def documented(path):
+    with open(path) as page:
+        rows = re.findall(r"^\| \w+ \| (\d+) \| (\d+)(?:-(\d+))? \|", page.read(), re.MULTILINE)
+    listed = sorted((int(key), int(low), int(high or low)) for key, low, high in rows)
+    served = Connection().call(ApiVersionRequest[0]()).api_versions
+    assert listed == served, set(listed) ^ set(served)
 
 
 def topic_lists(topic):

@@ -143,6 +143,14 @@ static bool conn_has_room(const struct conn *c) {
                                        !budget_is_full(&c->broker->answers));
 }
 
+/* Calls that are queued behind a long wait count as polls too. Otherwise one client could hold the
+ * budget for requests for minutes, and lock out all others. */
+static void conn_charge_as_polls(struct conn *c) {
+        LIST_FOREACH(conn_calls(c), call, struct kafka_call, link)
+                if (!kafka_charge_as_poll(call))
+                        call_close(call, -ENOBUFS);
+}
+
 /* I1. */
 static void conn_run(struct conn *c) {
         bool is_first = true;
@@ -162,8 +170,11 @@ static void conn_run(struct conn *c) {
                         call_free(call);
                 } else if (call->is_finished || call->may_overlap)
                         is_first = false;
-                else
+                else {
+                        if (call->request->budget == &c->broker->polls && !call->api->overlaps)
+                                conn_charge_as_polls(c);
                         return;
+                }
         }
 }
 
