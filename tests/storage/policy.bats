@@ -1,6 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck disable=SC2030,SC2031 # a test that changes $topic changes it only for itself
+# shellcheck disable=SC2317 # wait_until calls the functions that tests define
 #
 # Topic settings and logical deletion: retention, purge, cleanup=acked, and exemption from the limits of the log.
 
