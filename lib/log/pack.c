@@ -241,6 +241,50 @@ int pack_row_describe(struct pack_row *row, const uint8_t *batch) {
         return 0;
 }
 
+bool pack_row_matches(const struct pack_row *row, const uint8_t *batch) {
+        struct pack_row found = *row;
+
+        return pack_row_describe(&found, batch) >= 0 && found.head_crc == row->head_crc &&
+               found.base_offset == row->base_offset && found.next_offset == row->next_offset;
+}
+
+int pack_decode_rows(const uint8_t *p,
+                     size_t n,
+                     uint64_t shard,
+                     uint64_t id,
+                     struct pack_info *ret_info,
+                     struct pack_row **ret_rows) {
+        _cleanup_(mem_freep) struct pack_row *rows = NULL;
+        struct pack_info info;
+        const uint8_t *trailer;
+        size_t rows_bytes;
+        int r;
+
+        if (n < PACK_TRAILER_BYTES)
+                return -EBADMSG;
+        trailer = p + n - PACK_TRAILER_BYTES;
+        r = trailer_decode(trailer, shard, id, &info);
+        if (r < 0)
+                return r;
+        if (n != (uint64_t) info.n_rows * PACK_ROW_BYTES + table_bytes(&info))
+                return -EBADMSG;
+        rows_bytes = (size_t) info.n_rows * PACK_ROW_BYTES;
+        if (le32_load(trailer + 12) !=
+            crc32c(0, p + rows_bytes, n - rows_bytes - PACK_TRAILER_BYTES))
+                return -EBADMSG;
+
+        rows = new (struct pack_row, info.n_rows);
+        if (!rows)
+                return -ENOMEM;
+        for (uint32_t i = 0; i < info.n_rows; i++)
+                if (!row_decode(p + (size_t) i * PACK_ROW_BYTES, &info, i, rows + i))
+                        return -EBADMSG;
+
+        *ret_info = info;
+        *ret_rows = TAKE_PTR(rows);
+        return 0;
+}
+
 /* ---- Opening ---- */
 
 bool pack_name_parse(const char *name, uint64_t *ret_id) {
@@ -430,8 +474,8 @@ int pack_open(struct io *io,
         if (!p)
                 return -ENOMEM;
 
-        r = table_read(p, &c, shard);
-        if (r == -EBADMSG) {
+        r = io ? table_read(p, &c, shard) : -EBADMSG;
+        if (r == -EBADMSG && io) {
                 p->health = PACK_REBUILT;
                 r = table_rebuild(p, &c);
         }
@@ -572,6 +616,11 @@ int pack_cursor_next(struct pack_cursor *c, struct pack_row *ret) {
         return 1; /* I3 */
 }
 
+int pack_cursor_row(struct pack_cursor *c, uint32_t number, struct pack_row *ret) {
+        assert(number < c->pack->info.n_rows);
+        return row_get(c, number, ROWS_PER_READ, ret);
+}
+
 /* How much to read at the batch of @row, judging by the rows after it that are in memory. */
 static size_t ahead_bytes(const struct pack_cursor *c, const struct pack_row *row) {
         uint64_t end = (uint64_t) row->pos + row->n_bytes;
@@ -610,7 +659,6 @@ static int window_fill(struct pack_cursor *c, uint64_t pos, size_t n) {
 }
 
 int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const uint8_t **ret) {
-        struct pack_row found = *row;
         const uint8_t *batch;
 
         if (row->n_bytes == 0 || row->n_bytes > ENTRY_BYTES_MAX)
@@ -629,8 +677,7 @@ int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const u
         }
 
         batch = c->window + (row->pos - c->window_pos);
-        if (pack_row_describe(&found, batch) < 0 || found.head_crc != row->head_crc ||
-            found.base_offset != row->base_offset || found.next_offset != row->next_offset)
+        if (!pack_row_matches(row, batch))
                 return -EBADMSG;
 
         *ret = batch;

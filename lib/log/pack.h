@@ -99,7 +99,8 @@ struct pack {
 };
 
 /* Reads the extents of the pack that a manifest lists. A missing or corrupt file is not an error: see
- * pack.health. Return: 0; -EPROTONOSUPPORT; -ENOMEM, -EMFILE, -EACCES, …. */
+ * pack.health. If @io is NULL, nothing is read and the pack is PACK_UNREADABLE.
+ * Return: 0; -EPROTONOSUPPORT; -ENOMEM, -EMFILE, -EACCES, …. */
 int pack_open(struct io *io,
               const char *dir,
               uint64_t shard,
@@ -124,6 +125,17 @@ bool pack_name_parse(const char *name, uint64_t *ret_id);
 void pack_info_encode(const struct pack_info *info, struct byte_writer *w);
 /* Return: 0; -EBADMSG. */
 int pack_info_decode(struct byte_reader *b, struct pack_info *ret);
+
+/* Decodes the end of a pack file: the @n bytes from its first row on. @ret_rows: info.n_rows of them;
+ * mem_free(). Return: 0; -EBADMSG; -EPROTONOSUPPORT; -ENOMEM. */
+int pack_decode_rows(const uint8_t *p,
+                     size_t n,
+                     uint64_t shard,
+                     uint64_t id,
+                     struct pack_info *ret_info,
+                     struct pack_row **ret_rows);
+/* Whether the row.n_bytes at @batch are the intact batch of @row. */
+bool pack_row_matches(const struct pack_row *row, const uint8_t *batch);
 
 /* ---- Reading ---- */
 
@@ -164,6 +176,8 @@ bool pack_row_is_before(const struct pack_row *row, enum pack_key what, uint64_t
 /* Return: 1 and the next row of the extent, which may be a lost range (I2, I3); 0 at the extent's end;
  * -ENOMEM, -EMFILE, …. Corruption and read errors are never returned as errors. */
 int pack_cursor_next(struct pack_cursor *c, struct pack_row *ret);
+/* Reads a row by its number, even of a pack that is PACK_UNREADABLE. Return: 0; -EBADMSG; -ENOMEM, …. */
+int pack_cursor_row(struct pack_cursor *c, uint32_t number, struct pack_row *ret);
 /* Reads and verifies the batch of the row that was returned last. @ret borrows until the next call.
  * Return: 0; -EBADMSG it is corrupt, unreadable or a lost range; -ENOMEM, -EMFILE, …. */
 int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const uint8_t **ret);

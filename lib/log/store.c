@@ -273,7 +273,8 @@ int store_decode(struct io *io,
         return 0;
 }
 
-static int manifest_load(struct io *io, const char *dir, uint64_t shard, struct store **ret) {
+static int
+manifest_load(struct io *io, const char *dir, uint64_t shard, bool with_packs, struct store **ret) {
         _cleanup_(mem_freep) char *path = mem_asprintf("%s/" STORE_MANIFEST_NAME, dir);
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
         _cleanup_(mem_freep) uint8_t *bytes = NULL;
@@ -300,7 +301,7 @@ static int manifest_load(struct io *io, const char *dir, uint64_t shard, struct 
                 if (k < 0 && k != -EIO)
                         return (int) k;
         }
-        return store_decode(io, dir, shard, bytes, n, ret);
+        return store_decode(with_packs ? io : NULL, dir, shard, bytes, n, ret);
 }
 
 /* Return: 1 the directory has a file of a pack; 0. */
@@ -319,16 +320,17 @@ static int has_packs(struct io *io, const char *dir) {
         return r;
 }
 
-int store_open(struct io *io, const char *dir, uint64_t shard, struct store **ret) {
+static int
+open_store(struct io *io, const char *dir, uint64_t shard, bool with_packs, struct store **ret) {
         int r;
 
-        r = manifest_load(io, dir, shard, ret);
+        r = manifest_load(io, dir, shard, with_packs, ret);
         if (r == -ENOENT) {
                 r = has_packs(io, dir); /* I4 */
                 if (r < 0)
                         return r;
                 /* A running daemon may have created both just now. */
-                r = r > 0 ? manifest_load(io, dir, shard, ret) : -ENODATA;
+                r = r > 0 ? manifest_load(io, dir, shard, with_packs, ret) : -ENODATA;
         }
         if (r != -EBADMSG && r != -ENOENT && r != -ENODATA)
                 return r;
@@ -338,6 +340,14 @@ int store_open(struct io *io, const char *dir, uint64_t shard, struct store **re
                 return -ENOMEM;
         (*ret)->is_lost = r != -ENODATA;
         return 0;
+}
+
+int store_open(struct io *io, const char *dir, uint64_t shard, struct store **ret) {
+        return open_store(io, dir, shard, /* with_packs= */ true, ret);
+}
+
+int store_open_manifest(struct io *io, const char *dir, uint64_t shard, struct store **ret) {
+        return open_store(io, dir, shard, /* with_packs= */ false, ret);
 }
 
 int store_save(struct io *io, const char *dir, const struct store *s) {

@@ -71,11 +71,14 @@ struct store {
  * empty one. Corruption is not an error: see is_lost and pack.health. Blocks.
  * Return: 0; -EPROTONOSUPPORT; -ENOMEM, -EACCES, …. */
 int store_open(struct io *io, const char *dir, uint64_t shard, struct store **ret);
+/* The same, but it reads only the manifest, so all packs are PACK_UNREADABLE. */
+int store_open_manifest(struct io *io, const char *dir, uint64_t shard, struct store **ret);
 struct store *store_ref(struct store *s);
 struct store *store_unref(struct store *s);
 DEFINE_CLEANUP(struct store *, store_unref)
 
-/* The manifest as bytes, for those who send it. store_decode() opens the packs in @dir, and so blocks.
+/* The manifest as bytes, for those who send it. store_decode() opens the packs in @dir, and so blocks,
+ * unless @io is NULL (see pack_open()).
  * Return: 0; -EBADMSG; -EPROTONOSUPPORT; -ENOMEM. */
 int store_encode(const struct store *s, struct byte_writer *w);
 int store_decode(struct io *io,
