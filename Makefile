@@ -353,9 +353,12 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 check-gateway: dashboard-checkers product
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
-.PHONY: check-kafka
-check-kafka: deps-check all
+.PHONY: check-kafka deps-kafka
+deps-kafka: deps-check
 	@tests/lib/deps.sh kafka
+build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.json .npmrc) | deps-kafka
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
+check-kafka: deps-kafka all build/kafka-node/installed
 	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
 
 .PHONY: check-storage

@@ -24,3 +24,8 @@ py() {
 py_case() {
         py -c 'import sys; getattr(__import__(sys.argv[1]), sys.argv[2])(*sys.argv[3:])' "$@"
 }
+
+# js FILE [ARGUMENT]... runs a script of this directory. `make check-kafka` installs the packages of package.json.
+js() {
+        KAFKA_NODE_DIR=$BATS_TEST_DIRNAME/../../build/kafka-node timeout --kill-after=5 120 node "$BATS_TEST_DIRNAME/$1" "${@:2}"
+}

@@ -62,6 +62,15 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         py_case messages all_versions "$topic"
 }
 
+@test "@platformatic/kafka decodes every version that it knows, with errors" {
+        js versions.mjs "$topic"
+}
+
+@test "KafkaJS produces with its defaults, and with idempotence and compression" {
+        js kafkajs.cjs kafkajs
+        drmq-recv kafkajs -e | cmp - <(seq 4)
+}
+
 @test "pipelined requests are served in order, and acks=0 gets no response" {
         py_case messages pipeline "$topic"
 }

@@ -17,6 +17,7 @@ browser=(chromium)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.
 command -v npm >/dev/null || browser+=(npm)
 kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard)
+command -v npm >/dev/null || kafka+=(npm)
 deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish

@@ -95,7 +95,7 @@ int kafka_then(struct kafka_call *call, kafka_step_t step, usec_t timeout_usec);
 /* Runs @step after @usec, which may be USEC_INFINITY, or after kafka_wake(). */
 int kafka_sleep(struct kafka_call *call, kafka_step_t step, usec_t usec);
 void kafka_wake(struct kafka_call *call);
-/* Charges a call that will wait for long to limits.poll_bytes instead of the budget for requests.
+/* Charges a call that will wait for long to the budget for long polls instead of that for requests.
  * Returns false if that is exhausted; the call should then respond without waiting. */
 bool kafka_charge_as_poll(struct kafka_call *call);
 /* Encodes the response at once, or sends none if @response is NULL. It may also be called from
