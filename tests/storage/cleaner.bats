@@ -107,7 +107,7 @@ is_down() { # NODE
 }
 
 @test "the leader keeps its log for a lagging member, but only up to log.lag_bytes" {
-        cluster_start 3 "${small[@]}" --set log.lag_bytes=5M
+        cluster_start 3 "${small[@]}" --set log.lag_bytes=5M --set log.clean_within=1h
         drmqctl topics create kept --retention forever
         leader=$(cluster_leader 1)
         away=$(cluster_follower 1)
@@ -122,6 +122,40 @@ is_down() { # NODE
         has_moved() { [ "$(cleaner store_bytes "$leader")" -gt 5000000 ]; }
         wait_until has_moved
         [ "$(cleaner log_bytes "$leader")" -gt 4000000 ]
+}
+
+@test "catch-up sends a returning node only the packs that it lacks" {
+        cluster_start 3 "${small[@]}" --set log.lag_bytes=off --set log.clean_within=1h
+        drmqctl topics create kept --retention forever
+        away=$(cluster_follower 1)
+        for ((i = 0; i < 70000; i += 5000)); do
+                if ((i == 50000)); then
+                        drmqctl clean --wait
+                        cluster_kill "$away"
+                fi
+                lines kept "$i" $((i + 4999)) | drmq-send kept
+        done
+        has_moved() { [ "$(cleaner store_bytes "$(cluster_leader 1)")" -gt 11500000 ]; }
+        wait_until has_moved
+
+        cluster_node_start "$away"
+        wait_until grep -q 'Shard 1 finished catch-up' "$cluster/$away/log"
+        [ "$(received "$away")" -lt 9000000 ]
+        cmp <(all_of kept --read-from "$away") <(lines kept 0 69999)
+
+        # Without its manifest, the node needs everything.
+        cluster_kill "$away"
+        rm "$(cluster_data "$away")/shard-1/manifest"
+        : >"$cluster/$away/log"
+        cluster_node_start "$away"
+        wait_until grep -q 'Shard 1 finished catch-up' "$cluster/$away/log"
+        [ "$(received "$away")" -gt 14000000 ]
+        cmp <(all_of kept --read-from "$away") <(lines kept 0 69999)
+        has_no_leftovers() { [ "$(du -sb "$(cluster_data "$away")/shard-1" | cut -f 1)" -lt 21000000 ]; }
+        wait_until has_no_leftovers
+}
+received() { # NODE
+        sed -n 's/.*Shard 1 finished catch-up.* \([0-9]*\) bytes in.*/\1/p' "$cluster/$1/log" | head -n 1
 }
 
 @test "a delayed message does not keep the acknowledged ones on the disk" {

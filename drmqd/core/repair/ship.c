@@ -465,6 +465,16 @@ static const struct ship_sink_events sink_events = {
         .on_event_done = on_event_done,
 };
 
+/* Corruption in the log says nothing against the store. But if the log was not always synced, the others may
+ * have lost entries that it holds, and a corrupt log cannot show that. */
+static bool keeps_store(const struct shard *s) {
+        struct shard_log_stats stats;
+
+        shard_log_stats(s->log, &stats);
+        return !s->is_overruled && (shard_sound_index(s) >= shard_log_store(s->log)->last_index ||
+                                    (stats.weak_index == 0 && stats.sync_interval_usec == 0));
+}
+
 /* Begins, where nothing is under way. Return: 0; negative errno. */
 static int receipt_begin(struct receipt *c, struct shard *s) {
         struct broker *b = c->ships->broker;
@@ -486,6 +496,8 @@ static int receipt_begin(struct receipt *c, struct shard *s) {
                         .commit_index = commit_index,
                         .commit_term = commit_term,
                         .reserve_bytes = b->shard_config.reserve_bytes,
+                        .store = shard_log_store(s->log),
+                        .keeps_store = keeps_store(s),
                         .tracer = b->tracer,
                 },
                 &sink_events,

@@ -46,6 +46,7 @@ struct cleaner {
         struct pack **retired; /* no longer in the manifest (I2) */
         size_t n_retired, n_retired_allocated;
         bool must_sweep;
+        struct store *replaced; /* the store before an installation */
 
         /* What is due. */
         uint64_t seen_deletions, seen_erasures;

@@ -9,7 +9,7 @@
 
 /* The cleaners of all shards share one thread. It is not the background thread, which the log writers
  * depend on for zeroed space. */
-#define CLEANER_QUEUE UINT64_MAX
+#define CLEANER_QUEUE (UINT64_MAX / 2)
 #define BLOCKED_USEC (10 * USEC_PER_SEC)
 
 void cleaner_wake(struct cleaner *c, usec_t usec) {
@@ -213,6 +213,21 @@ static void job_done(struct io_job *job, int r) {
         s->events->on_event_done(s->userdata);
 }
 
+/* After an installation, readers may still use the packs of the old store. Returns false without memory. */
+static bool retire_replaced(struct cleaner *c) {
+        const struct store *old = c->replaced;
+
+        if (old && old != shard_log_store(c->shard->log)) {
+                if (!grow(c->retired, c->n_retired_allocated, c->n_retired + old->n_packs))
+                        return false;
+                for (size_t i = 0; i < old->n_packs; i++)
+                        c->retired[c->n_retired++] = pack_ref(old->packs[i]);
+                c->must_sweep = true;
+        }
+        c->replaced = store_unref(c->replaced);
+        return true;
+}
+
 /* Returns true if it has started a sweep. */
 static bool sweep_if_due(struct cleaner *c) {
         struct store *store = shard_log_store(c->shard->log);
@@ -245,7 +260,7 @@ static bool sweep_if_due(struct cleaner *c) {
 static bool is_blocked(const struct shard *s) {
         const struct store *store = shard_log_store(s->log);
 
-        return s->install || !s->raft || !shard_knows_its_end(s) || store->is_lost ||
+        return !s->raft || !shard_knows_its_end(s) || store->is_lost ||
                s->state->index < store->last_index || (shard_has_others(s) && shard_is_damaged(s));
 }
 
@@ -253,7 +268,7 @@ static void look(struct cleaner *c) {
         struct shard *s = c->shard;
         const usec_t now = io_now(s->io);
 
-        if (s->has_failed || s->is_stopping || io_job_is_pending(&c->job))
+        if (s->has_failed || s->is_stopping || s->install || io_job_is_pending(&c->job))
                 return;
 
         if (c->phase == CLEANER_SYNCING)
@@ -267,8 +282,8 @@ static void look(struct cleaner *c) {
                  (c->config.within_usec == CLEAN_WITHIN_USEC_DEFAULT &&
                   shard_log_store(s->log)->sequence == 0 && !c->status.is_cleaning))
                 c->status.is_cleaning = false;
-        else if (is_blocked(s)) {
-                if (!s->install && c->status.is_cleaning) {
+        else if (is_blocked(s) || !retire_replaced(c)) {
+                if (c->status.is_cleaning) {
                         cleaner_note_failure(c, -EBADMSG);
                         c->status.is_cleaning = false;
                 }
@@ -350,12 +365,13 @@ void cleaner_submit(struct cleaner *c, struct cleaner_task *t) {
 }
 
 bool cleaner_yield(struct cleaner *c) {
-        if (c->phase == CLEANER_SAVING)
+        if (c->phase == CLEANER_SAVING || !retire_replaced(c))
                 return false;
 
         io_cancel(c->shard->io, &c->job);
         if (c->phase != CLEANER_IDLE)
                 end_task(c, -ECANCELED);
+        c->replaced = store_ref(shard_log_store(c->shard->log));
         c->enabled_index = c->lone_index = c->erase_index = c->flush_index = 0;
         return true;
 }
@@ -418,5 +434,6 @@ struct cleaner *cleaner_free(struct cleaner *c) {
         for (size_t i = 0; i < c->n_retired; i++)
                 pack_unref(c->retired[i]);
         mem_free(c->retired);
+        store_unref(c->replaced);
         return mem_free(c);
 }

@@ -2,6 +2,7 @@
 /* Packs and the manifest: adoption, rewriting, reading, and corruption of any byte. */
 #include "base/random.h"
 #include "batch/builder.h"
+#include "log/install.h"
 #include "log/segment.h"
 #include "log/store-rewrite.h"
 #include "tests/lib/log-fixture.h"
@@ -384,4 +385,55 @@ TEST(the_manifest_survives_one_bad_copy_and_packs_survive_its_loss) {
         ASSERT_OK(io_stat(x.f.io, path, &st));
         mem_free(path);
         teardown(&x);
+}
+
+/* Copies a file of @from's shard into incoming/ of @to. Returns its size. */
+static uint64_t
+send_file(struct fixture *from, struct fixture *to, const char *path, const char *name) {
+        _cleanup_(mem_freep) char *target = mem_asprintf(LOG_FIXTURE_DIR "/incoming/%s", name);
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        static uint8_t bytes[1U << 16U];
+        const size_t n =
+                (size_t) ASSERT_OK(sim_disk_peek(from->f.disk, path, bytes, sizeof(bytes), 0));
+
+        ASSERT_OK(io_open(to->f.io, target, IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
+        ASSERT_OK(io_pwrite(file, bytes, n, 0));
+        return n;
+}
+
+TEST(a_receiver_keeps_its_packs_and_cuts_the_one_that_overlaps_them) {
+        _cleanup_(store_unrefp) struct store *built = NULL;
+        struct fixture sender, receiver;
+        const struct store *own;
+        const struct pack *sent;
+
+        setup(&receiver, 1, 3);
+        ASSERT_OK(adopt(&receiver, false));
+        own = shard_log_store(receiver.f.log);
+        setup(&sender, 3, 2);
+        ASSERT_OK(adopt(&sender, false));
+        set_rules(&sender, 8, 10);
+        ASSERT_OK(rewrite(&sender, 1, 2, false));
+        sent = shard_log_store(sender.f.log)->packs[1];
+        ASSERT_EQ(sent->info.first_index, install_keep_index(own));
+
+        ASSERT_OK(io_mkdir(receiver.f.io, LOG_FIXTURE_DIR "/incoming"));
+        send_file(&sender, &receiver, sent->path, strrchr(sent->path, '/') + 1);
+        ASSERT_OK(incoming_build_store(
+                receiver.f.io,
+                LOG_FIXTURE_DIR,
+                own,
+                install_keep_index(own),
+                send_file(&sender, &receiver, LOG_FIXTURE_DIR "/manifest", SENT_MANIFEST_NAME)));
+        ASSERT_OK(
+                store_open(receiver.f.io, LOG_FIXTURE_DIR "/incoming", LOG_FIXTURE_SHARD, &built));
+        ASSERT_EQ(built->n_packs, 2);
+        ASSERT_EQ(built->packs[0]->info.id, own->packs[0]->info.id);
+        ASSERT_EQ(built->packs[1]->info.n_rows, 2 * N_PARTITIONS);
+
+        shard_log_set_store(receiver.f.log, built);
+        receiver.next_offset = sender.next_offset;
+        ASSERT_STREQ(survey(&receiver, 3), "mmmmmmmm--mm");
+        teardown(&sender);
+        teardown(&receiver);
 }
