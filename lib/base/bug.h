@@ -47,6 +47,8 @@
         X(STALE_OWNER, "stale-owner")       /* a commit is accepted from a former owner */         \
         X(FORGET_READER, "forget-reader")   /* cleanup=acked ignores groups of other partitions */ \
         X(RETAIN_HALF, "retain-half")       /* messages are deleted at half of their retention */  \
+        X(SKIP_TOMBSTONE, "skip-tombstone") /* a tombstone supersedes nothing */                   \
+        X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
         X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
 
 enum bug {

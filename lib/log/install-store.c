@@ -170,6 +170,7 @@ static uint64_t kept_next_offset(const struct building *b, const struct store_pa
 static int merge_partitions(struct building *b, bool has_sent) {
         for (size_t i = 0; i < b->own->n_partitions; i++) {
                 const struct store_partition *own = b->own->partitions + i;
+                const bool is_mixed = has_sent && store_partition(b->next, own->id);
                 struct store_partition *p;
                 int r;
 
@@ -177,8 +178,13 @@ static int merge_partitions(struct building *b, bool has_sent) {
                 if (r < 0)
                         return r;
                 p->next_offset = MAX(p->next_offset, kept_next_offset(b, own));
-                p->compacted_offset = has_sent ? MIN(p->compacted_offset, own->compacted_offset)
-                                               : MIN(own->compacted_offset, p->next_offset);
+                if (!is_mixed) {
+                        p->compacted_offset = MIN(own->compacted_offset, p->next_offset);
+                        p->tombstone_offset = MIN(own->tombstone_offset, p->next_offset);
+                } else if (store_partition_may_mix(p, own))
+                        store_partition_mix(p, own);
+                else
+                        return -EXDEV;
         }
         return 0;
 }

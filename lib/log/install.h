@@ -97,7 +97,7 @@ uint64_t install_keep_index(const struct store *own);
  * @keep_index, and the received ones after it. Does nothing if neither side has a store.
  * @keep_index: 0, or install_keep_index(@own)
  * @sent_bytes: the size of SENT_MANIFEST_NAME; 0 if the sender has no store
- * Return: 0; -EBADMSG; -ENOSPC, -EIO, …. */
+ * Return: 0; -EXDEV keeping the packs could bring a deleted key back; -EBADMSG; -ENOSPC, -EIO, …. */
 int incoming_build_store(struct io *io,
                          const char *dir,
                          const struct store *own,

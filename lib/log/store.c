@@ -12,7 +12,7 @@
 #define MANIFEST_VERSION 1u
 #define MANIFEST_NEW_NAME STORE_MANIFEST_NAME ".new"
 #define MANIFEST_HEADER_BYTES 56u
-#define MANIFEST_PARTITION_BYTES 24u
+#define MANIFEST_PARTITION_BYTES 32u
 #define MANIFEST_BYTES_MAX (UINT64_C(1) << 30)
 /* The two copies share no sector and no page. */
 #define MANIFEST_ALIGN_BYTES 4096u
@@ -149,6 +149,23 @@ int store_get_partition(struct store *s, uint64_t id, struct store_partition **r
         return 0;
 }
 
+static const struct store_partition *or_untouched(const struct store_partition *p) {
+        static const struct store_partition untouched;
+
+        return p ?: &untouched;
+}
+
+bool store_partition_may_mix(const struct store_partition *a, const struct store_partition *b) {
+        return or_untouched(a)->compacted_offset >= or_untouched(b)->tombstone_offset &&
+               or_untouched(b)->compacted_offset >= or_untouched(a)->tombstone_offset;
+}
+
+void store_partition_mix(struct store_partition *to, const struct store_partition *other) {
+        to->compacted_offset = MIN(to->compacted_offset, or_untouched(other)->compacted_offset);
+        to->tombstone_offset = MAX(to->tombstone_offset, or_untouched(other)->tombstone_offset);
+        to->n_mixes++;
+}
+
 /* ---- The manifest ---- */
 
 int store_encode(const struct store *s, struct byte_writer *w) {
@@ -174,6 +191,7 @@ int store_encode(const struct store *s, struct byte_writer *w) {
                 byte_writer_le64(w, s->partitions[i].id);
                 byte_writer_le64(w, s->partitions[i].next_offset);
                 byte_writer_le64(w, s->partitions[i].compacted_offset);
+                byte_writer_le64(w, s->partitions[i].tombstone_offset);
         }
 
         n = ALIGN_TO(w->size - start, MANIFEST_ALIGN_BYTES);
@@ -222,6 +240,8 @@ static int decode_partitions(struct byte_reader *b, uint32_t n, struct store *s)
                 p->id = byte_reader_le64(b);
                 p->next_offset = byte_reader_le64(b);
                 p->compacted_offset = byte_reader_le64(b);
+                p->tombstone_offset = byte_reader_le64(b);
+                p->n_mixes = 0;
                 if (p->next_offset > INT64_MAX || (i > 0 && p->id <= p[-1].id))
                         return -EBADMSG;
         }

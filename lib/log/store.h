@@ -36,8 +36,8 @@
  * receiver whose log is replaced takes the sender's manifest too, and needs no pack whose id it already has.
  * To receive less, it keeps its own packs for the entries up to N and takes the sender's packs that end
  * after N. Replicas cut their files at different entries, so it rewrites the first of those with
- * store_rewrite_order.after_index = N (I1). It takes next_offset from the sender, and the lower
- * compacted_offset of the two.
+ * store_rewrite_order.after_index = N (I1). It takes next_offset from the sender. It may keep
+ * its own messages only if store_partition_may_mix() allows that for every partition.
  */
 
 #include "log/pack.h"
@@ -49,6 +49,8 @@ struct store_partition {
         uint64_t id;
         uint64_t next_offset;      /* I2 */
         uint64_t compacted_offset; /* this replica has compacted keys up to here; 0: never */
+        uint64_t tombstone_offset; /* tombstones below it may have been dropped */
+        uint64_t n_mixes;          /* store_partition_mix(); not stored */
 };
 
 struct store {
@@ -106,6 +108,12 @@ int store_copy(const struct store *s, struct store **ret);
 int store_replace(struct store *s, size_t at, size_t n, struct pack *pack);
 /* Adds the partition if necessary. @ret borrows until the next call. Return: 0; -ENOMEM. */
 int store_get_partition(struct store *s, uint64_t id, struct store_partition **ret);
+/* Whether batches of a partition from two replicas may be put into one store. If not, one of them may still
+ * have a value whose tombstone the other has dropped, and a deleted key would come back. NULL stands for a
+ * replica that has never compacted the partition. */
+bool store_partition_may_mix(const struct store_partition *a, const struct store_partition *b);
+/* Records that @to has taken batches from @other. Call it for the manifest that first lists them. */
+void store_partition_mix(struct store_partition *to, const struct store_partition *other);
 /* Replaces the manifest atomically, and syncs it. Blocks.
  * Return: 0; -EIO either version may be on disk: stop; -ENOSPC, -ENOMEM, … nothing has changed. */
 int store_save(struct io *io, const char *dir, const struct store *s);

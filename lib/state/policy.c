@@ -111,8 +111,7 @@ static struct size_mark mark_at(const struct partition *p, size_t i) {
                                       : (struct size_mark){ p->next_offset, p->n_bytes };
 }
 
-/* Returns the bytes appended below @offset, which is not below the first offset. */
-static uint64_t bytes_below(const struct partition *p, uint64_t offset) {
+uint64_t partition_bytes_below(const struct partition *p, uint64_t offset) {
         size_t i = 0;
 
         while (i < p->policy.n_marks && p->policy.marks[i].offset <= offset)
@@ -132,7 +131,7 @@ uint64_t partition_live_messages(const struct partition *p) {
 
         for (size_t i = 0; i < p->policy.n_dead; i++)
                 n -= p->policy.dead[i].end - p->policy.dead[i].first;
-        return n;
+        return MIN(n, p->next_offset - p->policy.horizons.removed_messages);
 }
 
 uint64_t partition_live_bytes(const struct state *s, const struct partition *p) {
@@ -140,9 +139,9 @@ uint64_t partition_live_bytes(const struct state *s, const struct partition *p) 
                      (s->policies.is_enabled ? p->policy.first_bytes : estimate_first_bytes(p));
 
         for (size_t i = 0; i < p->policy.n_dead; i++)
-                n -= bytes_below(p, p->policy.dead[i].end) -
-                     bytes_below(p, p->policy.dead[i].first);
-        return n;
+                n -= partition_bytes_below(p, p->policy.dead[i].end) -
+                     partition_bytes_below(p, p->policy.dead[i].first);
+        return MIN(n, p->n_bytes - p->policy.horizons.removed_bytes);
 }
 
 void partition_recount(struct state *s, struct partition *p) {
@@ -330,7 +329,7 @@ int partition_trim(struct state *s, struct partition *p, uint64_t offset, uint64
                 while (n < pp->n_marks && pp->marks[n].offset <= first)
                         n++;
                 if (n_bytes == 0 || first != offset || first == p->next_offset)
-                        n_bytes = bytes_below(p, first);
+                        n_bytes = partition_bytes_below(p, first);
                 pp->first_bytes =
                         MIN(MAX(n_bytes, mark_at(p, n).n_bytes), mark_at(p, n + 1).n_bytes);
                 pp->n_marks -= n;
@@ -455,7 +454,10 @@ static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) 
 
         s->policies.n_exempt -= policy_is_set(&p->policy.policy);
         s->policies.n_exempt += policy_is_set(&policy);
+        s->policies.n_uncompacted +=
+                partition_is_compacted(p) && policy.values[POLICY_CLEANUP] != CLEANUP_COMPACT;
         p->policy.policy = policy;
+        horizons_on_policy(s, p);
         partition_recount(s, p);
         policies_touch(s, p);
         return 0;
@@ -488,7 +490,7 @@ static int apply_partition_op(struct state *s, uint8_t op, struct byte_reader *b
 int policies_apply_op(struct state *s, struct byte_reader *b) {
         const uint8_t op = byte_reader_u8(b);
 
-        if (op < POLICY_OP_ENABLE || op > POLICY_OP_EXPIRE)
+        if (op < POLICY_OP_ENABLE || op > POLICY_OP_REMOVED)
                 return -EBADMSG;
 
         if (!s->policies.is_enabled)
@@ -507,6 +509,7 @@ int policies_apply_op(struct state *s, struct byte_reader *b) {
         case POLICY_OP_EXPIRE:
                 return apply_expire(&s->policies, b);
         default:
-                return apply_partition_op(s, op, b);
+                return op >= POLICY_OP_COMPACT ? horizons_apply_op(s, op, b)
+                                               : apply_partition_op(s, op, b);
         }
 }

@@ -26,11 +26,13 @@
  *     purge       partition id, first offset
  *     acked       partition id, number of ranges, for each its first offset and its length
  *     expire      horizon ms
+ * The operations of key compaction are in state/horizons.h.
  * Settings are a count, then a tag (enum policy_setting) and a value for each setting that is not 0.
  */
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "state/horizons.h"
 
 /* Topics have settings, and deletions per partition are logged. */
 #define FEATURE_LEVEL_POLICIES 6u
@@ -54,6 +56,10 @@ enum policy_op {
         POLICY_OP_PURGE = 5,
         POLICY_OP_ACKED = 6,
         POLICY_OP_EXPIRE = 7,
+        POLICY_OP_COMPACT = 8,
+        POLICY_OP_COMPACTED = 9,
+        POLICY_OP_TOMBSTONES = 10,
+        POLICY_OP_REMOVED = 11,
 };
 
 enum cleanup {
@@ -101,6 +107,7 @@ struct partition_policy {
         uint64_t first_bytes;    /* appended below the first offset; may be an estimate */
         struct size_mark *marks; /* ascending, above the first offset */
         size_t n_marks, n_marks_allocated;
+        struct horizons horizons;
 
         /* Not stored. */
         uint64_t exempt_bytes; /* its share of policies.exempt_bytes */
@@ -113,14 +120,17 @@ struct policies {
         int64_t expiry_horizon_ms; /* batches that expire at or before this time are deleted */
         int64_t *expiry_times; /* ascending and rounded up: when more batches will have expired */
         size_t n_expiry_times, n_expiry_times_allocated;
+        uint64_t compact_index; /* the last entry that moved the compaction horizons; 0: none has */
 
         /* Not stored. */
-        uint64_t exempt_bytes; /* live bytes of the partitions that have a policy */
-        uint64_t n_exempt;     /* number of those partitions */
-        uint64_t n_deletions;  /* grows with each operation that deletes messages */
-        uint64_t n_erasures;   /* grows with each purge and each dropped partition */
-        uint64_t n_changes;    /* grows with each change to a topic that has or had a policy */
-        struct list topics;    /* those topics, the most recently changed last */
+        uint64_t exempt_bytes;      /* live bytes of the partitions that have a policy */
+        uint64_t n_exempt;          /* number of those partitions */
+        uint64_t n_deletions;       /* grows with each operation that deletes messages */
+        uint64_t n_erasures;        /* grows with each purge and each dropped partition */
+        uint64_t n_changes;         /* grows with each change to a topic that has or had a policy */
+        uint64_t n_horizon_changes; /* grows with each operation that may concern compaction */
+        uint64_t n_uncompacted;     /* grows when a partition stops being compacted */
+        struct list topics;         /* those topics, the most recently changed last */
         struct list touched; /* partitions that changed since the leader last took them from here */
 };
 
@@ -165,10 +175,14 @@ bool partition_next_acked(const struct state *s,
                           uint64_t offset,
                           struct offset_range *ret);
 
-/* These count messages that have expired or were compacted away as live. The bytes are exact until
- * something is deleted; after that, they are interpolated between the size marks. */
+/* These count messages that have expired as live, and superseded ones until the leader has logged their
+ * removal. The bytes are exact until something is deleted; after that, they are interpolated between the
+ * size marks. */
 uint64_t partition_live_messages(const struct partition *p);
 uint64_t partition_live_bytes(const struct state *s, const struct partition *p);
+
+/* Returns the bytes appended below @offset, which is not below the first offset. It interpolates too. */
+uint64_t partition_bytes_below(const struct partition *p, uint64_t offset);
 
 /* ---- Operations ---- */
 

@@ -59,6 +59,7 @@ struct receipt {
         bool is_waiting;        /* received, to be installed when it can be */
         bool is_installing;
         bool is_done;
+        bool replaces_store; /* its packs may not be mixed with those of the sender */
         struct shard_snapshot snapshot;
         struct io_timer timer;
         usec_t begun_usec;
@@ -297,7 +298,7 @@ static void receipt_done(struct receipt *c, const char *how) {
         const struct shard *s = broker_find_shard(b, c->number);
 
         c->is_done = true;
-        c->is_installing = false;
+        c->is_installing = c->replaces_store = false;
         c->failure = 0;
         c->pause_usec = c->retry_usec = 0;
         c->n_damaged = 0;
@@ -355,8 +356,9 @@ static void receipt_failed(struct receipt *c, int error, const char *what) {
 
         receipt_end_sink(c);
         c->is_installing = false;
-        if (error == -EAGAIN || error == -ECONNRESET || error == -ETIMEDOUT || error == -ENOTCONN ||
-            error == -ECANCELED || error == -ESTALE || error == -ENOMEM)
+        c->replaces_store |= error == -EXDEV;
+        if (error == -EXDEV || error == -EAGAIN || error == -ECONNRESET || error == -ETIMEDOUT ||
+            error == -ENOTCONN || error == -ECANCELED || error == -ESTALE || error == -ENOMEM)
                 return; /* it is asked again */
 
         c->failure = error;
@@ -497,7 +499,7 @@ static int receipt_begin(struct receipt *c, struct shard *s) {
                         .commit_term = commit_term,
                         .reserve_bytes = b->shard_config.reserve_bytes,
                         .store = shard_log_store(s->log),
-                        .keeps_store = keeps_store(s),
+                        .keeps_store = keeps_store(s) && !c->replaces_store,
                         .tracer = b->tracer,
                 },
                 &sink_events,
