@@ -1046,6 +1046,12 @@ static int run_store(struct log_read *r) {
                                  },
                                  &r->stored);
 
+        if (k > 0) {
+                const struct log_read_slice *last = r->stored.slices + r->stored.n_slices - 1;
+                const struct batch_header *h = (const struct batch_header *) last->batch.data;
+
+                r->position.offset = last->base_offset + be32_get(h->last_offset_delta) + 1;
+        }
         if (k == -EBADMSG) {
                 r->damage_index = r->stored.bad_pack->info.first_index;
                 r->next_good_offset = r->stored.next_good_offset;

@@ -54,6 +54,7 @@ metric() { # NAME
         cluster_start 1 "${small[@]}" --set log.clean_within=1s
         fill
         when=$(drmq-recv kept --from 3000 -n 1 -f '%T')
+        when=@${when%???}.${when: -3}
         run ! is_gone 1
 
         drmqctl topics delete secret --yes
@@ -67,6 +68,9 @@ metric() { # NAME
         cluster_wait_healthy
         kept_is_intact
         kept_is_intact -g workers
+        # This lease begins in the store and ends in the Raft log.
+        drmq-send kept last
+        [ "$(all_of kept -g others --take 10000 | wc -l)" -eq 6001 ]
         [ "$(drmq-recv kept --from "$when" -n 1 -f '%o')" -eq 3000 ]
         [ "$(drmq-recv kept --from 4321 -n 1)" = "$(lines kept 4321 4321)" ]
 }

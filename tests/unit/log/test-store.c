@@ -160,6 +160,7 @@ static const char *survey_from(struct fixture *x, uint64_t id, uint64_t offset, 
         for (char *to = text; offset < x->next_offset;) {
                 _cleanup_(log_read_freep) struct log_read *read = NULL;
                 const struct log_read_slice *slices;
+                struct log_position position;
                 uint64_t index, end;
                 size_t n;
                 int r;
@@ -192,6 +193,8 @@ static const char *survey_from(struct fixture *x, uint64_t id, uint64_t offset, 
                                 *to++ = v.n_records > 0 ? 'm' : '-';
                         slice_done(&expected);
                 }
+                log_read_position(read, &position);
+                ASSERT_EQ(position.offset, offset);
         }
         return text;
 }
