@@ -79,6 +79,8 @@ static void encode_value(struct encoder *e, const struct kafka_field *f, const v
         const char *const *s = from;
         int64_t x;
 
+        assert(from);
+
         switch (f->type) {
         case KAFKA_UUID:
                 byte_writer_bytes(&e->out, from, sizeof(struct kafka_uuid));
@@ -121,6 +123,7 @@ static void encode_field(struct encoder *e, const struct kafka_field *f, const u
                 memcpy(&n, from + f->count_offset, sizeof(n));
         }
         write_length(e, n, !items && f->is_nullable, 4);
+        assert(items || n == 0);
         for (size_t i = 0; i < n; i++)
                 encode_value(e, f, items + i * kafka_field_size(f));
 }

@@ -46,6 +46,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
                       (struct kafka_bytes){ first.data, first.size },
                       kafka_decode_limit(n),
                       &second) == 0);
-        assert(first.size == second.size && memcmp(first.data, second.data, first.size) == 0);
+        assert(first.data && second.data && first.size == second.size &&
+               memcmp(first.data, second.data, first.size) == 0);
         return 0;
 }

@@ -272,7 +272,7 @@ static int conn_next(struct conn *c) {
         if (r < 0) {
                 trace(c->broker->tracer,
                       LOG_DEBUG,
-                      /* id= */ NULL,
+                      /* message_id= */ NULL,
                       /* fields= */ NULL,
                       "Closing a Kafka connection: cannot accept version %d of API %d: %s",
                       header.version,

@@ -109,7 +109,7 @@ KAFKA_SCHEMA(fetch_response,
 
 #define FOREACH_PARTITION(q, p)                                                                    \
         for (struct fetch_topic *_t = (q)->topics; _t < (q)->topics + (q)->n_topics; _t++)         \
-                for (struct fetch_partition *p = _t->partitions;                                   \
+                for (struct fetch_partition * (p) = _t->partitions;                                \
                      (p) < _t->partitions + _t->n_partitions;                                      \
                      (p)++)
 
@@ -208,9 +208,9 @@ static int respond(struct kafka_call *call) {
                 const Drmq__Proto__Error *e = NULL;
                 uint64_t first, next;
 
-                if (p->error == KAFKA_NONE && !native)
+                if (p->error == KAFKA_NONE && q->reply)
                         p->error = kafka_partition_error(q->reply->error);
-                if (p->error == KAFKA_NONE && c.partition < native->n_partition &&
+                if (p->error == KAFKA_NONE && native && c.partition < native->n_partition &&
                     native->partition[c.partition]->partition_id == p->id) {
                         e = native->partition[c.partition++]->error;
                         if (select_batches(call, &c, p) < 0)

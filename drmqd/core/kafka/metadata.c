@@ -196,7 +196,9 @@ static int describe_topics(struct kafka_call *call, struct metadata_response *re
         struct partition_info *shards;
         int r = 0;
 
+        /* A data directory of the first format does not list its shards. */
         last_shard = MAX(last_shard, call->broker->shards[call->broker->n_shards - 1]->number);
+        last_shard = MAX(last_shard, (uint64_t) SHARD_FIRST);
         shards = kafka_new(call, struct partition_info, last_shard + 1);
         response->topics =
                 kafka_new(call, struct topic_info, q->topics ? q->n_topics : state->topics.n_nodes);

@@ -103,9 +103,9 @@ static void check_partition(const struct kafka_call *call,
 }
 
 static void fill_result(const struct kafka_call *call,
+                        const struct kafka_reply *reply,
                         const struct produce_result *row,
                         struct partition_result *result) {
-        const struct kafka_reply *reply = ((const struct produce *) call->state)->reply;
         const enum drmq_error error = row ? le32_get(row->error) : reply->error;
         uint64_t first, next;
 
@@ -130,8 +130,8 @@ static int respond(struct kafka_call *call) {
                 for (size_t k = 0; k < p->response.topics[i].n_partitions; k++) {
                         struct partition_result *result = p->response.topics[i].partitions + k;
 
-                        if (result->error == KAFKA_NONE)
-                                fill_result(call, row ? row++ : NULL, result);
+                        if (p->reply && result->error == KAFKA_NONE)
+                                fill_result(call, p->reply, row ? row++ : NULL, result);
                         has_error = has_error || result->error != KAFKA_NONE;
                 }
         if (q->acks != 0)

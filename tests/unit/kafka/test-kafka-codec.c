@@ -221,7 +221,7 @@ check_round_trip(struct kafka_wire wire, kafka_schema_t schema, int16_t version,
         in = (struct kafka_bytes){ g.out.data, g.out.size };
 
         ASSERT_OK(recode(&wire, version, in, &again));
-        if (again.size != in.size || memcmp(again.data, in.data, in.size) != 0)
+        if (!again.data || again.size != in.size || memcmp(again.data, in.data, in.size) != 0)
                 test_fail(__FILE__, __LINE__, "%s %d changed in a round trip", wire.name, version);
         if (seed == 0)
                 FAULT_SWEEP {
