@@ -127,6 +127,8 @@ static void describe_ordered(struct byte_reader *b, char *line, size_t n_line) {
                 [ORDERED_OP_LEAVE] = "leaves, generation",
                 [ORDERED_OP_RELEASE] = "releases revoked partitions, generation",
                 [ORDERED_OP_TARGET] = "is the new target, number of partitions",
+                [ORDERED_OP_DETAILS] = "has details, bytes",
+                [ORDERED_OP_REPLACE] = "is replaced, generation",
         };
         const uint8_t op = byte_reader_u8(b);
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
@@ -144,10 +146,16 @@ static void describe_ordered(struct byte_reader *b, char *line, size_t n_line) {
                         n_line,
                         "ordered group %s: %s %s %" PRIu64,
                         group,
-                        member[0] ? member : "nobody",
+                        member[0]                  ? member
+                        : op == ORDERED_OP_REPLACE ? "the group"
+                                                   : "nobody",
                         actions[op],
                         number);
         for (uint64_t n = op == ORDERED_OP_JOIN ? byte_reader_uleb(b) : 0; n > 0 && !b->failed; n--)
+                (void) byte_reader_blob(b, &size);
+        if (op == ORDERED_OP_DETAILS)
+                (void) byte_reader_take(b, number);
+        if (op == ORDERED_OP_REPLACE)
                 (void) byte_reader_blob(b, &size);
         for (uint64_t n = op == ORDERED_OP_TARGET ? number : 0; n > 0 && !b->failed; n--)
                 (void) byte_reader_uleb(b);
@@ -414,6 +422,15 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
                         due_ms > 0 ? "not due yet" : "expired");
 }
 
+static void describe_metadata(struct byte_reader *b, char *line, size_t n_line) {
+        size_t size = 0;
+
+        (void) byte_reader_blob(b, &size);
+        (void) byte_reader_uleb(b);
+        (void) byte_reader_blob(b, &size);
+        (void) snprintf(line, n_line, "with %zu bytes of metadata", size);
+}
+
 static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
@@ -487,6 +504,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case GROUP_OP_PASS:
                 describe_pass(b, line, n_line);
+                break;
+        case GROUP_OP_METADATA:
+                describe_metadata(b, line, n_line);
                 break;
         case GROUP_OP_INDEX_DELAYS:
                 (void) snprintf(line, n_line, "enable the delay index");

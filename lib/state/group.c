@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
+#include "state/position-metadata.h"
 #include "state/state.h"
 
 struct name_key {
@@ -1208,6 +1209,8 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
         case GROUP_OP_INDEX_DELAYS:
                 s->groups.delays.is_enabled = true;
                 return groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_METADATA:
+                return position_metadata_apply(s, b);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:

@@ -66,6 +66,8 @@ bool ordered_owns(const struct ordered_group *g,
                   uint64_t partition_id) {
         const struct ordered_partition *p = ordered_partition(g, partition_id);
 
+        if (ordered_is_classic(g))
+                return ordered_member(g, member) && generation == g->generation;
         if (!p || !streq(p->owner->name, member))
                 return false;
         return generation == 0 ||
@@ -109,6 +111,7 @@ static void partition_grant(struct ordered_partition *p, struct ordered_member *
         p->owner = m;
         p->granted = since;
         p->revoked = 0;
+        p->is_unused = true;
         (void) map_insert(&m->owned, &p->id, &p->of_owner, NULL);
 }
 
@@ -140,12 +143,23 @@ partition_release(struct ordered_groups *gs, struct ordered_group *g, struct ord
 
 /* ---- Members and groups ---- */
 
+static int details_take(struct byte_reader *b, uint64_t size, struct ordered_details *d) {
+        const uint8_t *p = size <= byte_reader_left(b) ? byte_reader_take(b, size) : NULL;
+
+        if (!p)
+                return -EBADMSG;
+        mem_free(d->data);
+        *d = (struct ordered_details){ size > 0 ? mem_dup(p, size) : NULL, size };
+        return d->data || size == 0 ? 0 : -ENOMEM;
+}
+
 static struct ordered_member *member_free(struct ordered_member *m) {
         if (!m)
                 return NULL;
         for (size_t i = 0; i < m->n_topics; i++)
                 mem_free(m->topics[i]);
         mem_free(m->topics);
+        mem_free(m->details.data);
         mem_free(m->name);
         return mem_free(m);
 }
@@ -158,7 +172,7 @@ static int member_read(struct byte_reader *b, const char *name, struct ordered_m
 
         if (b->failed)
                 return byte_reader_result(b) == -ENOMEM ? -ENOMEM : -EBADMSG;
-        if (!name[0] || session_ms == 0 || session_ms > ORDERED_SESSION_MS_MAX || n == 0 ||
+        if (!name[0] || session_ms == 0 || session_ms > ORDERED_SESSION_MS_MAX ||
             n > ORDERED_TOPICS_MAX)
                 return -EBADMSG;
 
@@ -168,7 +182,7 @@ static int member_read(struct byte_reader *b, const char *name, struct ordered_m
         map_init(&m->owned, owned_compare);
         m->session_ms = (uint32_t) session_ms;
         m->name = mem_strdup(name);
-        m->topics = new0(char *, n);
+        m->topics = new0(char *, n + 1);
         if (!m->name || !m->topics)
                 return -ENOMEM;
         for (size_t i = 0; i < n; i++) {
@@ -225,6 +239,7 @@ static void group_free(struct ordered_groups *gs, struct ordered_group *g) {
         gs->generation_floor = MAX(gs->generation_floor, g->generation); /* I2 */
         list_remove(&g->outdated);
         map_remove(&gs->by_name, &g->by_name);
+        mem_free(g->details.data);
         mem_free(g->name);
         mem_free(g);
 }
@@ -275,6 +290,14 @@ void ordered_write_join(struct byte_writer *w,
         write_topics(w, topics, n_topics);
 }
 
+void ordered_write_member(struct byte_writer *w, const struct ordered_member *m) {
+        byte_writer_string(w, m->name);
+        byte_writer_uleb(w, m->joined);
+        byte_writer_uleb(w, m->session_ms);
+        write_topics(w, m->topics, m->n_topics);
+        byte_writer_blob(w, m->details.data, m->details.size);
+}
+
 static int
 apply_join(struct ordered_groups *gs, const char *group, const char *name, struct byte_reader *b) {
         _cleanup_(member_freep) struct ordered_member *fresh = NULL;
@@ -285,7 +308,8 @@ apply_join(struct ordered_groups *gs, const char *group, const char *name, struc
         r = member_read(b, name, &fresh);
         if (r < 0)
                 return r;
-        if (ordered_exceeded_limit(gs, group, name, fresh->n_topics))
+        if (ordered_is_classic(ordered_group(gs, group)) ||
+            ordered_exceeded_limit(gs, group, name, fresh->n_topics))
                 return 0;
         g = ordered_group(gs, group) ?: group_new(gs, group);
         if (!g)
@@ -300,6 +324,8 @@ apply_join(struct ordered_groups *gs, const char *group, const char *name, struc
                 m->session_ms = fresh->session_ms;
                 m->topics = fresh->topics;
                 m->n_topics = fresh->n_topics;
+                fresh->details = m->details;
+                m->details = (struct ordered_details){};
                 m->is_expelled = false; /* an expulsion in flight names an older generation */
                 fresh->topics = old.topics;
                 fresh->n_topics = old.n_topics;
@@ -390,6 +416,66 @@ static int apply_target(struct state *s,
         return r;
 }
 
+static int apply_details(struct ordered_member *m, uint64_t size, struct byte_reader *b) {
+        struct ordered_details unused = {};
+        const int r = details_take(b, size, m ? &m->details : &unused);
+
+        mem_free(unused.data);
+        return r;
+}
+
+static int decode_member(struct ordered_groups *gs,
+                         struct ordered_group *g,
+                         struct byte_reader *b,
+                         struct ordered_member **ret);
+
+/* A partition that several members list goes to the first. */
+static int replace_member(struct state *s, struct ordered_group *g, struct byte_reader *b) {
+        struct ordered_member *m;
+        int r;
+
+        r = decode_member(&s->ordered, g, b, &m);
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0 && !b->failed; n--) {
+                const uint64_t id = byte_reader_uleb(b);
+
+                if (!ordered_partition(g, id))
+                        r = target_one(s, g, m, id);
+        }
+        return r < 0 ? r : byte_reader_result(b);
+}
+
+static int
+apply_replace(struct state *s, const char *name, uint64_t generation, struct byte_reader *outer) {
+        struct ordered_group *g = ordered_group(&s->ordered, name);
+        size_t size = 0;
+        const uint8_t *body = byte_reader_blob(outer, &size);
+        struct byte_reader b;
+        uint64_t n;
+        int r;
+
+        if (!body || generation == 0 || generation > OFFSET_MAX)
+                return -EBADMSG;
+        if (g ? !ordered_is_classic(g) : s->ordered.by_name.n_nodes >= ORDERED_GROUPS_MAX)
+                return 0;
+        if (g)
+                group_free(&s->ordered, g);
+        g = group_new(&s->ordered, name);
+        if (!g)
+                return -ENOMEM;
+        g->generation = generation;
+
+        byte_reader_init(&b, body, size);
+        r = details_take(&b, byte_reader_uleb(&b), &g->details);
+        n = byte_reader_uleb(&b);
+        if (r >= 0 && (b.failed || n > ORDERED_MEMBERS_MAX || !ordered_is_classic(g)))
+                r = -EBADMSG;
+        for (; r >= 0 && n > 0; n--)
+                r = replace_member(s, g, &b);
+        if (r < 0 || g->members.n_nodes == 0)
+                group_free(&s->ordered, g); /* I2 */
+        return r;
+}
+
 int ordered_apply(struct state *s, struct byte_reader *b) {
         const uint8_t op = byte_reader_u8(b);
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
@@ -401,6 +487,8 @@ int ordered_apply(struct state *s, struct byte_reader *b) {
         if (b->failed)
                 return byte_reader_result(b);
         g = ordered_group(&s->ordered, group);
+        if (ordered_is_classic(g))
+                g = NULL;
         m = ordered_member(g, name);
 
         switch (op) {
@@ -416,6 +504,10 @@ int ordered_apply(struct state *s, struct byte_reader *b) {
                 return 0;
         case ORDERED_OP_TARGET:
                 return apply_target(s, g, name, number, b);
+        case ORDERED_OP_DETAILS:
+                return apply_details(m, number, b);
+        case ORDERED_OP_REPLACE:
+                return apply_replace(s, group, number, b);
         default:
                 return -EBADMSG;
         }
@@ -431,15 +523,10 @@ static void encode_group(const struct ordered_group *g, struct byte_writer *w) {
         ordered_number_members(g);
         byte_writer_string(w, g->name);
         byte_writer_uleb(w, g->generation);
+        byte_writer_blob(w, g->details.data, g->details.size);
         byte_writer_uleb(w, g->members.n_nodes);
-        MAP_FOREACH(&g->members, n) {
-                const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
-
-                byte_writer_string(w, m->name);
-                byte_writer_uleb(w, m->joined);
-                byte_writer_uleb(w, m->session_ms);
-                write_topics(w, m->topics, m->n_topics);
-        }
+        MAP_FOREACH(&g->members, n)
+                ordered_write_member(w, CONTAINER_OF(n, struct ordered_member, by_name));
         byte_writer_uleb(w, g->partitions.n_nodes);
         MAP_FOREACH(&g->partitions, n) {
                 const struct ordered_partition *p =
@@ -470,6 +557,8 @@ static int decode_member(struct ordered_groups *gs,
         int r;
 
         r = member_read(b, name, &m);
+        if (r >= 0)
+                r = details_take(b, byte_reader_uleb(b), &m->details);
         if (r < 0)
                 return r;
         if (joined > g->generation || map_insert(&g->members, name, &m->by_name, NULL) < 0)
@@ -508,19 +597,25 @@ static int decode_group(struct ordered_groups *gs, struct byte_reader *b) {
         _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
         _cleanup_(mem_freep) struct ordered_member **members = NULL;
         const uint64_t generation = byte_reader_uleb(b);
-        uint64_t n = byte_reader_uleb(b);
         struct ordered_group *g;
-        int r = 0;
+        uint64_t n;
+        int r;
 
         if (b->failed)
                 return byte_reader_result(b);
-        if (n == 0 || n > ORDERED_MEMBERS_MAX || generation > OFFSET_MAX || ordered_group(gs, name))
+        if (generation > OFFSET_MAX || ordered_group(gs, name))
                 return -EBADMSG;
-        members = new0(struct ordered_member *, n + 1);
         g = group_new(gs, name);
-        if (!members || !g)
+        if (!g)
                 return -ENOMEM;
         g->generation = generation;
+        r = details_take(b, byte_reader_uleb(b), &g->details);
+        n = byte_reader_uleb(b);
+        if (r < 0 || n == 0 || n > ORDERED_MEMBERS_MAX)
+                return r < 0 ? r : -EBADMSG;
+        members = new0(struct ordered_member *, n + 1);
+        if (!members)
+                return -ENOMEM;
 
         for (uint64_t i = 1; r >= 0 && i <= n; i++)
                 r = decode_member(gs, g, b, members + i);

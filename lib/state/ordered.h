@@ -11,6 +11,10 @@
  * released it or has left. Each operation that changes a group raises the group's generation.
  * Operations are validated when they are applied; one that no longer fits has no effect.
  *
+ * A classic group is one whose members compute the assignment themselves, by Kafka's classic
+ * protocol. Its coordinator replaces it as a whole after each rebalance, and no other operation
+ * affects it. Details are bytes that only the Kafka front end reads.
+ *
  *  I1  A partition is stored only while it has an owner. The target is the owner unless the
  *      partition is revoked, and a revocation is never taken back.
  *  I2  A group exists only while it has members. A new group starts above every generation that a
@@ -22,9 +26,13 @@
  *     leave     generation; no effect if the member has joined again since
  *     release   generation; releases the member's partitions that were revoked up to it
  *     target    number of partitions, their ids; an empty member name means no target
+ *     details   the member's details, which a join clears
+ *     replace   generation, and a blob: the group's details, number of members, and for each: the
+ *               member as in a checkpoint, number of partitions, their ids; the member name is empty
  *
- * Checkpoint section: generation floor, number of groups, and for each: name, generation, number of
- * members, for each (name, join generation, and the rest of a join), number of partitions, for each
+ * Checkpoint section: generation floor, number of groups, and for each: name, generation, details,
+ * number of members, for each (name, join generation, the rest of a join, details), number of
+ * partitions, for each
  * (id, owner, target, grant generation, revocation generation). Owner and target are indexes into the
  * members, from 1; 0 means no target.
  */
@@ -50,6 +58,13 @@ enum ordered_op {
         ORDERED_OP_LEAVE = 2,
         ORDERED_OP_RELEASE = 3,
         ORDERED_OP_TARGET = 4,
+        ORDERED_OP_DETAILS = 5,
+        ORDERED_OP_REPLACE = 6,
+};
+
+struct ordered_details {
+        uint8_t *data; /* NULL: there are none */
+        size_t size;
 };
 
 struct ordered_member {
@@ -59,6 +74,7 @@ struct ordered_member {
         uint32_t session_ms;
         char **topics; /* ascending */
         size_t n_topics;
+        struct ordered_details details;
         struct map owned; /* struct ordered_partition.of_owner */
         size_t n_revoked; /* of those */
         size_t n_targeted;
@@ -68,6 +84,7 @@ struct ordered_member {
         usec_t expel_usec;           /* 0: not set yet */
         uint64_t release_generation; /* unless 0, what was revoked up to it is released ... */
         usec_t release_usec;         /* ... at this time */
+        usec_t revoke_usec;          /* unless 0, a Kafka member must have released all by then */
         bool is_expelled;            /* its removal is on its way to the log */
 };
 
@@ -76,12 +93,16 @@ struct ordered_partition {
         uint64_t id;
         struct ordered_member *owner, *target; /* I1; target may be NULL */
         uint64_t granted, revoked;             /* generations; revoked is 0 if it is not */
+
+        /* The coordinator's note: a Kafka member has not heard of the grant, or has stopped reading. */
+        bool is_unused;
 };
 
 struct ordered_group {
         struct map_node by_name;
         char *name;
         uint64_t generation;
+        struct ordered_details details; /* only a classic group has any */
         struct map members;
         struct map partitions;
 
@@ -107,11 +128,15 @@ struct ordered_member *ordered_member(const struct ordered_group *g, const char 
 struct ordered_partition *ordered_partition(const struct ordered_group *g, uint64_t id);
 bool ordered_is_subscribed(const struct ordered_group *g, const char *topic);
 /* Whether @member owns the partition, and has neither lost it nor joined again since @generation.
- * A generation of 0 checks only the owner. */
+ * A generation of 0 checks only the owner. In a classic group, every member of the current
+ * generation counts as an owner. */
 bool ordered_owns(const struct ordered_group *g,
                   const char *member,
                   uint64_t generation,
                   uint64_t partition_id);
+static inline bool ordered_is_classic(const struct ordered_group *g) {
+        return g && g->details.data;
+}
 /* Sets each member's index to its place in the order of names, from 0. */
 void ordered_number_members(const struct ordered_group *g);
 /* Names the limit that a join would exceed, for a message; NULL if there is room. */
@@ -134,6 +159,8 @@ void ordered_write_op(struct byte_writer *w,
                       const char *group,
                       const char *member,
                       uint64_t number);
+/* Writes a member as in a checkpoint. Only the fields that are stored need to be set. */
+void ordered_write_member(struct byte_writer *w, const struct ordered_member *m);
 
 /* For state.c. Return: 0; -EBADMSG; -ENOMEM. */
 int ordered_apply(struct state *s, struct byte_reader *b);

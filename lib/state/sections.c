@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/sections.h"
 
+#include "state/position-metadata.h"
 #include "state/state.h"
 
 struct section {
@@ -20,6 +21,7 @@ static const struct section sections[] = {
         { 3, holds_are_used, holds_encode, holds_decode },
         { 4, ordered_is_used, ordered_encode, ordered_decode },
         { 5, delays_are_used, delays_encode, delays_decode },
+        { 6, position_metadata_is_used, position_metadata_encode, position_metadata_decode },
         { 0 },
 };
 

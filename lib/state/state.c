@@ -20,6 +20,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
+#include "state/position-metadata.h"
 #include "state/sections.h"
 
 #define STATE_VERSION 7u
@@ -295,6 +296,7 @@ void producer_window_add(struct producer_window *w,
 static void position_free(struct state *s, struct position *p) {
         policies_touch(s, state_partition(s, p->partition_id));
         map_remove(&s->positions, &p->by_key);
+        position_metadata_clear(s, p);
         mem_free(p->group);
         mem_free(p);
 }
@@ -308,6 +310,7 @@ position_set(struct state *s, const char *group, uint64_t partition_id, uint64_t
         policies_touch(s, state_partition(s, partition_id));
         if (n) {
                 CONTAINER_OF(n, struct position, by_key)->offset = offset;
+                position_metadata_clear(s, CONTAINER_OF(n, struct position, by_key));
                 return 0;
         }
 

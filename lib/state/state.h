@@ -166,6 +166,7 @@ struct position {
         uint64_t partition_id;
         char *group;
         uint64_t offset;
+        char *metadata; /* NULL: none; see state/position-metadata.h */
 };
 
 struct state {
@@ -192,6 +193,7 @@ struct state {
         struct map producers;
         struct list producers_by_age;
         struct map positions;
+        size_t position_metadata_bytes;
         size_t n_producers_max;
         struct groups groups;
         struct ordered_groups ordered;

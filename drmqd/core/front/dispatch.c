@@ -111,6 +111,12 @@ static void conn_dispatch(struct request *r) {
         handlers[r->type](r);
 }
 
+/* A request that the coordinator of a Kafka group forwards for its client. */
+static void peer_dispatch_group(struct request *r) {
+        r->broker->metrics.n_requests[r->type]--; /* conn_dispatch() counts it again */
+        conn_dispatch(r);
+}
+
 static void peer_dispatch(struct request *r) {
         static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
                 [FRAME_BIRTH] = handle_birth,
@@ -124,6 +130,10 @@ static void peer_dispatch(struct request *r) {
                 [FRAME_CATCH_UP_CLOSE] = handle_catch_up_close,
                 [FRAME_ENTRY_READ] = handle_entry_read,
                 [FRAME_PARTITION] = handle_partition,
+                [FRAME_ORDERED_OFFSETS] = peer_dispatch_group,
+                [FRAME_ORDERED_COMMIT] = peer_dispatch_group,
+                [FRAME_GROUPS] = peer_dispatch_group,
+                [FRAME_GROUP_CHANGE] = peer_dispatch_group,
         };
         const bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
 

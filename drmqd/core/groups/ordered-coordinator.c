@@ -34,7 +34,7 @@ static struct ordered_groups *groups_of(const struct ordered_coordinator *c) {
 }
 
 static void outdate(struct ordered_coordinator *c, struct ordered_group *g) {
-        if (list_is_empty(&g->outdated))
+        if (list_is_empty(&g->outdated) && !ordered_is_classic(g))
                 list_append(&groups_of(c)->outdated, &g->outdated);
 }
 
@@ -67,8 +67,11 @@ static void begin_term(struct ordered_coordinator *c) {
                         struct ordered_member *m = CONTAINER_OF(i, struct ordered_member, by_name);
 
                         m->expel_usec = m->release_generation = 0; /* I3 */
+                        m->revoke_usec = 0;
                         m->is_expelled = false;
                 }
+                MAP_FOREACH(&g->partitions, i)
+                        CONTAINER_OF(i, struct ordered_partition, by_id)->is_unused = false;
         }
 }
 
@@ -152,6 +155,8 @@ static void scan(struct ordered_coordinator *c, struct byte_writer *w) {
         FOREACH_GROUP(c, n) {
                 const struct ordered_group *g = CONTAINER_OF(n, struct ordered_group, by_name);
 
+                if (ordered_is_classic(g))
+                        continue;
                 MAP_FOREACH(&g->members, i)
                         scan_member(c, g, CONTAINER_OF(i, struct ordered_member, by_name), w);
         }

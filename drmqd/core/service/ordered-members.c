@@ -11,6 +11,7 @@
 
 /* A listing takes no further group once it has this many members, topics and partitions. */
 #define LISTING_ROWS 10000u
+#define DETAILS_BYTES_MAX 1024u
 
 struct member_call {
         struct waiter waiter;
@@ -133,7 +134,7 @@ static struct ordered_member *renew(const struct member_call *call) {
                 ordered_group(&broker_metadata_state(r->broker)->ordered, q->group);
         struct ordered_member *m = ordered_member(g, q->member);
 
-        if (!m || m->is_expelled) {
+        if (!m || m->is_expelled || ordered_is_classic(g)) {
                 request_fail(r,
                              DRMQ_ERROR_UNKNOWN_MEMBER,
                              "Group %s has no member %s; it has left, has missed its heartbeats or "
@@ -221,7 +222,19 @@ static bool join_check(struct request *r, const Drmq__Proto__OrderedMemberReques
         const char *limit = ordered_exceeded_limit(&s->ordered, q->group, q->member, q->n_topic);
         size_t n_new = 0;
 
-        if (q->n_topic == 0 || q->n_topic > ORDERED_TOPICS_MAX ||
+        if (ordered_is_classic(ordered_group(&s->ordered, q->group))) {
+                request_fail(r,
+                             DRMQ_ERROR_OTHER_MODE,
+                             "Group %s has members that use Kafka's classic group protocol; stop "
+                             "them first, or use another name",
+                             q->group);
+                return false;
+        }
+        if (q->details.len > DETAILS_BYTES_MAX) {
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "A member's details exceed 1024 bytes");
+                return false;
+        }
+        if ((q->n_topic == 0 && q->details.len == 0) || q->n_topic > ORDERED_TOPICS_MAX ||
             (q->session_ms != 0 && q->session_ms < ORDERED_SESSION_MS_MIN) ||
             q->session_ms > ORDERED_SESSION_MS_MAX) {
                 request_fail(r,
@@ -229,7 +242,8 @@ static bool join_check(struct request *r, const Drmq__Proto__OrderedMemberReques
                              "A member needs 1 to 1024 topics and a session timeout of 1s to 12h");
                 return false;
         }
-        qsort(q->topic, q->n_topic, sizeof(char *), name_compare);
+        if (q->n_topic > 0)
+                qsort(q->topic, q->n_topic, sizeof(char *), name_compare);
         for (size_t i = 0; i < q->n_topic; i++) {
                 const struct topic *t = state_topic(s, q->topic[i]);
 
@@ -286,12 +300,17 @@ static bool write_action(const struct member_call *call, struct byte_writer *w) 
                                    q->session_ms ?: ORDERED_SESSION_MS_DEFAULT,
                                    q->topic,
                                    q->n_topic);
+                if (q->details.len > 0) {
+                        ordered_write_op(
+                                w, ORDERED_OP_DETAILS, q->group, q->member, q->details.len);
+                        byte_writer_bytes(w, q->details.data, q->details.len);
+                }
                 if (q->call != 0)
                         state_write_call(w, q->call);
                 return true;
         case DRMQ__PROTO__ORDERED_ACTION__ORDERED_HEARTBEAT:
                 m = renew(call);
-                if (m && releases_any(m, q->generation))
+                if (m && !q->is_holding && releases_any(m, q->generation))
                         ordered_write_op(w, ORDERED_OP_RELEASE, q->group, q->member, q->generation);
                 return m;
         case DRMQ__PROTO__ORDERED_ACTION__ORDERED_LEAVE:

@@ -18,6 +18,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "state/position-metadata.h"
 
 #define OFFSETS_MAX 65536u
 
@@ -153,6 +154,7 @@ static void offsets_answer(const struct offsets_call *call) {
                 drmq__proto__position__init(rows + i);
                 rows[i].partition_id = id;
                 rows[i].is_set = state_position(call->shard->state, q->group, id, &rows[i].offset);
+                rows[i].metadata = (char *) position_metadata(call->shard->state, q->group, id);
                 if (!rows[i].is_set && p)
                         rows[i].offset = p->first_offset;
                 pointers[i] = rows + i;
