@@ -19,6 +19,7 @@
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
+#include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -272,6 +273,7 @@ static void on_settle(struct broker *b) {
                 snapshots_resume(b);
                 cluster_settle(b);
                 ordered_settle(b->ordered);
+                classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++)
                         coordinator_settle(b->shards[i]->coordinator);
                 peering_settle(b);
@@ -734,6 +736,8 @@ int broker_new(struct io *io,
 
         r = ordered_coordinator_new(b, &b->ordered);
         if (r >= 0)
+                r = classic_new(b, &b->classic);
+        if (r >= 0)
                 r = broker_open(b, config, reterr_what);
         if (r < 0)
                 return r;
@@ -788,6 +792,7 @@ struct broker *broker_free(struct broker *b) {
         b->stage = BROKER_FAILED; /* nothing is answered from here on */
         io_timer_cancel(b->io, &b->stop_timer);
         broker_close_conns(b);
+        b->classic = classic_free(b->classic);
         cluster_free(b);
         for (size_t i = 0; i < b->n_shards; i++)
                 b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);

@@ -56,8 +56,16 @@ static const struct kafka_api versions_apis[] = {
 };
 
 static const struct kafka_api *const areas[] = {
-        kafka_produce_apis,     kafka_fetch_apis,    kafka_list_offsets_apis,
-        kafka_coordinator_apis, kafka_metadata_apis, versions_apis,
+        kafka_produce_apis,
+        kafka_fetch_apis,
+        kafka_list_offsets_apis,
+        kafka_coordinator_apis,
+        kafka_committed_apis,
+        kafka_classic_apis,
+        kafka_consumer_heartbeat_apis,
+        kafka_group_admin_apis,
+        kafka_metadata_apis,
+        versions_apis,
 };
 
 const struct kafka_api *kafka_find_api(int16_t key) {

@@ -10,6 +10,10 @@ extern const struct kafka_api kafka_produce_apis[];
 extern const struct kafka_api kafka_fetch_apis[];
 extern const struct kafka_api kafka_list_offsets_apis[];
 extern const struct kafka_api kafka_coordinator_apis[];
+extern const struct kafka_api kafka_committed_apis[];
+extern const struct kafka_api kafka_classic_apis[];
+extern const struct kafka_api kafka_consumer_heartbeat_apis[];
+extern const struct kafka_api kafka_group_admin_apis[];
 
 /* Returns NULL if the API is not served. */
 const struct kafka_api *kafka_find_api(int16_t key);

@@ -131,6 +131,7 @@ struct broker {
         struct ships *ships;          /* ship.c */
         struct mender *mender;        /* mend.c */
         struct ordered_coordinator *ordered;
+        struct classic_coordinator *classic; /* kafka/classic.h */
         struct peers *peers;        /* the other nodes */
         bool was_below_reserve;     /* what they were told last of our disk, … */
         size_t n_damaged_told;      /* … and how many replicas here were damaged then */
