@@ -26,8 +26,9 @@
 
 #define POLL_MESSAGES_MAX 1024u
 #define BACKLOG_BYTES ((size_t) 64 << 10)
-/* The longest wait, and the interval of the checks for -e and --idle. */
+/* The longest wait, and the shortest interval of the checks for -e and --idle. */
 #define TICK_USEC (100 * USEC_PER_MSEC)
+#define CHECK_USEC_MAX (2 * USEC_PER_SEC)
 #define BACKOFF_MIN_USEC USEC_PER_SEC
 #define BACKOFF_MAX_USEC (5 * USEC_PER_MINUTE)
 
@@ -49,7 +50,7 @@ struct ordered {
         struct drmq_ordered_partition *ends;
         size_t n_ends, n_ends_allocated;
         uint64_t n, n_bytes, n_busy; /* finished; of begun ones; begun and not finished */
-        usec_t commit_usec, committed_usec, checked_usec, last_usec;
+        usec_t commit_usec, committed_usec, next_check_usec, last_usec;
         unsigned n_signals;
         bool is_valid, is_leaving, has_given_up, has_met_damage;
         int error; /* the first one; logged */
@@ -331,8 +332,9 @@ static int commit_and_check_end(struct ordered *o) {
         const usec_t now = now_monotonic_usec();
         const bool is_idle = o->n_busy == 0 && o->is_valid && o->news.n_pending == 0 &&
                              usec_sub(now, o->last_usec) >= o->config->idle_usec;
-        const bool is_check_due = (is_idle || (o->config->exit_at_end && o->is_valid)) &&
-                                  now >= o->checked_usec + TICK_USEC;
+        const bool is_check_due =
+                (is_idle || (o->config->exit_at_end && o->is_valid)) && now >= o->next_check_usec;
+        usec_t spent_usec;
         int r = 0;
 
         if (is_check_due || usec_sub(now, o->committed_usec) >= o->commit_usec) {
@@ -344,7 +346,9 @@ static int commit_and_check_end(struct ordered *o) {
         r = is_idle ? is_caught_up(o) : 0;
         if (r == 0 && o->config->exit_at_end)
                 r = is_at_end(o);
-        o->checked_usec = now_monotonic_usec();
+        /* A check of many partitions is slow, and must leave most of the time for messages. */
+        spent_usec = now_monotonic_usec() - now;
+        o->next_check_usec = now + spent_usec + MAX(TICK_USEC, MIN(4 * spent_usec, CHECK_USEC_MAX));
         o->is_leaving = r > 0;
         return r;
 }

@@ -65,6 +65,7 @@ struct feed {
 struct source {
         struct list link;     /* consumer->sources */
         struct list of_topic; /* subscription->sources */
+        struct map_node by_number;
         struct list in_state; /* idle or delayed (I1) */
         struct list in_ready; /* it has chunks */
         struct list in_taken; /* the last take handed something of it out */
@@ -129,6 +130,7 @@ struct subscription {
         struct list link;
         struct map_node by_topic; /* consumer->topics, as long as it is in the list */
         struct list sources;
+        struct map by_number; /* the same sources */
         struct consumer *consumer;
         char *topic;
         uint32_t *wanted; /* NULL: all */
@@ -203,6 +205,7 @@ void consumer_say(struct consumer *k, const char *format, ...) _printf_(2, 3);
 /* @p: what the node says of it. */
 struct source *source_new(struct subscription *sub, const Drmq__Proto__Partition *p);
 void source_free(struct source *s);
+int source_compare_number(const void *key, const struct map_node *n);
 /* NULL: there is none. */
 struct source *source_find(const struct consumer *k, const char *topic, uint32_t number);
 /* Reads from @offset on; what was fetched of it is of no use. */
