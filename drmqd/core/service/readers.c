@@ -23,7 +23,7 @@ struct readers {
         int error;
 
         /* The search goes through the topic's partitions by shard, and then by number. */
-        bool is_awaited, is_searching;
+        bool is_awaited, is_searching, has_ordered;
         uint64_t at_shard;
         uint32_t at_number;
         uint64_t ids[PARTITIONS_PER_CALL_MAX];
@@ -119,6 +119,21 @@ static void on_barrier(struct shard_read *read, int error) {
         resume(r);
 }
 
+/* A group may have registered since this replica of shard 0 was last up to date. */
+static void on_metadata_barrier(struct shard_read *read, int error) {
+        struct readers *r = CONTAINER_OF(read, struct readers, barrier);
+        const struct topic_partition *first =
+                error < 0 ? NULL
+                          : state_topic_partition(broker_metadata_state(r->broker), r->topic_id);
+
+        if (first)
+                add_ordered(r, first->topic);
+        else
+                r->error = -EAGAIN;
+        r->has_ordered = true;
+        resume(r);
+}
+
 static void on_response(struct peer_call *c, int error, const struct frame *f) {
         _cleanup_(message_freep) Drmq__Proto__PartitionResponse *m = NULL;
         struct readers *r = c->userdata;
@@ -171,6 +186,12 @@ static void search(struct readers *r) {
                         r->error = -ECANCELED;
                         break;
                 }
+                if (!r->has_ordered) {
+                        r->is_awaited = true;
+                        shard_read_barrier(
+                                broker_metadata(r->broker), &r->barrier, on_metadata_barrier);
+                        continue;
+                }
                 if (!next_partitions(r, first->topic))
                         break;
 
@@ -197,7 +218,6 @@ int readers_are_all_on(struct readers *r, const struct partition *p) {
         if (r->topic_id != tp->topic->partitions[0]->id) {
                 readers_forget(r);
                 r->topic_id = tp->topic->partitions[0]->id;
-                add_ordered(r, tp->topic);
                 search(r);
         }
         if (r->is_awaited)
@@ -229,7 +249,7 @@ void readers_forget(struct readers *r) {
         r->topic_id = r->at_shard = 0;
         r->at_number = 0;
         r->error = 0;
-        r->is_awaited = false;
+        r->is_awaited = r->has_ordered = false;
 }
 
 int readers_new(struct broker *b,

@@ -4,7 +4,8 @@
 /*
  * Finds the readers of a topic: the names of its consumer groups and committed offsets. A reader counts for
  * the whole topic as soon as it is on one partition, but each shard knows only its own partitions. The
- * other shards are therefore asked, after a read barrier, before cleanup=acked deletes anything.
+ * other shards are therefore asked, after a read barrier, before cleanup=acked deletes anything. So is
+ * shard 0, which has the members of ordered groups.
  */
 
 #include "drmqd/core/node/core.h"
