@@ -7,6 +7,8 @@
 
 #include <inttypes.h>
 
+#include "base/parse.h"
+
 #include "drmq-gateway/areas.h"
 
 #define LEASES_PER_PARTITION 50u
@@ -54,6 +56,82 @@ static int reply(struct http_request *q, json_t *json, int r) {
                 return http_reply_json(q, 200, json);
         json_decref(json);
         return r == -ENOMEM ? http_reply_json(q, 200, NULL) : r;
+}
+
+/* ---- Partitions that are assigned and have no committed offset ---- */
+
+/* Their messages count as lag too. They are collected in nested objects: group, topic, partition number. */
+
+static json_t *child(json_t *object, const char *key, int *r) {
+        if (!json_object_get(object, key))
+                set(object, key, json_object(), r);
+        return json_object_get(object, key);
+}
+
+struct number_key {
+        char text[12];
+};
+
+static const char *key_of(struct number_key *key, uint32_t partition) {
+        (void) snprintf(key->text, sizeof(key->text), "%" PRIu32, partition);
+        return key->text;
+}
+
+static void note_assigned(json_t *uncommitted, const struct drmq_ordered_member *m, int *r) {
+        struct number_key key;
+
+        for (size_t i = 0; i < m->n_partitions; i++)
+                set(child(child(uncommitted, m->group, r), m->partitions[i].topic, r),
+                    key_of(&key, m->partitions[i].partition),
+                    json_true(),
+                    r);
+}
+
+static void note_committed(json_t *uncommitted, const struct drmq_group_position *p) {
+        struct number_key key;
+
+        (void) json_object_del(json_object_get(json_object_get(uncommitted, p->group), p->topic),
+                               key_of(&key, p->partition));
+}
+
+static json_t *partition_json(const char *topic, uint32_t partition, const char *kind) {
+        return json_pack(
+                "{sssIss}", "topic", topic, "partition", (json_int_t) partition, "kind", kind);
+}
+
+/* Adds to the lag of @json, and to its partitions if it lists them. */
+static void add_position(json_t *json, const struct drmq_group_position *position, int *r) {
+        json_t *list = json_object_get(json, "partitions"), *p;
+
+        add(json, "lag", lag_of(position), r);
+        if (!list)
+                return;
+        p = partition_json(position->topic, position->partition, "offsets");
+        set(p, "offset", number(position->offset), r);
+        set(p, "end_offset", number(position->end_offset), r);
+        set(p, "lag", number(lag_of(position)), r);
+        append(list, p, r);
+}
+
+static int add_uncommitted(drmq_client *c, const char *topic, const json_t *numbers, json_t *json) {
+        const struct drmq_topic_info *t;
+        struct number_key key;
+        int r;
+
+        if (json_object_size(numbers) == 0)
+                return 0;
+        r = drmq_topic_describe(c, topic, &t);
+        for (size_t i = 0; r >= 0 && i < t->n_partitions; i++)
+                if (json_object_get(numbers, key_of(&key, t->partitions[i].number)))
+                        add_position(json,
+                                     &(struct drmq_group_position){
+                                             .topic = topic,
+                                             .partition = t->partitions[i].number,
+                                             .offset = t->partitions[i].first_offset,
+                                             .end_offset = t->partitions[i].next_offset,
+                                     },
+                                     &r);
+        return r == -ENOENT ? 0 : r;
 }
 
 /* ---- All groups ---- */
@@ -104,36 +182,40 @@ static int sum_queues(drmq_client *c, json_t *rows) {
         return r;
 }
 
-static int sum_ordered(drmq_client *c, json_t *rows) {
+static int sum_ordered(drmq_client *c, json_t *rows, json_t *uncommitted) {
         const struct drmq_ordered_member *members;
         size_t n;
         int r;
 
         r = drmq_ordered_members(c, NULL, &members, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
+        for (size_t i = 0; r >= 0 && i < n; i++) {
                 for (size_t k = 0; k < members[i].n_topics; k++)
                         add(row_of(rows, members[i].group, members[i].topics[k], "ordered"),
                             "members",
                             1,
                             &r);
+                note_assigned(uncommitted, members + i, &r);
+        }
         return r;
 }
 
-static int sum_offsets(drmq_client *c, json_t *rows) {
+static int sum_offsets(drmq_client *c, json_t *rows, json_t *uncommitted) {
         const struct drmq_group_position *positions;
         size_t n;
         int r;
 
         r = drmq_group_positions(c, NULL, &positions, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                add(row_of(rows, positions[i].group, positions[i].topic, "offsets"),
-                    "lag",
-                    lag_of(positions + i),
-                    &r);
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                add_position(row_of(rows, positions[i].group, positions[i].topic, "offsets"),
+                             positions + i,
+                             &r);
+                note_committed(uncommitted, positions + i);
+        }
         return r;
 }
 
 static int list_groups(struct http_request *q, drmq_client *c) {
+        json_auto_t *uncommitted = json_object();
         json_t *rows, *list, *row;
         const char *key;
         int r;
@@ -145,20 +227,26 @@ static int list_groups(struct http_request *q, drmq_client *c) {
         list = json_array();
         r = sum_queues(c, rows);
         if (r >= 0)
-                r = sum_ordered(c, rows);
+                r = sum_ordered(c, rows, uncommitted);
         if (r >= 0)
-                r = sum_offsets(c, rows);
-        json_object_foreach(rows, key, row) append(list, json_incref(row), &r);
+                r = sum_offsets(c, rows, uncommitted);
+        json_object_foreach(rows, key, row) {
+                const char *group = json_string_value(json_object_get(row, "group"));
+                const char *topic = json_string_value(json_object_get(row, "topic"));
+
+                if (r >= 0)
+                        r = add_uncommitted(
+                                c,
+                                topic,
+                                json_object_get(json_object_get(uncommitted, group), topic),
+                                row);
+                append(list, json_incref(row), &r);
+        }
         json_decref(rows);
         return reply(q, json_pack("{so}", "groups", list), r);
 }
 
 /* ---- One group ---- */
-
-static json_t *partition_json(const char *topic, uint32_t partition, const char *kind) {
-        return json_pack(
-                "{sssIss}", "topic", topic, "partition", (json_int_t) partition, "kind", kind);
-}
 
 static json_t *queue_json(const struct drmq_group_info *g, int *r) {
         json_t *p = partition_json(g->topic, g->partition, "queue");
@@ -260,7 +348,7 @@ static int describe_leases(drmq_client *c, const char *group, json_t *json) {
         return r;
 }
 
-static int describe_ordered(drmq_client *c, const char *group, json_t *json) {
+static int describe_ordered(drmq_client *c, const char *group, json_t *json, json_t *uncommitted) {
         const struct drmq_ordered_member *members;
         size_t n;
         int r;
@@ -285,6 +373,7 @@ static int describe_ordered(drmq_client *c, const char *group, json_t *json) {
                                          "partition",
                                          (json_int_t) m->partitions[k].partition),
                                &r);
+                note_assigned(uncommitted, m, &r);
                 set(member, "generation", number(m->generation), &r);
                 set(member, "session_left_ms", number(m->left_usec / USEC_PER_MSEC), &r);
                 set(member, "assignment", assignment, &r);
@@ -293,53 +382,59 @@ static int describe_ordered(drmq_client *c, const char *group, json_t *json) {
         return r;
 }
 
-static int describe_offsets(drmq_client *c, const char *group, json_t *json) {
+static int describe_offsets(drmq_client *c, const char *group, json_t *json, json_t *uncommitted) {
         const struct drmq_group_position *positions;
+        const char *topic;
+        json_t *numbers;
         size_t n;
         int r;
 
         r = drmq_group_positions(c, group, &positions, &n);
         for (size_t i = 0; r >= 0 && i < n; i++) {
-                json_t *p = partition_json(positions[i].topic, positions[i].partition, "offsets");
-
-                set(p, "offset", number(positions[i].offset), &r);
-                set(p, "end_offset", number(positions[i].end_offset), &r);
-                set(p, "lag", number(lag_of(positions + i)), &r);
-                add(json, "lag", lag_of(positions + i), &r);
-                append(json_object_get(json, "partitions"), p, &r);
+                add_position(json, positions + i, &r);
+                note_committed(uncommitted, positions + i);
+        }
+        json_object_foreach(json_object_get(uncommitted, group), topic, numbers) {
+                if (r >= 0)
+                        r = add_uncommitted(c, topic, numbers, json);
         }
         return r;
 }
 
+/* An ordered group may have a name that a group with leases cannot have. */
 static int describe_group(struct http_request *q, drmq_client *c) {
+        const char *group = http_param(q, "consumer_group");
+        json_auto_t *uncommitted = json_object();
         json_t *json;
         int r;
 
         r = http_query_allow(q, "");
         if (r < 0)
                 return r;
+        if (!wide_name_is_valid(group))
+                return http_fail(q, 400, "The group name is not valid: " WIDE_NAME_RULE ".");
         json = json_pack(
-                "{sssis[]s[]s[]}", "group", q->group, "lag", 0, "partitions", "members", "leases");
-        r = describe_queues(c, q->group, json);
+                "{sssis[]s[]s[]}", "group", group, "lag", 0, "partitions", "members", "leases");
+        r = group_name_is_valid(group) ? describe_queues(c, group, json) : 0;
         if (r > 0)
-                r = describe_leases(c, q->group, json);
+                r = describe_leases(c, group, json);
         if (r >= 0)
-                r = describe_ordered(c, q->group, json);
+                r = describe_ordered(c, group, json, uncommitted);
         if (r >= 0)
-                r = describe_offsets(c, q->group, json);
+                r = describe_offsets(c, group, json, uncommitted);
         if (r >= 0 && json &&
             json_array_size(json_object_get(json, "partitions")) +
                             json_array_size(json_object_get(json, "members")) ==
                     0) {
                 json_decref(json);
-                return http_fail(q, 404, "There is no group \"%s\".", q->group);
+                return http_fail(q, 404, "There is no group \"%s\".", group);
         }
         return reply(q, json, r);
 }
 
 static const struct route routes[] = {
         { "GET", "/consumer-groups", .work = list_groups },
-        { "GET", "/consumer-groups/{group}", .work = describe_group },
+        { "GET", "/consumer-groups/{consumer_group}", .work = describe_group },
         {},
 };
 

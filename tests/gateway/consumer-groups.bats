@@ -3,6 +3,7 @@
 #
 # Ordered groups over HTTP, on three nodes and through two gateways in turn.
 # shellcheck disable=SC2030,SC2031,SC2034,SC2154 # setup() and gateway.bash set and use the variables
+# shellcheck disable=SC2317 # wait_until calls the functions that tests define
 
 load gateway
 
@@ -162,4 +163,35 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
         for pid in "${pids[@]}"; do wait "$pid"; done
         [ "$(wc -l <"$log")" = 200 ]
         awk '$2 <= last[$1] { exit 1 } { last[$1] = $2 }' "$log"
+}
+
+@test "a group with any name is described, and its lag includes partitions without a commit" {
+        seq 3 | drmq-send "$topic" --partition 0
+        seq 5 | drmq-send "$topic" --partition 1
+        register c1
+        commit 0 1
+        http GET "/consumer-groups/$group"
+        replies 200 '.lag == 7 and (.partitions | sort_by(.partition) | map(.lag)) == [2, 5, 0, 0] and .members[0].id == "c1"'
+        http GET /consumer-groups
+        replies 200 "[.groups[] | select(.group == \"$group\") | [.kind, .lag]] == [[\"ordered\", 7]]"
+        http GET /consumer-groups/a%01b
+        problem 400 'not valid'
+}
+
+@test "a member that has committed nothing holds back cleanup=acked" {
+        has_messages() { [ "$(drmqctl topics describe "$1" --json | jq .messages)" = "$2" ]; }
+
+        drmqctl topics alter "$topic" --cleanup acked
+        register c1
+        for message in a b c; do drmq-send "$topic" --partition 0 "$message"; done
+        drmqctl groups commit fast "$topic" 3 --partition 0
+        # The deletion from another topic of the shard shows that the leader has examined this one.
+        drmqctl topics create "$topic.probe" --cleanup acked --with "$topic"
+        drmq-send "$topic.probe" x
+        drmqctl groups commit fast "$topic.probe" 1
+        patience=30 wait_until has_messages "$topic.probe" 0
+        has_messages "$topic" 3
+
+        commit 0 2 c1
+        patience=30 wait_until has_messages "$topic" 1
 }
