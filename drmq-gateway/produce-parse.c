@@ -248,6 +248,8 @@ static int parse_json(struct parser *s) {
         int r;
 
         s->stream.depth_max = HTTP_JSON_DEPTH_MAX;
+        s->stream.not_object =
+                "expected an object such as {\"value\":\"hello\"}. To send the body as it is, use Content-Type: application/octet-stream";
         s->message.headers_max = PRODUCE_HEADERS_MAX;
         while ((r = json_stream_next(&s->stream, &in, &object.p, &object.n)) > 0) {
                 p->is_bulk = p->is_bulk || p->n_messages > 0 || s->stream.element > 0;

@@ -162,7 +162,10 @@ static ssize_t scan_start(struct json_stream *s, const char *p, size_t n) {
                               "Convert it with: iconv -f UTF-16 -t UTF-8");
         if (*p == ',')
                 return invalid(s, 0, "commas between objects need [ and ] around all objects");
-        return invalid(s, 0, "expected an object. To send each line as it is, omit --json");
+        return invalid(s,
+                       0,
+                       s->not_object
+                               ?: "expected an object. To send each line as it is, omit --json");
 }
 
 static ssize_t scan_token(struct json_stream *s, const char *p, size_t n) {

@@ -149,6 +149,7 @@ END
         done <<END
 400 line.2 {"value":
 400 missing {"key":"k"}
+400 expected.an.object.*octet-stream plain text
 400 unknown.field {"value":1,"dealy_ms":5}
 400 base64 {"value_base64":"!"}
 400 milliseconds {"value":1,"ttl_ms":-1}
