@@ -2,16 +2,12 @@
 
 /*
  * Work queues: receive, ack, nack and extend. They run on the event loop as libdrmq operations, so a long poll
- * occupies no thread. A lease token is the base64 form of a receipt, so any gateway can use it.
+ * occupies no thread.
  */
-
-#include "base/alloc.h"
-#include "base/bytes.h"
-#include "base/crc32c.h"
-#include "base/format.h"
 
 #include "drmq-gateway/areas.h"
 #include "drmq-gateway/backend.h"
+#include "drmq-gateway/lease-token.h"
 #include "drmq-gateway/message.h"
 
 #define LEASE_MS_DEFAULT 30000u
@@ -19,59 +15,6 @@
 #define LEASE_MS_MAX (UINT64_C(12) * 60 * 60 * 1000)
 #define DELAY_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 #define WAIT_MS_MAX 60000u
-
-/* ---- Tokens ---- */
-
-struct token {
-        le32_t shard, n_resets, delivery;
-        le64_t partition_id, group_id, offset;
-        le32_t checksum; /* also covers the group and the topic, to catch a token for another queue */
-};
-
-static uint32_t token_checksum(const struct http_request *q, const struct token *t) {
-        uint32_t crc = crc32c(0, t, offsetof(struct token, checksum));
-
-        crc = crc32c(crc, q->group, strlen(q->group) + 1);
-        return crc32c(crc, q->topic, strlen(q->topic));
-}
-
-static void
-token_put(struct writer *w, const struct http_request *q, const struct drmq_receipt *receipt) {
-        struct token t = {
-                .shard = le32_of((uint32_t) receipt->shard),
-                .n_resets = le32_of(receipt->lease.n_resets),
-                .delivery = le32_of(receipt->lease.delivery),
-                .partition_id = le64_of(receipt->lease.partition_id),
-                .group_id = le64_of(receipt->lease.group_id),
-                .offset = le64_of(receipt->lease.offset),
-        };
-
-        t.checksum = le32_of(token_checksum(q, &t));
-        writer_put_base64(w, &t, sizeof(t));
-}
-
-static bool token_get(const struct http_request *q, const json_t *text, struct drmq_receipt *ret) {
-        _cleanup_(mem_freep) uint8_t *bytes = NULL;
-        struct token t;
-        size_t n = 0;
-
-        if (!json_is_string(text) ||
-            base64_decode(json_string_value(text), json_string_length(text), &bytes, &n) < 0 ||
-            n != sizeof(t))
-                return false;
-        memcpy(&t, bytes, sizeof(t));
-        *ret = (struct drmq_receipt){
-                .shard = le32_get(t.shard),
-                .lease = {
-                        .partition_id = le64_get(t.partition_id),
-                        .group_id = le64_get(t.group_id),
-                        .offset = le64_get(t.offset),
-                        .n_resets = le32_get(t.n_resets),
-                        .delivery = le32_get(t.delivery),
-                },
-        };
-        return le32_get(t.checksum) == token_checksum(q, &t);
-}
 
 /* ---- Operations ---- */
 
@@ -120,7 +63,7 @@ static void on_received(void *userdata) {
                 writer_put_string(&w, ",\"delivery\":");
                 writer_put_uint(&w, drmq_message_delivery(m));
                 writer_put_string(&w, ",\"lease\":\"");
-                token_put(&w, q, &receipt);
+                lease_token_put(&w, q->group, q->topic, &receipt);
                 writer_put_string(&w, "\"}");
         }
         writer_put_string(&w, "]}\n");
@@ -178,6 +121,12 @@ struct leases {
         struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
         size_t n;
 };
+
+static bool token_get(const struct http_request *q, const json_t *text, struct drmq_receipt *ret) {
+        return json_is_string(text) &&
+               lease_token_parse(
+                       json_string_value(text), json_string_length(text), q->group, q->topic, ret);
+}
 
 /* Parses the body, in which "lease" is short for "leases" with one token. */
 static int parse_leases(struct http_request *q, const char *fields, struct leases *ret) {
