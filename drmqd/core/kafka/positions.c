@@ -107,7 +107,9 @@ ask_commit(struct kafka_call *call, struct kafka_position *const *ps, size_t n) 
 
         if (!rows)
                 return NULL;
+        q.call = ps[0]->call ?: io_random_u64(call->broker->io);
         for (size_t i = 0; i < n; i++) {
+                ps[i]->call = q.call;
                 drmq__proto__position__init(pointers[i] = rows + i);
                 rows[i].partition_id = ps[i]->id;
                 rows[i].offset = (uint64_t) ps[i]->offset;
@@ -238,7 +240,8 @@ static int attempt(struct kafka_call *call) {
                 const struct kafka_reply *reply;
 
                 n = 1;
-                while (i + n < job->n && n < POSITIONS_PER_REQUEST && ps[n]->shard == ps[0]->shard)
+                while (i + n < job->n && n < POSITIONS_PER_REQUEST &&
+                       ps[n]->shard == ps[0]->shard && ps[n]->call == ps[0]->call)
                         n++;
                 reply = job->op == KAFKA_POSITION_READ     ? ask_read(call, ps, n)
                         : job->op == KAFKA_POSITION_COMMIT ? ask_commit(call, ps, n)

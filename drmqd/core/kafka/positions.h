@@ -29,6 +29,7 @@ struct kafka_position {
 
         uint64_t id; /* of the partition */
         uint64_t shard;
+        uint64_t call; /* identifies a commit, so that a late earlier attempt has no effect */
         bool is_pending;
         const struct kafka_reply *reply; /* of the request in flight that names it */
         size_t row;                      /* in that request */
