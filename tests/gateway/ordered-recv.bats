@@ -115,6 +115,8 @@ send_keyed() { # FIRST LAST
         says 'stop them first'
         run_timeout drmqctl groups reset "$group" "$topic" --to end --yes
         expect 1
+        drmq-send "$topic" x
+        patience=30 wait_until described '.lag == 0 and .positions[0].position == 1'
         run_timeout drmq-recv "$topic" -g "$group" -e
         expect 1
         says 'as an ordered group'

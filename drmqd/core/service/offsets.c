@@ -5,6 +5,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/timestamps.h"
 
@@ -291,7 +292,7 @@ static bool refuse_single(struct request *r, const Drmq__Proto__OffsetsRequest *
                 if (broker_route(r->broker, id, &s) != DRMQ_ERROR_NONE ||
                     !state_position(s->state, asked->group, id, &offset))
                         continue;
-                request_fail(r, DRMQ_ERROR_OTHER_MODE, GROUP_READS_ALONE);
+                ordered_fail_committed(r, asked->group, id);
                 return true;
         }
         return false;

@@ -46,6 +46,24 @@ void ordered_fail_leased(struct request *r, const char *group, const char *topic
                 topic);
 }
 
+static void fail_ordered(struct request *r, const char *group, const char *topic) {
+        request_fail(r,
+                     DRMQ_ERROR_OTHER_MODE,
+                     "Group %s reads topic %s as an ordered group, so a group with "
+                     "leases cannot use that name",
+                     group,
+                     topic);
+}
+
+void ordered_fail_committed(struct request *r, const char *group, uint64_t id) {
+        const struct topic_partition *tp = partition_of(r, id);
+
+        if (tp && ordered_is_subscribed(group_of(r, group), tp->topic->name))
+                fail_ordered(r, group, tp->topic->name);
+        else
+                request_fail(r, DRMQ_ERROR_OTHER_MODE, GROUP_READS_ALONE);
+}
+
 bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *ids, size_t n) {
         const struct ordered_group *g = group_of(r, group);
         const struct topic *checked = NULL;
@@ -59,12 +77,7 @@ bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *
                 if (!ordered_is_subscribed(g, checked->name))
                         continue;
                 if (!request_await_metadata(r, handle_group_join))
-                        request_fail(r,
-                                     DRMQ_ERROR_OTHER_MODE,
-                                     "Group %s reads topic %s as an ordered group, so a group with "
-                                     "leases cannot use that name",
-                                     group,
-                                     checked->name);
+                        fail_ordered(r, group, checked->name);
                 return false;
         }
         return true;

@@ -21,3 +21,5 @@ bool ordered_may_commit(struct request *r, const Drmq__Proto__PositionCommitRequ
 bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *ids, size_t n);
 /* Fails a request because a lease group of the same name reads the topic. */
 void ordered_fail_leased(struct request *r, const char *group, const char *topic);
+/* Rejects a group with leases, because its name has a committed offset for partition @id. */
+void ordered_fail_committed(struct request *r, const char *group, uint64_t id);
