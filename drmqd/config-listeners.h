@@ -3,7 +3,7 @@
 
 /* The value of node.advertise_on: "NAME:PORT=HOST:PORT", separated by commas or spaces. */
 
-#include "drmqd/core/node/config.h"
+#include "drmqd/core/broker.h"
 
 struct config_listeners {
         char *text; /* the items point into it */

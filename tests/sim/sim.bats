@@ -107,7 +107,7 @@ found() {
 }
 
 @test "planted: a checkpoint leaves producers out" {
-        found forget-producers twice agree
+        found forget-producers twice agree kafka
 }
 
 @test "planted: segments go before a checkpoint has all that they mean" {
