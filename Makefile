@@ -244,11 +244,12 @@ $(B)/bin/$(1): $(call objects,$(sort $(wildcard $(1)/*.c))) $(if $(filter drmqd,
 endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
 
-# The gateway embeds the parts of its OpenAPI document.
+# The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
 $(B)/obj/drmq-gateway/openapi.o: $(B)/gen/gateway-openapi.inc
 $(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) drmq-gateway/openapi/.
 	@mkdir -p $(@D)
-	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@
+	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@.new
+	$(quiet)if cmp -s $@.new $@; then rm $@.new; else mv $@.new $@; fi
 
 $(C)/bash/%: lib/cli/completion/common.bash %/completion.bash
 	@mkdir -p $(@D)
