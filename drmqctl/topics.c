@@ -20,6 +20,24 @@
 /* Names in one request. */
 #define CREATE_MAX 1000u
 
+/* Shows the output, with a note below a table that counts the messages of a compacted topic. */
+static int show_usage(const struct view *v,
+                      const struct output *o,
+                      const struct drmq_topic_usage *topics,
+                      size_t n) {
+        const int r = view_show(v, o);
+
+        if (v->form != OUTPUT_TABLE && (v->form != OUTPUT_AUTO || !isatty(STDOUT_FILENO)))
+                return r;
+        for (size_t i = 0; i < n && r >= 0; i++)
+                if (topics[i].settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT) {
+                        log_info(
+                                "For a compacted topic, count and size are an upper bound: they include superseded messages until the next compaction");
+                        break;
+                }
+        return r;
+}
+
 int topics_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },
@@ -58,7 +76,7 @@ int topics_list(char **args, size_t n_args, void *userdata) {
                 }
                 topic_settings_output(o, topics[i].settings);
         }
-        return view_show(v, o);
+        return show_usage(v, o, topics, n);
 }
 
 static struct output *partition_rows(const struct drmq_topic_usage *u) {
@@ -174,7 +192,7 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
         topic_settings_output(o, u->settings);
         output_pin(o, u);
         output_list(o, partition_rows(u));
-        return view_show(v, o);
+        return show_usage(v, o, u, 1);
 }
 
 /* The account of what was to be done with several topics. */

@@ -12,6 +12,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/shard/compactor.h"
 #include "state/cluster.h"
 
 static void on_rows(void *userdata, const struct raft_message *rows, size_t n) {
@@ -70,6 +71,39 @@ static size_t list_damaged(const struct broker *b, uint64_t *ret) {
         return n;
 }
 
+/* @rows and ping->compaction have room for all shards. */
+static void fill_compactions(const struct broker *b,
+                             Drmq__Proto__PeerCompaction *rows,
+                             Drmq__Proto__PeerPing *ping) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct compactor_report report;
+
+                if (!compactor_report(cleaner_compactor(b->shards[i]->cleaner), &report))
+                        continue;
+                drmq__proto__peer_compaction__init(rows + i);
+                rows[i].shard = b->shards[i]->number;
+                rows[i].compacted_index = report.compacted_index;
+                rows[i].wanted_index = report.wanted_index;
+                ping->compaction[ping->n_compaction++] = rows + i;
+        }
+}
+
+static void on_compaction(struct broker *b,
+                          uint64_t node_id,
+                          uint64_t incarnation,
+                          const Drmq__Proto__PeerCompaction *row) {
+        const struct shard *s = broker_find_shard(b, row->shard);
+
+        if (s)
+                compactor_on_report(cleaner_compactor(s->cleaner),
+                                    &(struct compactor_report){
+                                            .node_id = node_id,
+                                            .incarnation = incarnation,
+                                            .compacted_index = row->compacted_index,
+                                            .wanted_index = row->wanted_index,
+                                    });
+}
+
 /* The newest checkpoints, of the shards that the other one has too; and what is wrong here. */
 static void
 write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_writer *w) {
@@ -81,10 +115,15 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         _cleanup_(mem_freep) Drmq__Proto__PeerLag *lags = watch_lags(b, &ping.n_lag);
         _cleanup_(mem_freep) Drmq__Proto__PeerLag **lag_pointers =
                 new (Drmq__Proto__PeerLag *, ping.n_lag + 1);
+        _cleanup_(mem_freep) Drmq__Proto__PeerCompaction *compactions =
+                new (Drmq__Proto__PeerCompaction, b->n_shards + 1);
+        _cleanup_(mem_freep) Drmq__Proto__PeerCompaction **compaction_pointers =
+                new (Drmq__Proto__PeerCompaction *, b->n_shards + 1);
 
         rows = new (Drmq__Proto__PeerCheckpoint, b->n_shards + 1);
         pointers = new (Drmq__Proto__PeerCheckpoint *, b->n_shards + 1);
-        if (!rows || !pointers || !damaged || !lags || !lag_pointers)
+        if (!rows || !pointers || !damaged || !lags || !lag_pointers || !compactions ||
+            !compaction_pointers)
                 return;
 
         for (size_t i = 0; i < b->n_shards; i++) {
@@ -106,6 +145,8 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         for (size_t i = 0; i < ping.n_lag; i++)
                 lag_pointers[i] = lags + i;
         ping.lag = lag_pointers;
+        ping.compaction = compaction_pointers;
+        fill_compactions(b, compactions, &ping);
         listeners_fill_ping(b, &ping);
         (void) message_pack(&ping, w); /* @w knows */
 }
@@ -148,6 +189,8 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                 if (shard_on_space(s, node_id, incarnation, ping->is_below_reserve))
                         drive_touch(b->drive);
         }
+        for (size_t i = 0; i < ping->n_compaction; i++)
+                on_compaction(b, node_id, incarnation, ping->compaction[i]);
         watch_on_lags(b, node_id, ping->lag, ping->n_lag);
         return 0;
 }

@@ -108,7 +108,7 @@ void horizons_on_policy(struct state *s, struct partition *p) {
                 set_mark(h, h->tombstone_offset, 0);
 }
 
-/* ---- The checkpoint section ---- */
+/* ---- The end of the policies' checkpoint section ---- */
 
 bool horizons_are_used(const struct state *s) {
         return s->policies.compact_index > 0;
@@ -162,5 +162,5 @@ int horizons_decode(struct state *s, struct byte_reader *b) {
                         return -EBADMSG;
                 partition_recount(s, p);
         }
-        return s->policies.is_enabled ? 0 : -EBADMSG;
+        return horizons_are_used(s) ? 0 : -EBADMSG;
 }

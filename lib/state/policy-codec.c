@@ -122,6 +122,8 @@ void policies_encode(const struct state *s, struct byte_writer *w) {
                 policy_encode(&CONTAINER_OF(n, struct topic, by_name)->policy.policy, w);
         MAP_FOREACH(&s->partitions, n)
                 encode_partition(&CONTAINER_OF(n, struct partition, by_id)->policy, w);
+        if (horizons_are_used(s))
+                horizons_encode(s, w);
 }
 
 static int decode_expiry(struct policies *ps, struct byte_reader *b) {
@@ -219,5 +221,5 @@ int policies_decode(struct state *s, struct byte_reader *b) {
         }
         for (struct map_node *n = map_first(&s->partitions); r >= 0 && n; n = map_next(n))
                 r = decode_partition(s, CONTAINER_OF(n, struct partition, by_id), b);
-        return r;
+        return r >= 0 && byte_reader_left(b) > 0 ? horizons_decode(s, b) : r;
 }

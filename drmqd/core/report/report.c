@@ -18,6 +18,7 @@
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/shard/compactor.h"
 
 #define COUNTER "counter"
 #define GAUGE "gauge"
@@ -403,6 +404,47 @@ static struct cleaner_status cleaner_of(const struct shard *s) {
         return status;
 }
 
+static struct compactor_status compactor_of(const struct shard *s) {
+        struct compactor_status status;
+
+        compactor_status(cleaner_compactor(s->cleaner), &status);
+        return status;
+}
+
+static void report_compaction(struct report *r) {
+        PER_SHARD(r,
+                  "drmq_compaction_dirty_bytes",
+                  GAUGE,
+                  "Bytes of compacted topics that no compaction has been scheduled for.",
+                  compactor_of(s).dirty_bytes);
+        PER_SHARD(
+                r,
+                "drmq_compaction_pending_offsets",
+                GAUGE,
+                "Offsets that are scheduled for compaction and that this replica has not compacted.",
+                compactor_of(s).n_pending);
+        PER_SHARD(r,
+                  "drmq_compaction_passes_total",
+                  COUNTER,
+                  "Completed passes of key compaction.",
+                  compactor_of(s).n_passes);
+        PER_SHARD(r,
+                  "drmq_compaction_superseded_messages_total",
+                  COUNTER,
+                  "Messages removed because their key has a newer one.",
+                  compactor_of(s).sums.n_superseded);
+        PER_SHARD(r,
+                  "drmq_compaction_tombstones_total",
+                  COUNTER,
+                  "Tombstones removed after their retention.",
+                  compactor_of(s).sums.n_tombstones);
+        PER_SHARD(r,
+                  "drmq_compaction_undecodable_batches_total",
+                  COUNTER,
+                  "Batches that compaction kept because it cannot decode them.",
+                  compactor_of(s).sums.n_undecodable);
+}
+
 static void report_store(struct report *r) {
         PER_SHARD(r, "drmq_store_packs", GAUGE, "Number of packs in the store.", log->n_packs);
         PER_SHARD(r,
@@ -515,6 +557,7 @@ static void report_logs(struct report *r) {
                   "Number of segment files in the log.",
                   log->n_segments);
         report_store(r);
+        report_compaction(r);
         PER_SHARD(r,
                   "drmq_log_written_bytes_total",
                   COUNTER,

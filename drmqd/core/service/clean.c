@@ -20,6 +20,19 @@ static bool has_deleted_partition(const struct shard *s, const struct state *met
         return false;
 }
 
+/* Whether a topic has become compacted, and the shard has yet to log that. */
+static bool has_new_compaction(const struct shard *s, const struct state *metadata) {
+        MAP_FOREACH(&metadata->topic_partitions, n) {
+                const struct topic_partition *tp = CONTAINER_OF(n, struct topic_partition, by_id);
+                const struct partition *p = state_partition(s->state, tp->id);
+
+                if (p && tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT &&
+                    !partition_is_compacted(p))
+                        return true;
+        }
+        return false;
+}
+
 /* Topics that were deleted before feature level 6 have not woken the cleaner. Returns true if the shard has
  * yet to log the entry that does. */
 static bool enable_cleaner(struct shard *s, const struct state *metadata) {
@@ -43,10 +56,11 @@ static bool start_cleaners(struct request *r) {
                 struct shard *s = b->shards[i];
 
                 if (s->number != SHARD_METADATA &&
-                    (has_deleted_partition(s, metadata) || enable_cleaner(s, metadata))) {
+                    (has_deleted_partition(s, metadata) || has_new_compaction(s, metadata) ||
+                     enable_cleaner(s, metadata))) {
                         request_fail(r,
                                      DRMQ_ERROR_BUSY,
-                                     "Shard %" PRIu64 " has not logged the deletion of a topic yet",
+                                     "Shard %" PRIu64 " has not logged a change to a topic yet",
                                      s->number);
                         return false;
                 }

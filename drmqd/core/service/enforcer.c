@@ -10,6 +10,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/trim.h"
+#include "drmqd/core/shard/compactor.h"
 
 /* Rounds that are not urgent begin at most this often. */
 #define ROUND_USEC USEC_PER_SEC
@@ -112,6 +113,15 @@ static int64_t doubt_left_ms(const struct enforcer *e, uint64_t age_ms) {
         return passed_ms < needed_ms ? (int64_t) (needed_ms - passed_ms) : 0;
 }
 
+/* Returns the longest age that can be trusted (I3). */
+static uint64_t trusted_ms(const struct enforcer *e) {
+        if (e->clock_ms == 0 || !clock_is_sure(&e->broker->clock))
+                return 0;
+        return doubt_left_ms(e, UINT64_MAX) == 0
+                       ? UINT64_MAX
+                       : (io_now(e->broker->io) - e->steady_usec) / USEC_PER_MSEC;
+}
+
 /* Returns the maximum age of the partition's messages; 0 if there is none. */
 static uint64_t retention_ms(const struct enforcer *e, const struct partition *p) {
         const uint64_t ms = policy_is_set(&p->policy.policy)
@@ -199,6 +209,11 @@ static int64_t next_due_ms(const struct enforcer *e, int64_t now_ms) {
 
 static bool must_sync(const struct enforcer *e) {
         return e->must_sync_all || e->n_synced_changes != metadata_of(e)->policies.n_changes;
+}
+
+static bool must_begin(const struct enforcer *e) {
+        return must_sync(e) || e->limits_wait ||
+               compactor_is_due(cleaner_compactor(e->shard->cleaner));
 }
 
 /* ---- The round ---- */
@@ -394,6 +409,7 @@ static void on_barrier(struct shard_read *read, int error) {
         now_ms = shard_now_ms(e->shard);
         if (expiry_due_ms(e, now_ms) <= now_ms)
                 policy_write_expire(&e->ops, now_ms);
+        compactor_decide(cleaner_compactor(e->shard->cleaner), trusted_ms(e), &e->ops);
         take_due(e, now_ms);
         round_continue(e);
 }
@@ -408,7 +424,7 @@ static void on_timer(struct io_timer *t, void *userdata) {
                 e->round_usec = usec_add(io_now(e->broker->io), ROUND_USEC);
                 watch_clock(e);
                 schedule_touched(e, now_ms);
-                if (must_sync(e) || e->limits_wait || next_due_ms(e, now_ms) <= now_ms) {
+                if (must_begin(e) || next_due_ms(e, now_ms) <= now_ms) {
                         e->is_busy = true;
                         shard_read_barrier(broker_metadata(e->broker), &e->barrier, on_barrier);
                 }
@@ -450,7 +466,7 @@ void enforcer_settle(struct enforcer *e) {
         }
 
         notice_changes(e);
-        if (e->must_rescan || must_sync(e) || e->limits_wait || has_touched(e))
+        if (e->must_rescan || must_begin(e) || has_touched(e))
                 due_usec = e->round_usec;
         else if (e->timer_usec == USEC_INFINITY &&
                  (e->due.n_nodes > 0 || e->shard->state->policies.n_expiry_times > 0)) {

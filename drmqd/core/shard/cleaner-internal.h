@@ -25,6 +25,8 @@ struct cleaner {
         struct cleaner_config config;
         uint64_t segment_bytes;
         struct cleaner_status status;
+        struct compactor *compactor;
+        bool has_key_map; /* if the configuration shares none */
         struct io_timer timer;
         usec_t wake_usec; /* when the timer fires; USEC_INFINITY: it is not set */
 
@@ -58,10 +60,11 @@ struct cleaner {
         usec_t probe_usec;   /* when the last probe began */
         uint64_t probed_index, surveyed_index; /* what the state had applied for the last of each */
         uint64_t seen_checkpoint_failures;
-        uint64_t flush_index; /* the entries up to here are to become adoptable; 0: none */
-        uint64_t erase_index; /* the entries up to here include purged messages */
-        uint64_t lone_index;  /* the single checkpoint that a follower may rely on (I4) */
-        usec_t erase_usec;    /* since when purged messages have been on disk; 0: there are none */
+        uint64_t flush_index;  /* the entries up to here are to become adoptable; 0: none */
+        uint64_t erase_index;  /* the entries up to here include purged messages */
+        uint64_t urgent_index; /* the entries up to here are not kept for a lagging member */
+        uint64_t lone_index;   /* the single checkpoint that a follower may rely on (I4) */
+        usec_t erase_usec;     /* since when purged messages have been on disk; 0: there are none */
         uint64_t request_index;                      /* cleaner_request(); 0: none */
         uint64_t bad_index;                          /* the last adoption failed at this entry */
         usec_t adopt_usec, rewrite_usec, flush_usec; /* not before, after a failure */
@@ -88,6 +91,7 @@ struct cleaner {
 /* cleaner.c */
 void cleaner_wake(struct cleaner *c, usec_t usec);
 void cleaner_start(struct cleaner *c, struct cleaner_task *t);
+bool cleaner_is_blocked(const struct shard *s);
 /* Records a failure for status and the journal. */
 void cleaner_note_failure(struct cleaner *c, int error);
 

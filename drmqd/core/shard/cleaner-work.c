@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "batch/batch-format.h"
+#include "drmqd/core/shard/compactor.h"
 
 #define RETRY_USEC (10 * USEC_PER_SEC)
 /* Segments per manifest. */
@@ -118,7 +119,8 @@ static uint64_t unneeded_index(const struct cleaner *c) {
                         break;
                 }
         }
-        return MAX(MAX(index, s->state->log_start_index), segment_end(s->log, c->erase_index));
+        return MAX(MAX(index, s->state->log_start_index),
+                   segment_end(s->log, MAX(c->erase_index, c->urgent_index)));
 }
 
 static uint64_t adoptable_index(const struct cleaner *c) {
@@ -622,7 +624,7 @@ static void note_progress(struct cleaner *c, bool is_dropped) {
         /* Under load there is always more to do, so only entries up to the request count. */
         if (!is_probe_requested(c) && c->flush_index == 0 && is_unlinked && !c->plan.is_requested &&
             !c->plan.has_purged && c->surveyed_index >= c->request_index &&
-            list_is_empty(&c->tasks) &&
+            list_is_empty(&c->tasks) && !compactor_has_request(c->compactor) &&
             (store->last_index >= c->probed_index || unadopted_bytes(c, adoptable) == 0))
                 c->status.is_cleaning = false;
 }

@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/shard/compactor.h"
 
 /* The cleaners of all shards share one thread. It is not the background thread, which the log writers
  * depend on for zeroed space. */
@@ -176,6 +177,7 @@ static void publish(struct cleaner *c) {
         c->must_survey = true;
         c->survey_usec = 0;
         shard_log_set_store(log, c->next);
+        compactor_check(c->compactor);
 }
 
 static int job_run(struct io_job *job) {
@@ -257,7 +259,7 @@ static bool sweep_if_due(struct cleaner *c) {
 }
 
 /* A replica that others can repair waits for that. */
-static bool is_blocked(const struct shard *s) {
+bool cleaner_is_blocked(const struct shard *s) {
         const struct store *store = shard_log_store(s->log);
 
         return !s->raft || !shard_knows_its_end(s) || store->is_lost ||
@@ -282,7 +284,7 @@ static void look(struct cleaner *c) {
                  (c->config.within_usec == CLEAN_WITHIN_USEC_DEFAULT &&
                   shard_log_store(s->log)->sequence == 0 && !c->status.is_cleaning))
                 c->status.is_cleaning = false;
-        else if (is_blocked(s) || !retire_replaced(c)) {
+        else if (cleaner_is_blocked(s) || !retire_replaced(c)) {
                 if (c->status.is_cleaning) {
                         cleaner_note_failure(c, -EBADMSG);
                         c->status.is_cleaning = false;
@@ -311,6 +313,7 @@ void cleaner_on_applied(struct cleaner *c) {
         const struct policies *ps = &state->policies;
         const bool is_first = c->enabled_index == 0;
 
+        compactor_on_applied(c->compactor);
         if (!ps->is_enabled || (!is_first && ps->n_deletions == c->seen_deletions))
                 return;
 
@@ -343,6 +346,7 @@ static void on_barrier(struct shard_read *read, int error) {
                 c->deleted_usec = MAX(io_now(s->io), (usec_t) 1);
         c->has_erasures = c->must_survey = true;
         c->survey_usec = c->adopt_usec = c->rewrite_usec = 0;
+        compactor_request(c->compactor);
         cleaner_wake(c, 0);
 }
 
@@ -371,8 +375,9 @@ bool cleaner_yield(struct cleaner *c) {
         io_cancel(c->shard->io, &c->job);
         if (c->phase != CLEANER_IDLE)
                 end_task(c, -ECANCELED);
+        compactor_yield(c->compactor);
         c->replaced = store_ref(shard_log_store(c->shard->log));
-        c->enabled_index = c->lone_index = c->erase_index = c->flush_index = 0;
+        c->enabled_index = c->lone_index = c->erase_index = c->flush_index = c->urgent_index = 0;
         return true;
 }
 
@@ -389,6 +394,10 @@ void cleaner_set_config(struct cleaner *c, const struct cleaner_config *config) 
         c->config = *config;
         if (c->config.within_usec == 0)
                 c->config.within_usec = CLEAN_WITHIN_USEC_DEFAULT;
+        if (c->config.key_map_bytes == 0)
+                c->config.key_map_bytes = KEY_MAP_BYTES_DEFAULT;
+        if (!c->config.has_key_map)
+                c->config.has_key_map = &c->has_key_map;
         c->pace_usec = 0;
         cleaner_check(c);
 }
@@ -403,6 +412,10 @@ int cleaner_new(struct shard *s,
                 return -ENOMEM;
 
         c->shard = s;
+        if (compactor_new(c, &c->compactor) < 0) {
+                mem_free(c);
+                return -ENOMEM;
+        }
         c->segment_bytes = segment_bytes;
         c->timer = (struct io_timer){ .on_timer = on_timer, .userdata = c };
         c->wake_usec = USEC_INFINITY;
@@ -430,6 +443,7 @@ struct cleaner *cleaner_free(struct cleaner *c) {
         end_task(c, -ECANCELED);
         while ((t = list_pop(&c->tasks, struct cleaner_task, link)))
                 t->done(t, -ECANCELED);
+        compactor_free(c->compactor);
         io_timer_cancel(c->shard->io, &c->timer);
         for (size_t i = 0; i < c->n_retired; i++)
                 pack_unref(c->retired[i]);

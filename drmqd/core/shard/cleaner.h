@@ -33,11 +33,14 @@ struct shard;
 #define CLEAN_WITHIN_USEC_DEFAULT (10 * USEC_PER_MINUTE)
 #define CLEAN_RATE_DEFAULT (UINT64_C(64) << 20)
 #define CLEAN_LAG_BYTES_DEFAULT (UINT64_C(1) << 30)
+#define KEY_MAP_BYTES_DEFAULT (UINT64_C(64) << 20)
 
 struct cleaner_config {
         usec_t within_usec;        /* log.clean_within; 0: the default */
         uint64_t bytes_per_second; /* log.clean_rate; 0: no limit */
         uint64_t lag_bytes;        /* log.lag_bytes */
+        uint64_t key_map_bytes;    /* log.compact_memory; 0: the default */
+        bool *has_key_map; /* shared by the node's shards: one of them is compacting; may be NULL */
 };
 
 /* Embedded in its owner. All functions but step() run on the event loop; begin and commit may be NULL. */
