@@ -184,7 +184,8 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
         char name[300];
         uint64_t n;
 
-        if (op >= POLICY_OP_PARTITION && op <= POLICY_OP_ACKED)
+        if ((op >= POLICY_OP_PARTITION && op <= POLICY_OP_ACKED) || op == POLICY_OP_TOMBSTONES ||
+            op == POLICY_OP_REMOVED)
                 partition_name(name, sizeof(name), t->node, byte_reader_uleb(b));
 
         switch (op) {
@@ -223,6 +224,30 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
                                 n_line,
                                 "delete what expired up to %s",
                                 format_time_ms(name, (int64_t) byte_reader_uleb(b)));
+                break;
+        case POLICY_OP_COMPACT:
+                (void) snprintf(line, n_line, "compact keys up to here");
+                break;
+        case POLICY_OP_COMPACTED:
+                (void) snprintf(line,
+                                n_line,
+                                "all members have compacted up to index %" PRIu64,
+                                byte_reader_uleb(b));
+                break;
+        case POLICY_OP_TOMBSTONES:
+                (void) snprintf(line,
+                                n_line,
+                                "drop tombstones of %s below offset %" PRIu64,
+                                name,
+                                byte_reader_uleb(b));
+                break;
+        case POLICY_OP_REMOVED:
+                (void) snprintf(line,
+                                n_line,
+                                "%" PRIu64 " message(s) of %s have been removed",
+                                byte_reader_uleb(b),
+                                name);
+                (void) byte_reader_uleb(b);
                 break;
         default:
                 (void) snprintf(line, n_line, "unknown policy operation %u", op);

@@ -70,6 +70,8 @@ const struct config_key config_keys[] = {
           "time until purged messages have left the disk", {} },
         { "log.clean_rate", CONFIG_SIZE, MEMBER(broker.clean_bytes_per_second), MIB, TIB, "64M", true,
           "bytes per second that the cleaner reads, per shard", { { "off", 0 } } },
+        { "log.compact_memory", CONFIG_SIZE, MEMBER(broker.compact_memory_bytes), MIB, 2048 * MIB, "64M", true,
+          "memory for the keys of one compaction pass", {} },
         { "log.lag_bytes", CONFIG_SIZE, MEMBER(broker.log_lag_bytes), MIB, 1024 * TIB, "1G", true,
           "log that the cleaner keeps for a lagging replica", { { "off", 0 } } },
 

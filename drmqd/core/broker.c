@@ -79,6 +79,7 @@ void broker_config_init(struct broker_config *c) {
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
                 .clean_within_usec = CLEAN_WITHIN_USEC_DEFAULT,
                 .clean_bytes_per_second = CLEAN_RATE_DEFAULT,
+                .compact_memory_bytes = KEY_MAP_BYTES_DEFAULT,
                 .log_lag_bytes = CLEAN_LAG_BYTES_DEFAULT,
                 .peer_window_bytes = PEER_WINDOW_BYTES_DEFAULT,
                 .peer_whole_bytes = PEER_WHOLE_BYTES_DEFAULT,
@@ -448,7 +449,9 @@ static void broker_shard_config(struct broker *b, const struct broker_config *co
                 .retention = broker_retention(config, SHARD_METADATA + 1),
                 .cleaner = { .within_usec = config->clean_within_usec,
                              .bytes_per_second = config->clean_bytes_per_second,
-                             .lag_bytes = config->log_lag_bytes },
+                             .lag_bytes = config->log_lag_bytes,
+                             .key_map_bytes = config->compact_memory_bytes,
+                             .has_key_map = &b->has_key_map },
                 .tracer = b->tracer,
         };
 }

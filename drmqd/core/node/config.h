@@ -50,9 +50,9 @@ struct broker_config {
         const struct broker_listener *listeners;
         size_t n_listeners;
         const char *version;
-        uint64_t pid;        /* for status */
-        usec_t started_usec; /* io_now() when the process began: for status */
-        bool auto_create;    /* a topic is made when it is first sent to */
+        uint64_t pid;           /* for status */
+        usec_t started_usec;    /* io_now() when the process began: for status */
+        bool auto_create;       /* a topic is made when it is first sent to */
         bool verify_compressed; /* check the records of compressed batches too */
         uint64_t default_partitions;
         uint64_t segment_bytes; /* of data shards */
@@ -62,7 +62,8 @@ struct broker_config {
         /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
         uint64_t log_max_bytes;
         usec_t log_max_age_usec;
-        usec_t clean_within_usec; /* this and the next two: struct cleaner_config */
+        usec_t clean_within_usec; /* this and the next three: struct cleaner_config */
+        uint64_t compact_memory_bytes;
         uint64_t clean_bytes_per_second;
         uint64_t log_lag_bytes;
         /* half-received and unanswered requests of all connections */

@@ -114,7 +114,7 @@ struct broker {
         struct list waiting_jobs;    /* fetches that have their charge, and wait for a job */
         size_t waiting_job_bytes;    /* what they have charged */
         unsigned n_fetch_jobs;
-        struct list all_queries; /* offsets.c */
+        struct list all_queries;       /* offsets.c */
         struct timestamps *timestamps; /* timestamps.c */
         struct list openings;          /* produce-open.c */
         uint64_t producer_counter;     /* producer-ids.c */
@@ -127,14 +127,15 @@ struct broker {
         struct io_timer lag_timer; /* for who watches */
         bool lag_timer_is_set;
         struct io_timer quorum_timer; /* quorum.c */
+        bool has_key_map;             /* cleaner_config.has_key_map */
         struct snapshots *snapshots;  /* snapshot.c */
         struct ships *ships;          /* ship.c */
         struct mender *mender;        /* mend.c */
         struct ordered_coordinator *ordered;
         struct classic_coordinator *classic; /* kafka/classic.h */
-        struct peers *peers;        /* the other nodes */
-        bool was_below_reserve;     /* what they were told last of our disk, … */
-        size_t n_damaged_told;      /* … and how many replicas here were damaged then */
+        struct peers *peers;                 /* the other nodes */
+        bool was_below_reserve;              /* what they were told last of our disk, … */
+        size_t n_damaged_told;               /* … and how many replicas here were damaged then */
         bool has_peers;             /* they were named, so it takes connections before it serves */
         struct drive *drive;        /* brings about what shard 0 wants */
         uint64_t n_cluster_changes; /* up to which cluster_settle() has looked */
