@@ -103,4 +103,6 @@ int log_dump(char **args, size_t n_args, void *userdata);
 int log_verify(char **args, size_t n_args, void *userdata);
 int log_salvage(char **args, size_t n_args, void *userdata);
 int log_accept_loss(char **args, size_t n_args, void *userdata);
+/* Warns of each missing or unreadable pack and each lost manifest in a data directory. Returns their number. */
+unsigned log_warn_of_packs(const char *path);
 int node_recover(char **args, size_t n_args, void *userdata);
