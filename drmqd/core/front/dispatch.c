@@ -122,6 +122,8 @@ static void peer_dispatch(struct request *r) {
                 [FRAME_BIRTH] = handle_birth,
                 [FRAME_JOIN] = handle_join,
                 [FRAME_TOPIC_CREATE] = handle_topic_create,
+                [FRAME_TOPIC_ALTER] = handle_topic_alter,
+                [FRAME_TOPIC_DELETE] = handle_topic_delete,
                 [FRAME_SHARDS] = handle_shards,
                 [FRAME_TRANSFER_LEADER] = handle_preference,
                 [FRAME_CATCH_UP_OFFER] = handle_catch_up_offer,
