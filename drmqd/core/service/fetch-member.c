@@ -119,6 +119,33 @@ static void member_withhold(struct shard *s,
                            });
 }
 
+/* A member acknowledges the offsets in its leases that compaction has removed. If the group's next offset is
+ * in such a gap, the rest of the gap is passed over here, so that it is not leased one window at a time. */
+static void pass_gap(struct shard *s, const struct group *g, const struct log_read_slice *slice) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
+        struct record record;
+        struct batch_view v;
+        uint64_t end;
+        int r;
+
+        if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0 ||
+            v.n_records > v.last_offset_delta || g->next_offset < slice->base_offset ||
+            g->next_offset > (uint64_t) batch_last_offset(&v) ||
+            batch_iterator_init(&it, &v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX) < 0)
+                return;
+
+        do
+                r = batch_iterator_next(&it, &record);
+        while (r > 0 && (uint64_t) record.offset < g->next_offset);
+        end = (uint64_t) (r > 0 ? record.offset : batch_next_offset(&v));
+        if (r >= 0 && end > g->next_offset)
+                group_write_pass(coordinator_write(s->coordinator),
+                                 g,
+                                 g->next_offset,
+                                 end - 1,
+                                 /* due_ms= */ 0);
+}
+
 size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t next_offset) {
         const struct log_read_slice *slices;
         size_t n_slices, n_sent = 0;
@@ -142,6 +169,7 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                         if (!slice_run(item, slices + i, &first, &last))
                                 break; /* it is still to be given to somebody */
                         n_sent++;
+                        pass_gap(s, g, slices + i);
                         continue;
                 }
                 /* Whoever sent it may have said any time. */
