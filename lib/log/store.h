@@ -32,12 +32,10 @@
  * store_save(). Copy all segments of the Raft log: log_start_index no longer says which hold live data.
  * A reader without the lock reads the manifest, opens the files, and starts over if one has gone.
  *
- * Catch-up. The sender holds a reference in the same way and sends packs as they are, under their ids. A
- * receiver whose log is replaced takes the sender's manifest too, and needs no pack whose id it already has.
- * To receive less, it keeps its own packs for the entries up to N and takes the sender's packs that end
- * after N. Replicas cut their files at different entries, so it rewrites the first of those with
- * store_rewrite_order.after_index = N (I1). It takes next_offset from the sender. It may keep
- * its own messages only if store_partition_may_mix() allows that for every partition.
+ * Catch-up. The sender holds a reference in the same way and sends packs as they are, under their ids. The
+ * receiver keeps its own packs for the entries up to some N, and gets only the packs that end after N.
+ * Replicas cut their files at different entries, so it rewrites the first of those (I1). It takes the
+ * lower compacted_offset of the two. See incoming_build_store() in log/install.h.
  */
 
 #include "log/pack.h"

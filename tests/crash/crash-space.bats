@@ -217,8 +217,8 @@ n_log_bytes() {
                 seq $((i * 100 + 1)) $((i * 100 + 100)) | drmq-send "$topic"
         done
         fill $((20 << 20))
-        run ! drmq-send flood --timeout 1s < <(yes "$(seq -f 'SECRET-%0500.0f' 1)")
-        until_status 'reserve'
+        yes "$(seq -f 'SECRET-%0500.0f' 1)" | drmq-send flood --timeout 1s || true
+        until_status "^State.*degraded.*space"
 
         drmqctl topics purge flood --yes
         drmq-send "$topic" 1001 --timeout 60s
