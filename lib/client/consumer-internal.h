@@ -36,6 +36,7 @@ struct chunk {
         struct batch_view view;
         struct batch_iterator iterator;
         bool has_iterator;
+        uint64_t first_offset; /* the node has passed over the messages before it as deleted */
         int64_t not_before_ms, expires_at_ms;
 };
 

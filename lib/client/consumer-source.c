@@ -255,7 +255,7 @@ int chunk_take(struct chunk *c, size_t n_max) {
                 r = batch_iterator_next(&c->iterator, &m->record);
                 if (r <= 0)
                         break;
-                if ((uint64_t) m->record.offset < position)
+                if ((uint64_t) m->record.offset < MAX(position, c->first_offset))
                         continue;
                 if (s->has_end && (uint64_t) m->record.offset >= s->end_offset) {
                         r = 0;
