@@ -279,10 +279,7 @@ static void look(struct cleaner *c) {
                 cleaner_wake(c, c->pace_usec);
         else if (c->phase == CLEANER_STEPPING)
                 submit(c, CLEANER_STEPPING);
-        else if (!s->state->policies.is_enabled ||
-                 /* Until catch-up and backups handle packs, the cleaner is opt-in. */
-                 (c->config.within_usec == CLEAN_WITHIN_USEC_DEFAULT &&
-                  shard_log_store(s->log)->sequence == 0 && !c->status.is_cleaning))
+        else if (!s->state->policies.is_enabled)
                 c->status.is_cleaning = false;
         else if (cleaner_is_blocked(s) || !retire_replaced(c)) {
                 if (c->status.is_cleaning) {

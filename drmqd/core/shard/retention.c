@@ -380,8 +380,7 @@ static int retention_drop(struct retention *r) {
                 drop_index = s->state->log_start_index;
 
         if (s->has_failed || s->is_stopping || !shard_knows_its_end(s) ||
-            s->state->policies.n_exempt > 0 || shard_log_store(s->log)->sequence > 0 ||
-            drop_index < shard_log_first_index(s->log))
+            s->state->policies.is_enabled || drop_index < shard_log_first_index(s->log))
                 return 0;
 
         return shard_log_drop(s->log, drop_index);
