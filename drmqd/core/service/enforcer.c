@@ -98,8 +98,10 @@ static void watch_clock(struct enforcer *e) {
         if (!clock_is_sure(&e->broker->clock))
                 return;
         if (e->clock_ms == 0 ||
-            MAX(clock_ms, e->clock_ms) - MIN(clock_ms, e->clock_ms) > RETENTION_JUMP_MS_MAX)
+            MAX(clock_ms, e->clock_ms) - MIN(clock_ms, e->clock_ms) > RETENTION_JUMP_MS_MAX) {
                 e->steady_usec = now;
+                e->must_rescan = true; /* the due times came from the old clock */
+        }
         e->clock_ms = clock_ms;
 }
 
