@@ -12,87 +12,31 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/progress.h"
-#include "drmqctl/view.h"
+#include "drmqctl/every-node.h"
 
-struct node {
-        uint64_t id;
-        drmq_client *client;                   /* NULL: it is down, or has failed */
-        bool is_first;                         /* the client is the view's */
-        const struct drmq_cleaner_info *infos; /* its last response */
-        size_t n_infos;
-};
-
-struct nodes {
-        struct node *all;
-        size_t n;
-        int status; /* of the first node that failed */
-};
-
-static void node_close(struct node *n) {
-        if (!n->is_first)
-                drmq_client_free(n->client);
-        n->client = NULL;
-        n->n_infos = 0;
-}
-
-static void nodes_done(struct nodes *ns) {
-        for (size_t i = 0; i < ns->n; i++)
-                node_close(ns->all + i);
-        mem_free(ns->all);
-}
-
-static int nodes_find(const struct view *v, struct nodes *ns) {
-        const struct drmq_cluster_info *info;
-        int r;
-
-        r = drmq_nodes(v->client, &info);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot list the nodes");
-        ns->all = new0(struct node, info->n_nodes + 1);
-        if (!ns->all)
-                return log_oom();
-
-        ns->all[ns->n++] =
-                (struct node){ .id = info->node_id, .client = v->client, .is_first = true };
-        for (const struct drmq_cluster_node *n = info->nodes; n < info->nodes + info->n_nodes;
-             n++) {
-                if (n->node_id == info->node_id || n->incarnation == 0 ||
-                    streq(n->state, "removed"))
-                        continue;
-                if (!n->is_up) {
-                        log_warning("Node %" PRIu64
-                                    " is down. It will clean its replicas after it returns",
-                                    n->node_id);
-                        ns->status = EXIT_FAILED;
-                        continue;
-                }
-                ns->all[ns->n].id = n->node_id;
-                r = drmq_client_new(n->address, &ns->all[ns->n++].client);
-                if (r < 0)
-                        return log_error_errno(
-                                r, "Cannot connect to node %" PRIu64 ": %m", n->node_id);
-        }
-        return 0;
+static const struct drmq_cleaner_info *cleaners_of(const struct node_client *n) {
+        return n->infos;
 }
 
 /* Asks all nodes that have not failed. Returns whether any of them is still cleaning. */
-static bool nodes_ask(struct nodes *ns, bool start) {
+static bool nodes_ask(struct every_node *ns, bool start) {
         bool is_cleaning = false;
 
-        for (struct node *n = ns->all; n < ns->all + ns->n; n++) {
+        for (struct node_client *n = ns->all; n < ns->all + ns->n; n++) {
+                const struct drmq_cleaner_info *infos = NULL;
                 int r;
 
                 if (!n->client)
                         continue;
-                r = drmq_clean(n->client, start, &n->infos, &n->n_infos);
+                r = drmq_clean(n->client, start, &infos, &n->n_infos);
+                n->infos = infos;
                 if (r < 0) {
                         r = connect_error(
                                 n->client, r, "Cannot use the cleaner of node %" PRIu64, n->id);
-                        ns->status = ns->status != 0 ? ns->status : r;
-                        node_close(n);
+                        every_node_fail(ns, n, r);
                 }
                 for (size_t i = 0; i < n->n_infos; i++)
-                        is_cleaning = is_cleaning || n->infos[i].is_cleaning;
+                        is_cleaning = is_cleaning || infos[i].is_cleaning;
         }
         return is_cleaning;
 }
@@ -101,20 +45,22 @@ struct totals {
         uint64_t pending_bytes, read_bytes, freed_bytes, n_finished;
 };
 
-static struct totals nodes_sum(const struct nodes *ns) {
+static struct totals nodes_sum(const struct every_node *ns) {
         struct totals sum = { 0 };
 
-        for (const struct node *n = ns->all; n < ns->all + ns->n; n++)
+        for (const struct node_client *n = ns->all; n < ns->all + ns->n; n++)
                 for (size_t i = 0; i < n->n_infos; i++) {
-                        sum.pending_bytes += n->infos[i].pending_bytes;
-                        sum.read_bytes += n->infos[i].read_bytes;
-                        sum.freed_bytes += n->infos[i].freed_bytes;
-                        sum.n_finished += !n->infos[i].is_cleaning;
+                        const struct drmq_cleaner_info *c = cleaners_of(n) + i;
+
+                        sum.pending_bytes += c->pending_bytes;
+                        sum.read_bytes += c->read_bytes;
+                        sum.freed_bytes += c->freed_bytes;
+                        sum.n_finished += !c->is_cleaning;
                 }
         return sum;
 }
 
-static void nodes_wait(const struct view *v, struct nodes *ns) {
+static void nodes_wait(const struct view *v, struct every_node *ns) {
         const struct totals first = nodes_sum(ns);
         struct progress progress;
         bool is_cleaning;
@@ -165,7 +111,7 @@ static void add_row(struct output *o, const struct drmq_cleaner_info *c) {
         output_text(o, c->failure);
 }
 
-static int nodes_show_cleaners(const struct view *v, struct nodes *ns) {
+static int nodes_show_cleaners(const struct view *v, struct every_node *ns) {
         static const struct output_column columns[] = {
                 { "NODE", "node", OUTPUT_NUMBER },
                 { "SHARD", "shard", OUTPUT_NUMBER },
@@ -187,8 +133,10 @@ static int nodes_show_cleaners(const struct view *v, struct nodes *ns) {
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
 
-        for (const struct node *n = ns->all; n < ns->all + ns->n; n++)
-                for (const struct drmq_cleaner_info *c = n->infos; c < n->infos + n->n_infos; c++) {
+        for (const struct node_client *n = ns->all; n < ns->all + ns->n; n++)
+                for (const struct drmq_cleaner_info *c = cleaners_of(n);
+                     c < cleaners_of(n) + n->n_infos;
+                     c++) {
                         add_row(o, c);
                         if (c->failure && !c->is_cleaning) {
                                 log_error("Node %" PRIu64 " cannot clean shard %" PRIu64 ": %s",
@@ -203,10 +151,10 @@ static int nodes_show_cleaners(const struct view *v, struct nodes *ns) {
 }
 
 static int run(const struct view *v, bool start) {
-        _cleanup_(nodes_done) struct nodes ns = { 0 };
+        _cleanup_(every_node_done) struct every_node ns = { 0 };
         int r;
 
-        r = nodes_find(v, &ns);
+        r = every_node_find(v, "It will clean its replicas after it returns", &ns);
         if (r != 0)
                 return r;
 

@@ -58,7 +58,10 @@ _drmqctl() {
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader node watch metrics clean top shell topics offsets groups dlq log config help
+                _drmq_offer status leader nodes shards transfer-leader node watch metrics clean scrub top shell topics offsets groups dlq log config help
+                ;;
+        scrub)
+                _drmq_offer start status
                 ;;
         clean)
                 _drmq_offer status

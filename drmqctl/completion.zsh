@@ -32,8 +32,8 @@ _arguments -C -s -S \
         '--replicas=[shards add, alter\: number of replicas]:n: ' \
         '--data-dir=[node recover\: data directory of a surviving node]:dir:_files -/' \
         '--accept-loss[node recover\: perform the recovery; data that only other nodes had is lost]' \
-        '--wait[clean\: wait until the work is finished]' \
-        '--progress[clean, log verify, salvage\: show progress]' \
+        '--wait[clean, scrub start\: wait until the work is finished]' \
+        '--progress[clean, scrub start, log verify, salvage\: show progress]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
@@ -57,6 +57,7 @@ first)
                 'watch:follow elections, membership changes and lag'
                 'metrics:print node metrics in Prometheus format'
                 'clean:free the disk space of deleted messages now, on all nodes'
+                'scrub:start, status'
                 'top:show rates, leaders, lag and leases live'
                 'shell:send, receive and acknowledge messages interactively or from a script on stdin'
                 'topics:list, create, describe, alter, purge, delete'
@@ -84,6 +85,15 @@ rest)
                         _describe verb verbs
                 elif [[ $words[2] == (describe|alter|purge|delete) ]]; then
                         _drmq_topics
+                fi
+                ;;
+        scrub)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'start:verify all files now, on all nodes, and repair what is corrupt'
+                                'status:show the scrubber of each node, and what is corrupt'
+                        )
+                        _describe verb verbs
                 fi
                 ;;
         clean)

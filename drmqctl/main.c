@@ -10,6 +10,7 @@
 #include "cli/interrupt.h"
 #include "cli/rate.h"
 #include "cli/verbs.h"
+#include "drmqctl/scrub.h"
 #include "drmqctl/view.h"
 
 enum {
@@ -120,8 +121,12 @@ static const struct option_spec options[] = {
           "node recover: perform the recovery; data that only other nodes "
           "had is lost",
           true },
-        { ARG_WAIT, "wait", NULL, "clean: wait until the work is finished", true },
-        { ARG_PROGRESS, "progress", NULL, "clean, log verify, salvage: show progress", true },
+        { ARG_WAIT, "wait", NULL, "clean, scrub start: wait until the work is finished", true },
+        { ARG_PROGRESS,
+          "progress",
+          NULL,
+          "clean, scrub start, log verify, salvage: show progress",
+          true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
@@ -304,6 +309,22 @@ static const struct verb verbs[] = {
           "show the cleaner of each replica",
           clean_status,
           .example = "clean status --table" },
+        { "scrub start",
+          "",
+          0,
+          0,
+          clean_options,
+          "verify all files now, on all nodes, and repair what is corrupt",
+          scrub_start,
+          .example = "scrub start --wait" },
+        { "scrub status",
+          "",
+          0,
+          0,
+          NULL,
+          "show the scrubber of each node, and what is corrupt",
+          scrub_status,
+          .example = "scrub status --table" },
         { "top",
           "",
           0,

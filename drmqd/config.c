@@ -72,6 +72,11 @@ const struct config_key config_keys[] = {
           "bytes per second that the cleaner reads, per shard", { { "off", 0 } } },
         { "log.compact_memory", CONFIG_SIZE, MEMBER(broker.compact_memory_bytes), MIB, 2048 * MIB, "64M", true,
           "memory for the keys of one compaction pass", {} },
+        { "log.scrub_interval", CONFIG_DURATION, MEMBER(broker.scrub_interval_usec),
+          USEC_PER_SEC, 365 * USEC_PER_DAY, "14d", true,
+          "time in which the scrubber verifies all files once", { { "off", 0 } } },
+        { "log.scrub_rate", CONFIG_SIZE, MEMBER(broker.scrub_bytes_per_second), MIB, TIB, "64M", true,
+          "bytes per second that drmqctl scrub start reads", { { "off", 0 } } },
         { "log.lag_bytes", CONFIG_SIZE, MEMBER(broker.log_lag_bytes), MIB, 1024 * TIB, "1G", true,
           "log that the cleaner keeps for a lagging replica", { { "off", 0 } } },
 

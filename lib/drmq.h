@@ -707,6 +707,33 @@ struct drmq_cleaner_info {
  * messages without their usual delays. Does not wait for them. */
 int drmq_clean(drmq_client *c, bool start, const struct drmq_cleaner_info **ret, size_t *ret_n);
 
+/* Corruption that has not been repaired: drmq_scrub(3). */
+struct drmq_corruption {
+        uint64_t shard;
+        const char *file;  /* NULL: not known yet */
+        const char *topic; /* NULL: no messages are known to be affected, and the rest is 0 */
+        uint64_t first_offset, last_offset;
+        uint32_t partition;
+        bool is_lost; /* no replica has an intact copy */
+};
+struct drmq_scrub_info {
+        uint64_t node_id;
+        uint64_t done_bytes, total_bytes; /* of the current or the last pass */
+        int64_t finished_ms, next_ms;     /* the last complete pass, and the next one; 0: none */
+        uint64_t n_found, n_repaired;     /* files, since the node started */
+        const char *failure;              /* why a file could not be checked; NULL: all could */
+        const struct drmq_corruption *corruptions;
+        size_t n_corruptions;
+        uint64_t n_omitted;
+        const uint64_t *corrupt_nodes; /* other nodes that report corruption */
+        size_t n_corrupt_nodes;
+        bool is_running; /* a pass is in progress */
+        bool is_busy;    /* a requested pass, or a first attempt at a repair, is unfinished */
+};
+/* Reports on the scrubber of the connected node. With @start, it first begins a pass over all files. Does not
+ * wait for it. */
+int drmq_scrub(drmq_client *c, bool start, const struct drmq_scrub_info **ret);
+
 struct drmq_offset_info {
         uint32_t partition;
         uint64_t offset;

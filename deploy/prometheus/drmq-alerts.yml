@@ -147,6 +147,17 @@ groups:
             Check the disk, and run "drmqctl log verify" on the data directory. Replace the node if other replicas are
             intact; otherwise restore a backup or run "drmqctl log salvage".
 
+      - alert: DrmqCorruptionNotRepaired
+        expr: drmq_scrub_corrupt_files{job="drmq"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt files that the node cannot repair.
+          description: >-
+            Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
+            If no replica has the messages, restore a backup or purge them.
+
       - alert: DrmqCheckpointsFailing
         expr: increase(drmq_checkpoint_failures_total{job="drmq"}[30m]) > 0
         labels: {severity: warning}

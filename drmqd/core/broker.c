@@ -27,6 +27,8 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/refill.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/health.h"
 #include "drmqd/core/report/quorum.h"
@@ -77,6 +79,8 @@ void broker_config_init(struct broker_config *c) {
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
                 .heartbeat_usec = HEARTBEAT_USEC_DEFAULT,
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
+                .scrub_interval_usec = SCRUB_INTERVAL_USEC_DEFAULT,
+                .scrub_bytes_per_second = SCRUB_RATE_DEFAULT,
                 .clean_within_usec = CLEAN_WITHIN_USEC_DEFAULT,
                 .clean_bytes_per_second = CLEAN_RATE_DEFAULT,
                 .compact_memory_bytes = KEY_MAP_BYTES_DEFAULT,
@@ -319,6 +323,8 @@ static void on_shard_ready(void *userdata, struct shard *s) {
 static void on_shard_checkpoint(void *userdata, struct shard *s, int error) {
         struct broker *b = userdata;
 
+        if (b->scrubber)
+                scrubber_notice(b->scrubber, s);
         /* After a failure the next start reads the log instead; who follows always has more. */
         if (b->stage == BROKER_CHECKPOINTING && (error < 0 || !shard_is_leader(s)))
                 s->is_checkpoint_due = false;
@@ -353,8 +359,10 @@ static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) 
         cluster_on_shard_changed(b, s, changes);
         if (!b->ships)
                 return;
-        if (changes & SHARD_INSTALLED)
+        if (changes & SHARD_INSTALLED) {
                 ship_on_installed(b->ships, s);
+                scrubber_notice(b->scrubber, s);
+        }
         ship_drive(b->ships, s);
 }
 
@@ -542,6 +550,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         snapshots_on_gone(b, number);
         ship_forget(b->ships, s);
         mender_forget(b->mender, number);
+        scrubber_forget(b->scrubber, s);
         s->enforcer = enforcer_free(s->enforcer);
         s->coordinator = coordinator_free(s->coordinator);
         shard_free(s);
@@ -614,6 +623,10 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
         r = ships_new(b, config->catch_up_bytes_per_second, &b->ships);
         if (r >= 0)
                 r = mender_new(b, &b->mender);
+        if (r >= 0)
+                r = range_reads_new(&b->range_reads);
+        if (r >= 0)
+                r = scrubber_new(b, config, &b->scrubber);
         if (r < 0)
                 return r;
         r = cluster_is_unborn(b) ? 0 : broker_open_shards(b, reterr_what);
@@ -653,8 +666,10 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
 }
 
 static void on_start_shards(struct broker *b) {
-        for (size_t i = 0; i < b->n_shards; i++)
+        for (size_t i = 0; i < b->n_shards; i++) {
                 shard_start(b->shards[i]);
+                scrubber_notice(b->scrubber, b->shards[i]);
+        }
         /* where none of them can lead: it serves what is good */
         on_shard_ready(b, broker_metadata(b));
 }
@@ -665,6 +680,7 @@ static const struct broker_hooks hooks = {
         .start_shards = on_start_shards,
         .take_shard = on_take_shard,
         .drop_shard = on_drop_shard,
+        .on_bad_pack = scrubber_on_bad_read,
         .make_topic = topics_make_internal,
 };
 
@@ -765,6 +781,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
 
         broker_apply(b, config);
         ships_set_rate(b->ships, config->catch_up_bytes_per_second);
+        scrubber_set_config(b->scrubber, config);
         broker_shard_config(b, config);
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
@@ -801,6 +818,8 @@ struct broker *broker_free(struct broker *b) {
                 b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);
         b->ships = ships_free(b->ships);
         b->mender = mender_free(b->mender);
+        b->range_reads = range_reads_free(b->range_reads);
+        b->scrubber = scrubber_free(b->scrubber);
         b->peers = peers_free(b->peers);
         fetch_free_all(b);
         offsets_free_all(b);

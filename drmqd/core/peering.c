@@ -11,6 +11,7 @@
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/shard/compactor.h"
 #include "state/cluster.h"
@@ -140,6 +141,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         ping.checkpoint = pointers;
         ping.time_ms = io_wall_ms(b->io);
         ping.is_below_reserve = is_below_reserve(b);
+        ping.has_corruption = b->scrubber && scrubber_has_corruption(b->scrubber);
         ping.damaged_shard = damaged;
         ping.n_damaged_shard = list_damaged(b, damaged);
         for (size_t i = 0; i < ping.n_lag; i++)
@@ -191,6 +193,8 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
         }
         for (size_t i = 0; i < ping->n_compaction; i++)
                 on_compaction(b, node_id, incarnation, ping->compaction[i]);
+        if (b->scrubber)
+                scrubber_on_ping(b->scrubber, node_id, ping->has_corruption);
         watch_on_lags(b, node_id, ping->lag, ping->n_lag);
         return 0;
 }

@@ -105,6 +105,8 @@ enum frame_type {
         /* topic settings */
         FRAME_PURGE = 59,
         FRAME_CLEAN = 60,
+        FRAME_SCRUB = 61,
+        FRAME_RANGE_READ = 62, /* between nodes */
         _FRAME_TYPE_MAX,
 };
 

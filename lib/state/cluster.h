@@ -54,6 +54,8 @@
 #define FEATURE_LEVEL_HOLDS 6u
 /* Ordered groups are logged. */
 #define FEATURE_LEVEL_ORDERED 6u
+/* From this one on, the scrubber saves its progress in the data directory. */
+#define FEATURE_LEVEL_SCRUB 6u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

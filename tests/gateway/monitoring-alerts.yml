@@ -239,6 +239,24 @@ tests:
                 Check the disk, and run "drmqctl log verify" on the data directory. Replace the node if other replicas are
                 intact; otherwise restore a backup or run "drmqctl log salvage".
 
+  - name: DrmqCorruptionNotRepaired
+    interval: 1m
+    input_series:
+      - {series: 'drmq_scrub_corrupt_files{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 0 1x60}
+      - {series: 'drmq_scrub_corrupt_files{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 0 1 1 0x60}
+    alert_rule_test:
+      - {alertname: DrmqCorruptionNotRepaired, eval_time: 2m, exp_alerts: []}
+      - alertname: DrmqCorruptionNotRepaired
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
+            exp_annotations:
+              summary: >-
+                Shard 1 on bad:9092 has corrupt files that the node cannot repair.
+              description: >-
+                Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
+                If no replica has the messages, restore a backup or purge them.
+
   - name: DrmqCheckpointsFailing
     interval: 1m
     input_series:

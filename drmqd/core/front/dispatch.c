@@ -7,6 +7,8 @@
 #include "drmqd/core/cluster/birth.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/refill.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/watch.h"
@@ -27,6 +29,7 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_TOPIC_DELETE] = handle_topic_delete,
                 [FRAME_PURGE] = handle_purge,
                 [FRAME_CLEAN] = handle_clean,
+                [FRAME_SCRUB] = handle_scrub,
                 [FRAME_POSITION_COMMIT] = handle_position_commit,
                 [FRAME_POSITION_FETCH] = handle_position_fetch,
                 [FRAME_PARTITION] = handle_partition,
@@ -81,7 +84,7 @@ static void conn_dispatch(struct request *r) {
                 return;
         }
         if (r->broker->stage == BROKER_STARTING && r->type != FRAME_STATUS &&
-            r->type != FRAME_NODES) {
+            r->type != FRAME_NODES && r->type != FRAME_SCRUB) {
                 const char *why = r->broker->birth ? birth_waits_for(r->broker->birth) : "";
 
                 request_fail(
@@ -96,7 +99,8 @@ static void conn_dispatch(struct request *r) {
                 return;
         }
         if (r->broker->stage != BROKER_SERVING && r->type != FRAME_STATUS &&
-            r->type != FRAME_METRICS && r->type != FRAME_NODES && r->type != FRAME_SHARDS) {
+            r->type != FRAME_METRICS && r->type != FRAME_NODES && r->type != FRAME_SHARDS &&
+            r->type != FRAME_SCRUB) {
                 /* Whoever leads from now on is told to who needs a leader. A node that was never born knows
                  * of nobody. */
                 if (r->broker->stage == BROKER_FAILED || r->broker->n_shards == 0 ||
@@ -131,6 +135,7 @@ static void peer_dispatch(struct request *r) {
                 [FRAME_CATCH_UP_READ] = handle_catch_up_read,
                 [FRAME_CATCH_UP_CLOSE] = handle_catch_up_close,
                 [FRAME_ENTRY_READ] = handle_entry_read,
+                [FRAME_RANGE_READ] = handle_range_read,
                 [FRAME_PARTITION] = handle_partition,
                 [FRAME_ORDERED_OFFSETS] = peer_dispatch_group,
                 [FRAME_ORDERED_COMMIT] = peer_dispatch_group,

@@ -62,6 +62,8 @@ struct broker_config {
         /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
         uint64_t log_max_bytes;
         usec_t log_max_age_usec;
+        usec_t scrub_interval_usec;      /* 0: no scheduled passes */
+        uint64_t scrub_bytes_per_second; /* of a requested pass; 0: no limit */
         usec_t clean_within_usec; /* this and the next three: struct cleaner_config */
         uint64_t compact_memory_bytes;
         uint64_t clean_bytes_per_second;

@@ -34,6 +34,7 @@ enum broker_stage {
 
 struct broker;
 struct recovered;
+struct scrubber;
 
 /* Operations that lower folders need from higher ones. broker.c fills in the table, and callers
  * use the functions of the same names in hooks.h. */
@@ -43,6 +44,10 @@ struct broker_hooks {
         void (*start_shards)(struct broker *b);
         int (*take_shard)(struct broker *b, uint64_t number, struct recovered *recovered);
         void (*drop_shard)(struct broker *b, struct shard *s);
+        bool (*on_bad_pack)(struct scrubber *x,
+                            const struct shard *s,
+                            uint64_t partition_id,
+                            const struct log_read *read);
         int (*make_topic)(struct broker *b,
                           const char *name,
                           uint32_t n_partitions,
@@ -131,6 +136,8 @@ struct broker {
         struct snapshots *snapshots;  /* snapshot.c */
         struct ships *ships;          /* ship.c */
         struct mender *mender;        /* mend.c */
+        struct scrubber *scrubber;    /* scrub.c */
+        struct range_reads *range_reads;
         struct ordered_coordinator *ordered;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct peers *peers;                 /* the other nodes */

@@ -14,6 +14,7 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/exposition.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
@@ -101,6 +102,8 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_APPEND_PART] = "append_part",
         [FRAME_PURGE] = "purge",
         [FRAME_CLEAN] = "clean",
+        [FRAME_SCRUB] = "scrub",
+        [FRAME_RANGE_READ] = "range_read",
 };
 
 static void
@@ -484,6 +487,39 @@ static void report_store(struct report *r) {
                   cleaner_of(s).n_failures);
 }
 
+static void report_scrubber(struct report *r) {
+        const struct scrub_stats stats = scrubber_stats(r->broker->scrubber);
+
+        PER_SHARD(r,
+                  "drmq_scrub_corrupt_files",
+                  GAUGE,
+                  "Files that are known to be corrupt and are not repaired yet.",
+                  scrubber_n_corrupt(r->broker->scrubber, s->number));
+        exposition_family(&r->e,
+                          "drmq_scrub_running",
+                          GAUGE,
+                          "1 while a pass of the scrubber is unfinished.");
+        exposition_number(&r->e, NULL, 0, stats.is_running);
+        exposition_family(&r->e,
+                          "drmq_scrub_last_finished_timestamp_seconds",
+                          GAUGE,
+                          "When the last complete pass ended; 0 if none has.");
+        exposition_number(&r->e, NULL, 0, (uint64_t) MAX(stats.finished_ms, INT64_C(0)) / 1000);
+        exposition_family(
+                &r->e, "drmq_scrub_read_bytes_total", COUNTER, "Bytes read by the scrubber.");
+        exposition_number(&r->e, NULL, 0, stats.read_bytes);
+        exposition_family(&r->e,
+                          "drmq_scrub_found_total",
+                          COUNTER,
+                          "Corrupt files that the scrubber has found.");
+        exposition_number(&r->e, NULL, 0, stats.n_found);
+        exposition_family(&r->e,
+                          "drmq_scrub_repaired_total",
+                          COUNTER,
+                          "Corrupt files that have been repaired.");
+        exposition_number(&r->e, NULL, 0, stats.n_repaired);
+}
+
 static void report_raft(struct report *r) {
         exposition_family(
                 &r->e,
@@ -557,6 +593,7 @@ static void report_logs(struct report *r) {
                   "Number of segment files in the log.",
                   log->n_segments);
         report_store(r);
+        report_scrubber(r);
         report_compaction(r);
         PER_SHARD(r,
                   "drmq_log_written_bytes_total",

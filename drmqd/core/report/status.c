@@ -5,6 +5,7 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/usage.h"
 
@@ -67,6 +68,9 @@ void handle_status(struct request *r) {
 
         for (size_t i = 0; i < b->n_shards; i++) {
                 fill_shard(b->shards[i], shards + i);
+                shards[i].n_damaged_regions =
+                        MAX(shards[i].n_damaged_regions,
+                            (uint64_t) scrubber_n_corrupt(b->scrubber, shards[i].shard));
                 pointers[i] = shards + i;
         }
         answer.node_id = id->node_id;

@@ -277,9 +277,10 @@ static void look(struct cleaner *c) {
                 save_when_synced(c);
         else if (now < c->pace_usec)
                 cleaner_wake(c, c->pace_usec);
-        else if (c->phase == CLEANER_STEPPING)
-                submit(c, CLEANER_STEPPING);
-        else if (!s->state->policies.is_enabled)
+        else if (c->phase == CLEANER_STEPPING) {
+                if (!c->task->is_ready || c->task->is_ready(c->task))
+                        submit(c, CLEANER_STEPPING);
+        } else if (!s->state->policies.is_enabled)
                 c->status.is_cleaning = false;
         else if (cleaner_is_blocked(s) || !retire_replaced(c)) {
                 if (c->status.is_cleaning) {

@@ -48,6 +48,9 @@ struct cleaner_task {
         /* @next is the next version of the store. The task borrows it and @rules until done().
          * Return: 0 go on; an error ends the task. */
         int (*begin)(struct cleaner_task *t, struct store *next, const struct store_rules *rules);
+        /* Optional. Called before each step but the first. If it returns false, the step waits for
+         * cleaner_check(). */
+        bool (*is_ready)(struct cleaner_task *t);
         /* Runs in a job, again and again at the pace of log.clean_rate. It does about STORE_STEP_BYTES of
          * work and adds what it has read to @io_bytes. Return: 1 more is left; 0 done; an error ends the
          * task, and -EIO, which means a failed write or sync, also stops the node. */

@@ -39,7 +39,7 @@ void shard_on_bad_checkpoint(struct shard *s, uint64_t good_index, uint64_t log_
         (void) shard_checkpoint(s); /* or with the next one who meets it */
 }
 
-static void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
+void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
         struct shard *s = userdata;
 
         s->checkpoint_job = NULL;
