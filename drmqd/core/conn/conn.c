@@ -361,6 +361,8 @@ struct conn *conn_free(struct conn *c) {
                         r->on_gone(r);
         }
         assert(list_is_empty(&c->fetches)); /* on_gone() */
+        if (c->front && c->protocol->on_free)
+                c->protocol->on_free(c);
         b->conn_events->on_gone(&c->seats);
         b->metrics.n_ended[c->is_closing ? c->end : CONN_END_STOP]++;
 

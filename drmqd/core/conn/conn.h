@@ -54,6 +54,8 @@ struct conn_protocol {
         /* Optional. The client has stopped sending. Return: whether the connection stays open until
          * settle() closes it. */
         bool (*keeps_open_at_eof)(const struct conn *c);
+        /* Optional. Releases what conn.front refers to, after the requests have gone. */
+        void (*on_free)(struct conn *c);
         /* The reason that is counted if next() fails, or if a finished connection closes. */
         enum conn_end end;
         /* Its requests are probes: see request.is_probe. */

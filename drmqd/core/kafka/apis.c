@@ -64,6 +64,11 @@ static const struct kafka_api *const areas[] = {
         kafka_classic_apis,
         kafka_consumer_heartbeat_apis,
         kafka_group_admin_apis,
+        kafka_topic_apis,
+        kafka_config_apis,
+        kafka_delete_records_apis,
+        kafka_share_apis,
+        kafka_share_group_apis,
         kafka_metadata_apis,
         versions_apis,
 };

@@ -14,6 +14,11 @@ extern const struct kafka_api kafka_committed_apis[];
 extern const struct kafka_api kafka_classic_apis[];
 extern const struct kafka_api kafka_consumer_heartbeat_apis[];
 extern const struct kafka_api kafka_group_admin_apis[];
+extern const struct kafka_api kafka_topic_apis[];
+extern const struct kafka_api kafka_config_apis[];
+extern const struct kafka_api kafka_delete_records_apis[];
+extern const struct kafka_api kafka_share_apis[];
+extern const struct kafka_api kafka_share_group_apis[];
 
 /* Returns NULL if the API is not served. */
 const struct kafka_api *kafka_find_api(int16_t key);

@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/share-session.h"
 #include "drmqd/core/node/hooks.h"
 
 /* What a handler may allocate, mostly for its response. */
@@ -14,7 +15,16 @@
 
 struct kafka_conn {
         struct list calls; /* in the order of arrival */
+        struct share_conn *share;
 };
+
+struct share_conn **kafka_conn_share(struct conn *c) {
+        return &((struct kafka_conn *) c->front)->share;
+}
+
+static void conn_on_free(struct conn *c) {
+        share_conn_free(*kafka_conn_share(c));
+}
 
 static struct list *conn_calls(const struct conn *c) {
         return &((struct kafka_conn *) c->front)->calls;
@@ -252,7 +262,7 @@ static int conn_next(struct conn *c) {
         int r;
 
         if (!c->front) {
-                c->front = new (struct kafka_conn, 1);
+                c->front = new0(struct kafka_conn, 1);
                 if (!c->front)
                         return -ENOMEM;
                 list_init(conn_calls(c));
@@ -304,5 +314,6 @@ const struct conn_protocol kafka_protocol = {
         .resume = conn_run,
         .settle = conn_after_write,
         .keeps_open_at_eof = conn_has_queued_produce,
+        .on_free = conn_on_free,
         .end = CONN_END_PROTOCOL,
 };

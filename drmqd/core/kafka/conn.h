@@ -5,5 +5,8 @@
 
 extern const struct conn_protocol kafka_protocol;
 
+/* Where a connection keeps its state for share groups, which is NULL at first. */
+struct share_conn **kafka_conn_share(struct conn *c);
+
 /* Names the counters of the APIs that are served. */
 void kafka_init_metrics(struct metrics *m);

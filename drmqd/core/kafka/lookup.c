@@ -21,19 +21,21 @@ static bool is_set(const struct kafka_uuid *id) {
         return id && !bytes_are_zero(id, sizeof(*id));
 }
 
-const struct topic *
-kafka_find_topic(const struct kafka_call *call, const char *name, const struct kafka_uuid *id) {
-        const struct state *state = broker_metadata_state(call->broker);
-        const struct topic_partition *first;
+const struct topic *kafka_topic_by_id(const struct broker *b, const struct kafka_uuid *id) {
+        const struct topic_partition *first =
+                state_topic_partition(broker_metadata_state(b), be64_load(id->bytes + 8));
 
-        if (!is_set(id))
-                return name ? state_topic(state, name) : NULL;
-
-        first = state_topic_partition(state, be64_load(id->bytes + 8));
         if (!first || first->number != 0 ||
             (uint64_t) first->topic->created_ms != be64_load(id->bytes))
                 return NULL;
         return first->topic;
+}
+
+const struct topic *
+kafka_find_topic(const struct kafka_call *call, const char *name, const struct kafka_uuid *id) {
+        if (is_set(id))
+                return kafka_topic_by_id(call->broker, id);
+        return name ? state_topic(broker_metadata_state(call->broker), name) : NULL;
 }
 
 uint64_t kafka_partition_id(const struct topic *t, int32_t index) {

@@ -7,6 +7,8 @@
 
 /* The creation time and the id of partition 0. It is never reused. */
 struct kafka_uuid kafka_topic_id(const struct topic *t);
+/* Returns NULL if this node knows of no such topic. */
+const struct topic *kafka_topic_by_id(const struct broker *b, const struct kafka_uuid *id);
 /* Finds a topic by @id, or by @name if @id is NULL or zero. Returns NULL if this node knows of none;
  * call kafka_refresh() before telling that to a client. */
 const struct topic *
