@@ -179,6 +179,80 @@ static void report_ordered(struct exposition *e, const struct broker *b) {
                      counters->n_stale_commits);
 }
 
+static void report_series(struct exposition *e,
+                          const struct map *by_names,
+                          const struct series *all,
+                          enum group_value v) {
+        MAP_FOREACH(by_names, n) {
+                const struct series *s = CONTAINER_OF(n, struct series, by_names);
+
+                exposition_number(
+                        e,
+                        (const struct label[]){ { "group", s->group }, { "topic", s->topic } },
+                        2,
+                        s->values[v]);
+        }
+        exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
+}
+
+static void gather_positions(const struct broker *b,
+                             const struct state *s,
+                             struct map *by_names,
+                             struct series *all) {
+        MAP_FOREACH(&s->positions, n) {
+                const struct position *p = CONTAINER_OF(n, struct position, by_key);
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(b), p->partition_id);
+                const struct partition *partition = state_partition(s, p->partition_id);
+                const uint64_t end = partition ? partition->next_offset : 0;
+
+                if (tp)
+                        series_of(by_names, all, (struct series_key){ p->group, tp->topic->name })
+                                ->values[VALUE_LAG] += end - MIN(end, p->offset);
+        }
+}
+
+static void
+gather_members(const struct ordered_group *g, struct map *by_names, struct series *all) {
+        MAP_FOREACH(&g->members, n) {
+                const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
+
+                for (size_t i = 0; i < m->n_topics; i++)
+                        series_of(by_names, all, (struct series_key){ g->name, m->topics[i] })
+                                ->values[VALUE_MEMBERS]++;
+        }
+}
+
+/* The groups that commit offsets. @all is reused. */
+static void report_offset_groups(struct exposition *e, const struct broker *b, struct series *all) {
+        struct map by_names;
+
+        memset(all, 0, (METRICS_GROUPS_MAX + 1) * sizeof(*all));
+        map_init(&by_names, series_compare);
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!s->state || !shard_is_writable(s))
+                        continue;
+                MAP_FOREACH(&s->state->ordered.by_name, n)
+                        gather_members(
+                                CONTAINER_OF(n, struct ordered_group, by_name), &by_names, all);
+                gather_positions(b, s->state, &by_names, all);
+        }
+        exposition_family(e,
+                          "drmq_offset_group_lag_messages",
+                          "gauge",
+                          "Messages after the committed offsets of a Kafka group, an ordered group "
+                          "or a standalone consumer.");
+        report_series(e, &by_names, all, VALUE_LAG);
+        exposition_family(
+                e,
+                "drmq_offset_group_members",
+                "gauge",
+                "Members of a Kafka group or an ordered group that subscribe to the topic.");
+        report_series(e, &by_names, all, VALUE_MEMBERS);
+}
+
 int report_groups(struct exposition *e, const struct broker *b) {
         _cleanup_(mem_freep) struct series *all = new0(struct series, METRICS_GROUPS_MAX + 1);
         struct map by_names;
@@ -189,17 +263,9 @@ int report_groups(struct exposition *e, const struct broker *b) {
         gather(b, &by_names, all);
         for (unsigned v = 0; v < _GROUP_VALUE_MAX; v++) {
                 exposition_family(e, families[v].name, families[v].type, families[v].help);
-                MAP_FOREACH(&by_names, n) {
-                        const struct series *s = CONTAINER_OF(n, struct series, by_names);
-
-                        exposition_number(e,
-                                          (const struct label[]){ { "group", s->group },
-                                                                  { "topic", s->topic } },
-                                          2,
-                                          s->values[v]);
-                }
-                exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
+                report_series(e, &by_names, all, (enum group_value) v);
         }
+        report_offset_groups(e, b, all);
         report_ordered(e, b);
         return 0;
 }
