@@ -91,6 +91,7 @@ raw() {
         # So that there are a partition and a group.
         seq 1 | drmq-send "$topic"
         drmq-recv "$topic" -g me -n 1
+        drmq-recv "$topic" -g alone --single -n 1
         drmqctl metrics | metric_families >"$BATS_TEST_TMPDIR/says"
         # A node alone has no links, and nobody who lags: cluster-three.bats looks at their labels.
         metric_families_of_page | sed -E 's/^(drmq_(member|link)[a-z_]* [a-z]+):.*/\1/' >"$BATS_TEST_TMPDIR/page"

@@ -265,7 +265,7 @@ int report_groups(struct exposition *e, const struct broker *b) {
                 exposition_family(e, families[v].name, families[v].type, families[v].help);
                 report_series(e, &by_names, all, (enum group_value) v);
         }
-        report_offset_groups(e, b, all);
         report_ordered(e, b);
+        report_offset_groups(e, b, all);
         return 0;
 }
