@@ -2,6 +2,7 @@
 """The group protocols, one request at a time."""
 import json
 import os
+import random
 import signal
 import struct
 import subprocess
@@ -210,6 +211,23 @@ def rejected_joins(group):
     assert a.heartbeat() == 0
     join_both(a, Member(group, protocols=["sticky"]))
     assert a.ask("beat", group=group, member="m", rebalance=MINUTE, topics=[group]).error == 69
+
+
+def damaged_data(group):
+    """The broker passes on subscriptions and assignments that it cannot read."""
+    rng = random.Random(1)
+
+    def damage(value):
+        data = bytearray(value.encode())
+        data[rng.randrange(len(data))] = rng.choice([0, 1, 2, 127, 255])
+        return bytes(data[:rng.choice([len(data), rng.randrange(len(data))])])
+
+    a = Member(group)
+    for _ in range(100):
+        metadata = a.settings["protocols"][0]["metadata"] = damage(Subscription(0, [group, group], b""))
+        assert a.join().members[0].metadata == metadata
+        share = damage(Assignment(0, [(group, [0, 1, 1])], b""))
+        assert a.ask("sync", **a.names(), assignments=[dict(id=a.id, assignment=share)]).assignment == share
 
 
 def lease_group(group):

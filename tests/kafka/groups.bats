@@ -76,6 +76,7 @@ has_metric() { drmqctl metrics | grep -Fx "$1"; }
 @test "a join of version 0 waits for the other members" { protocol version_zero; }
 @test "a static member comes back without a rebalance and fences its predecessor" { protocol static_members; }
 @test "a join that does not fit is rejected and leaves the group alone" { protocol rejected_joins; }
+@test "malformed subscriptions and assignments are passed on unchanged" { protocol damaged_data; }
 @test "groups and offsets are deleted only when no member uses them" { protocol administration; }
 @test "KIP-848: a partition moves only after its owner has given it up" { protocol consumer_protocol; }
 @test "KIP-848: a revocation ends at the rebalance timeout, or at once if nobody has to act" { protocol consumer_revocations; }

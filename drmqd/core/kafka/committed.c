@@ -87,7 +87,7 @@ static int commit_check(struct kafka_call *call) {
         if (!job->member)
                 return -ENOMEM;
         /* The generation of a classic group is logged only when its rebalance has succeeded. */
-        job->generation = !m ? 0 : is_classic ? g->generation : (uint64_t) q->generation;
+        job->generation = !g || !m ? 0 : is_classic ? g->generation : (uint64_t) q->generation;
         for (size_t i = 0; i < job->n; i++) {
                 struct kafka_position *p = job->all[i];
 

@@ -4,6 +4,7 @@
 
 #include "base/parse.h"
 #include "base/random.h"
+#include "state/position-metadata.h"
 #include "state/state.h"
 #include "tests/lib/test.h"
 
@@ -130,6 +131,91 @@ TEST(joins_beyond_a_limit_have_no_effect) {
         ASSERT_NOT_NULL(ordered_exceeded_limit(&s->ordered, "g", "new", 1));
         ASSERT_NULL(ordered_exceeded_limit(&s->ordered, "g", "n0", 1));
         ASSERT_NOT_NULL(ordered_exceeded_limit(&s->ordered, "g", "n0", ORDERED_SUBSCRIPTIONS_MAX));
+}
+
+/* Member "a", unless the group is to be removed, with partition 1 twice and an unknown one. */
+static void write_replace(struct byte_writer *w, uint64_t generation, bool has_member) {
+        _cleanup_(byte_writer_done) struct byte_writer body = {};
+
+        byte_writer_string(&body, "details");
+        byte_writer_uleb(&body, has_member);
+        if (has_member) {
+                ordered_write_member(&body,
+                                     &(struct ordered_member){
+                                             .name = (char *) "a",
+                                             .joined = generation,
+                                             .session_ms = 1000,
+                                             .details = { (uint8_t *) "xyz", 3 },
+                                     });
+                byte_writer_bytes(&body, (uint8_t[]){ 3, 1, 1, 99 }, 4);
+        }
+        ordered_write_op(w, ORDERED_OP_REPLACE, "g", "", generation);
+        byte_writer_blob(w, body.data, body.size);
+}
+
+TEST(classic_groups_and_other_groups_do_not_affect_each_other) {
+        _cleanup_(state_freep) struct state *s = state_with_topic();
+        struct byte_writer w = {};
+
+        write_replace(&w, 7, true);
+        apply(&s, &w);
+        ASSERT_EQ(s->ordered.n_partitions, 1);
+        ASSERT_MEM(ordered_member(ordered_group(&s->ordered, "g"), "a")->details.data, "xyz", 3);
+        ASSERT_TRUE(owns(s, "a", 7) && !owns(s, "a", 6) && !owns(s, "b", 7));
+        ASSERT_EQ(run(&s, ORDERED_OP_JOIN, "b", 0), 7);
+        ASSERT_EQ(run(&s, ORDERED_OP_LEAVE, "a", 7), 7);
+
+        write_replace(&w, 7, false);
+        apply(&s, &w);
+        ASSERT_EQ(run(&s, ORDERED_OP_JOIN, "b", 0), 8);
+        write_replace(&w, 20, true);
+        apply(&s, &w);
+        ASSERT_EQ(ordered_group(&s->ordered, "g")->generation, 8);
+}
+
+TEST(a_damaged_replacement_leaves_a_valid_state) {
+        for (uint64_t seed = 1; seed <= 1000; seed++) {
+                _cleanup_(state_freep) struct state *s = state_with_topic();
+                struct byte_writer w = {};
+                struct random r;
+                int k;
+
+                random_init(&r, seed);
+                write_replace(&w, 7, true);
+                w.data[random_between(&r, 1, w.size - 1)] = (uint8_t) random_u64(&r);
+                k = try_apply(s, &w);
+                ASSERT_TRUE(k == 0 || k == -EBADMSG);
+                apply(&s, &w);
+        }
+}
+
+static void commit(struct state **s, const char *metadata) {
+        struct byte_writer w = {};
+
+        byte_writer_string(&w, "g");
+        byte_writer_uleb(&w, 1);
+        byte_writer_uleb(&w, 5);
+        if (metadata)
+                position_metadata_write(&w, "g", 1, metadata);
+        ASSERT_OK(state_apply(*s,
+                              &(struct entry){ .kind = ENTRY_GROUP,
+                                               .index = (*s)->index + 1,
+                                               .term = 1,
+                                               .body = w.data,
+                                               .body_bytes = (uint32_t) w.size }));
+        byte_writer_done(&w);
+        apply(s, &w);
+}
+
+TEST(offset_metadata_lasts_until_the_next_commit) {
+        _cleanup_(state_freep) struct state *s = state_with_topic();
+
+        commit(&s, "note");
+        ASSERT_TRUE(streq(position_metadata(s, "g", 1), "note"));
+        ASSERT_EQ(s->position_metadata_bytes, 4);
+        commit(&s, NULL);
+        ASSERT_TRUE(streq(position_metadata(s, "g", 1), ""));
+        ASSERT_EQ(s->position_metadata_bytes, 0);
 }
 
 TEST(random_and_damaged_operations_leave_a_valid_state) {
