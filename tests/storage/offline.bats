@@ -83,8 +83,8 @@ teardown() {
         cluster_teardown
 }
 
-start() { # [OPTION]...
-        start_drmqd_as "$node" "${small[@]}" "$@"
+start() {
+        start_drmqd_as "$node" "${small[@]}"
         DRMQ_BROKERS=unix:$(drmqd_dir "$node")/socket
         export DRMQ_BROKERS
 }

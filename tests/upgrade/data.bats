@@ -80,9 +80,57 @@ checkpoint_version() {
         done
 }
 
-# If a new format is added, the released tools must fail clearly here instead. They must never succeed with a part.
-@test "the released tools read a current directory completely" {
-        start_drmqd_as "$node"
+@test "a released directory is cleaned after the upgrade" {
+        write_with_release
+        seq -f 'SECRET-%0200.0f' 10000 | old drmq-send secret
+        stop_drmqd "$node"
+
+        start_drmqd_as "$node" --set log.segment_size=1M
+        wait_until is_at_level 6
+        drmqctl topics purge secret --yes
+        drmqctl clean --wait
+        run ! grep -rq SECRET- "$data"
+        [ -e "$data/shard-1/manifest" ]
+        old contents | cmp - expected
+        stop_drmqd "$node"
+        opens_with_current
+}
+
+# The last run failed, printed nothing, and blamed the format.
+rejects_format() {
+        [ "$status" -ne 0 ]
+        [ -z "$output" ]
+        says 'newer|Protocol not supported|feature level'
+}
+
+@test "the released tools fail clearly on packs, and write nothing" {
+        start_drmqd_as "$node" --set log.segment_size=1M
+        fill
+        contents >expected
+        group_states >states
+        drmqctl clean --wait
+        [ -e "$data/shard-1/manifest" ]
+        drmq-snapshot create --to new.tar.zst
+        old run_timeout drmq-snapshot create --to old.tar.zst
+        rejects_format
+        stop_drmqd "$node"
+
+        for command in "drmqd --data-dir $data --port 0" "drmq-recv numbers -e --dir $data" \
+                "drmqctl log verify $data" "drmqctl log dump $data --shard 1" \
+                "drmqctl log salvage $data --to salvaged" "drmqctl log accept-loss $data --yes" \
+                "drmq-snapshot create --dir $data --to old.tar.zst" 'drmq-snapshot verify new.tar.zst' \
+                'drmq-snapshot restore new.tar.zst --data-dir restored'; do
+                echo "$command"
+                # shellcheck disable=SC2086 # a list of words
+                old run_timeout $command
+                rejects_format
+        done
+        [ -z "$(find . -name 'old.tar*' -o -name 'salvaged*' -o -name 'restored*')" ]
+        opens_with_current
+}
+
+@test "the released tools read a current directory at feature level 5 completely" {
+        start_drmqd_as "$node" --set cluster.feature_level=5
         fill
         contents >expected
         group_states >states
