@@ -91,6 +91,17 @@ static void look_at_manifest(struct io *io) {
                 read_store(io, s, s->partitions[i].id, 0);
 }
 
+/* As drmq-snapshot decodes what follows the batches. */
+static void look_at_rows(const uint8_t *p, size_t n) {
+        _cleanup_(mem_freep) struct pack_row *rows = NULL;
+        struct pack_info info;
+
+        if (pack_decode_rows(p, n, SHARD, 1, &info, &rows) < 0)
+                return;
+        for (uint32_t i = 0; i < info.n_rows; i++)
+                assert((uint64_t) rows[i].pos + rows[i].n_bytes <= info.data_bytes);
+}
+
 static int stat_file(struct io *io, const char *path, struct io_stat *ret) {
         const struct memory_io *m = CONTAINER_OF(io, struct memory_io, io);
 
@@ -111,6 +122,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
                 fix_pack(bytes, n);
         if (data[0] % 4 == 3)
                 le32_store(bytes, crc32c(0, bytes + 4, n / 2 - 4));
+
+        if (data[0] % 2 == 0) {
+                const size_t skip = MIN((size_t) le32_load(bytes + n - PACK_TRAILER_BYTES + 64), n);
+
+                look_at_rows(bytes + skip, n - skip);
+        }
 
         m = memory_io(data[0] % 2 ? STORE_MANIFEST_NAME : PACK_NAME, bytes, n);
         ops.stat = stat_file;

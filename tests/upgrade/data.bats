@@ -44,6 +44,13 @@ checkpoint_version() {
         od -A n -t u1 -j 64 -N 1 "${files[-1]}" | tr -d ' '
 }
 
+# The last run failed, printed nothing, and blamed the format.
+rejects_format() {
+        [ "$status" -ne 0 ]
+        [ -z "$output" ]
+        says 'newer|Protocol not supported|feature level'
+}
+
 @test "a directory after a clean stop, with cluster settings" {
         write_with_release
         old drmqctl config set limits.requests 600
@@ -89,18 +96,11 @@ checkpoint_version() {
         wait_until is_at_level 6
         drmqctl topics purge secret --yes
         drmqctl clean --wait
-        run ! grep -rq SECRET- "$data"
-        [ -e "$data/shard-1/manifest" ]
+        [ "$(grep -rl SECRET- "$data" | wc -l)" -eq 0 ]
+        [ -n "$(find "$data" -name '*.pack')" ]
         old contents | cmp - expected
         stop_drmqd "$node"
         opens_with_current
-}
-
-# The last run failed, printed nothing, and blamed the format.
-rejects_format() {
-        [ "$status" -ne 0 ]
-        [ -z "$output" ]
-        says 'newer|Protocol not supported|feature level'
 }
 
 @test "the released tools fail clearly on packs, and write nothing" {
@@ -108,6 +108,9 @@ rejects_format() {
         fill
         contents >expected
         group_states >states
+        drmqctl topics create purged --partitions 8
+        seq 100 | sed 's/$/:value/' | drmq-send purged -K :
+        drmqctl topics purge purged --yes
         drmqctl clean --wait
         [ -e "$data/shard-1/manifest" ]
         drmq-snapshot create --to new.tar.zst

@@ -325,6 +325,41 @@ TEST(every_flipped_byte_of_a_pack_is_found_and_costs_at_most_one_batch) {
         teardown(&x);
 }
 
+TEST(rows_are_decoded_from_memory_only_if_every_byte_is_intact) {
+        _cleanup_(mem_freep) struct pack_row *rows = NULL;
+        _cleanup_(mem_freep) uint8_t *file = NULL;
+        struct pack_info info, want;
+        struct fixture x;
+        uint8_t *end;
+        size_t n;
+
+        setup(&x, 1, 3);
+        ASSERT_OK(adopt(&x, false));
+        ASSERT_OK(rewrite(&x, 0, 1, false));
+        want = shard_log_store(x.f.log)->packs[0]->info;
+        n = pack_file_bytes(&want);
+        file = mem_alloc(n);
+        ASSERT_OK(sim_disk_peek(x.f.disk, shard_log_store(x.f.log)->packs[0]->path, file, n, 0));
+        end = file + want.data_bytes;
+        n -= want.data_bytes;
+
+        for (size_t i = 0; i < n; i++) {
+                end[i] ^= 1U << (i % 8);
+                ASSERT_ERROR(pack_decode_rows(end, n, LOG_FIXTURE_SHARD, want.id, &info, &rows),
+                             EBADMSG);
+                end[i] ^= 1U << (i % 8);
+                ASSERT_ERROR(
+                        pack_decode_rows(
+                                end + i + 1, n - i - 1, LOG_FIXTURE_SHARD, want.id, &info, &rows),
+                        EBADMSG);
+        }
+        ASSERT_OK(pack_decode_rows(end, n, LOG_FIXTURE_SHARD, want.id, &info, &rows));
+        ASSERT_EQ(info.n_rows, 3 * N_PARTITIONS);
+        for (uint32_t i = 0; i < info.n_rows; i++)
+                ASSERT_TRUE(pack_row_matches(rows + i, file + rows[i].pos));
+        teardown(&x);
+}
+
 TEST(a_missing_pack_is_corruption_not_a_removed_range) {
         static const char *const expected[] = { "!!!!mmmmmmmm", "mmmm!!!!mmmm", "mmmmmmmm!!!!" };
 
