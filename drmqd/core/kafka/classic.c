@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
@@ -598,12 +597,21 @@ static const char *make_member_id(struct kafka_call *call, const struct kafka_me
         return arena_string(&call->arena, id, strlen(id));
 }
 
+/* Reads lowercase digits up to the first other character. */
+static uint64_t read_hex(const char *p) {
+        uint64_t x = 0;
+
+        for (; (*p >= '0' && *p <= '9') || (*p >= 'a' && *p <= 'f'); p++)
+                x = x << 4 | (uint64_t) (*p <= '9' ? *p - '0' : *p - 'a' + 10);
+        return x;
+}
+
 static bool is_fresh_id(const struct classic_coordinator *c, const char *id) {
         const size_t n = strlen(id), n_tail = 8 + 1 + ID_TIME_DIGITS;
 
         return c->id_tag != 0 && n > n_tail && wide_name_is_valid(id) &&
-               strtoull(id + n - n_tail, NULL, 16) == c->id_tag &&
-               strtoull(id + n - ID_TIME_DIGITS, NULL, 16) > io_now(c->broker->io);
+               read_hex(id + n - n_tail) == c->id_tag &&
+               read_hex(id + n - ID_TIME_DIGITS) > io_now(c->broker->io);
 }
 
 static enum kafka_error join_check(struct kafka_call *call, const struct classic_request *q) {

@@ -3,8 +3,6 @@
  * ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups. A group exists while it has
  * members or committed offsets. Without members it has no protocol, and is shown as classic.
  */
-#include <strings.h>
-
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/positions.h"
@@ -138,9 +136,18 @@ KAFKA_SCHEMA_OF(list_response,
                 KAFKA_FIELD(error),
                 KAFKA_STRUCTS(groups, listed))
 
+/* @word has only ASCII letters. */
+static bool is_word(const char *text, const char *word) {
+        while (*word && (*text | 0x20) == (*word | 0x20)) {
+                text++;
+                word++;
+        }
+        return !*text && !*word;
+}
+
 static bool passes(const char *const *filter, size_t n, const char *value) {
         for (size_t i = 0; i < MIN(n, (size_t) FILTERS_MAX); i++)
-                if (strcasecmp(filter[i], value) == 0)
+                if (is_word(filter[i], value))
                         return true;
         return n == 0;
 }
@@ -292,7 +299,9 @@ static int encode_assignment(struct kafka_call *call, struct shown_member *m) {
                 const struct kafka_assigned *t = m->owned.topics + i;
 
                 be16_store(p, (uint16_t) strlen(t->name));
-                p = mempcpy(p + 2, t->name, strlen(t->name));
+                for (size_t k = 0; t->name[k]; k++)
+                        p[2 + k] = (uint8_t) t->name[k];
+                p += 2 + strlen(t->name);
                 be32_store(p, (uint32_t) t->n_partitions);
                 for (size_t k = 0; k < t->n_partitions; k++)
                         be32_store(p + 4 + 4 * k, (uint32_t) t->partitions[k]);
