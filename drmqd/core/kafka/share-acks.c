@@ -90,7 +90,7 @@ static void add_partition(struct settlement *s, struct share_partition *p, const
                 }
 }
 
-int share_settle(struct kafka_call *call, const struct shard *shard) {
+int share_acks_settle(struct kafka_call *call, const struct shard *shard) {
         const Drmq__Proto__GroupSettleRequest native = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
         const struct share_call *q = call->body;
         const struct kafka_reply *reply = NULL;
@@ -132,7 +132,7 @@ int share_settle(struct kafka_call *call, const struct shard *shard) {
         return r;
 }
 
-void share_on_settled(struct share_partition *p) {
+void share_acks_on_settled(struct share_partition *p) {
         const struct settle_result *results;
 
         if (!p->settled)

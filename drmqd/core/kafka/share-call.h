@@ -66,8 +66,8 @@ struct share_call {
 
 /* Each of the following pairs issues native requests, and takes their results in the next step. The
  * functions return 0 or a negative errno. */
-int share_settle(struct kafka_call *call, const struct shard *shard);
-void share_on_settled(struct share_partition *p);
+int share_acks_settle(struct kafka_call *call, const struct shard *shard);
+void share_acks_on_settled(struct share_partition *p);
 
 int share_join(struct kafka_call *call, const struct shard *shard);
 void share_on_joined(struct share_partition *p);

@@ -166,7 +166,7 @@ static int on_committed(struct kafka_call *call) {
         const struct share_call *q = call->body;
 
         SHARE_FOREACH(q, p) {
-                share_on_settled(p);
+                share_acks_on_settled(p);
                 share_on_joined(p);
         }
         if (!is_fetching(call))
@@ -222,7 +222,7 @@ static int commit(struct kafka_call *call) {
                         p->ack_error = p->error;
         }
         for (size_t i = 1; r >= 0 && i < b->n_shards; i++) {
-                r = share_settle(call, b->shards[i]);
+                r = share_acks_settle(call, b->shards[i]);
                 leave(call, b->shards[i]);
                 if (r >= 0 && is_fetching(call))
                         r = share_join(call, b->shards[i]);
