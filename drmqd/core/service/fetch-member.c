@@ -119,31 +119,63 @@ static void member_withhold(struct shard *s,
                            });
 }
 
-/* A member acknowledges the offsets in its leases that compaction has removed. If the group's next offset is
- * in such a gap, the rest of the gap is passed over here, so that it is not leased one window at a time. */
-static void pass_gap(struct shard *s, const struct group *g, const struct log_read_slice *slice) {
+/* Looks for gaps that compaction has left in a batch. Returns the offset after its last message up to @last,
+ * or its base offset if there is none. *@ret_next is its first message from @offset on, or its end. A batch
+ * that cannot be decoded has no gaps. */
+static uint64_t
+find_gaps(const struct log_read_slice *slice, uint64_t last, uint64_t offset, uint64_t *ret_next) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
+        uint64_t end = slice->base_offset, next = slice_last(slice) + 1;
         struct record record;
         struct batch_view v;
-        uint64_t end;
         int r;
 
+        *ret_next = offset;
         if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0 ||
-            v.n_records > v.last_offset_delta || g->next_offset < slice->base_offset ||
-            g->next_offset > (uint64_t) batch_last_offset(&v) ||
+            v.n_records > v.last_offset_delta ||
             batch_iterator_init(&it, &v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX) < 0)
-                return;
+                return last + 1;
 
-        do
-                r = batch_iterator_next(&it, &record);
-        while (r > 0 && (uint64_t) record.offset < g->next_offset);
-        end = (uint64_t) (r > 0 ? record.offset : batch_next_offset(&v));
-        if (r >= 0 && end > g->next_offset)
-                group_write_pass(coordinator_write(s->coordinator),
-                                 g,
-                                 g->next_offset,
-                                 end - 1,
-                                 /* due_ms= */ 0);
+        while ((r = batch_iterator_next(&it, &record)) > 0) {
+                if ((uint64_t) record.offset <= last)
+                        end = (uint64_t) record.offset + 1;
+                if ((uint64_t) record.offset >= offset)
+                        next = MIN(next, (uint64_t) record.offset);
+        }
+        if (r < 0)
+                return last + 1;
+
+        *ret_next = next;
+        return end;
+}
+
+/* A member acknowledges the gaps between the messages that it is sent, but only together with a message. So
+ * the gap at the end of the run is finished here. So is the gap at the group's next offset, which would
+ * otherwise be leased one window at a time. */
+static void finish_gaps(struct shard *s, const struct lease *l, const struct fetch_item *item) {
+        const struct group *g = l->member->group;
+        size_t n;
+        const struct log_read_slice *slices = log_read_slices(item->read, &n);
+
+        while (n > 0) {
+                const struct log_read_slice *slice = slices + --n;
+                uint64_t first, last, end, next;
+
+                if (is_withheld(item, slice) || !slice_run(item, slice, &first, &last))
+                        continue;
+
+                end = find_gaps(slice, last, g->next_offset, &next);
+                if (end <= last)
+                        member_withhold(s, l, item, MAX(first, end), last, /* due_ms= */ 0);
+                if (g->next_offset >= slice->base_offset && next > g->next_offset)
+                        group_write_pass(coordinator_write(s->coordinator),
+                                         g,
+                                         g->next_offset,
+                                         next - 1,
+                                         /* due_ms= */ 0);
+                if (end > first)
+                        return;
+        }
 }
 
 size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t next_offset) {
@@ -169,7 +201,6 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                         if (!slice_run(item, slices + i, &first, &last))
                                 break; /* it is still to be given to somebody */
                         n_sent++;
-                        pass_gap(s, g, slices + i);
                         continue;
                 }
                 /* Whoever sent it may have said any time. */
@@ -185,6 +216,7 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                                          end,
                                          due_ms);
         }
+        finish_gaps(s, l, item);
         return n_sent;
 }
 
