@@ -13,19 +13,20 @@ from group_wire import Connection, until
 TOPIC, BROKER = 2, 4
 SET, DELETE, APPEND, SUBTRACT = range(4)
 ADDRESSES = os.environ["KAFKA"].split(",")
+CONFIG = ["name:S", "value:S", "read_only:b", "source:b", "sensitive:b"]
 ALTERED = ["throttle:i", ("results", ["error:h", "message:S", "type:b", "name:S"])]
 group_wire.APIS.update({
     "create_topics": (19, 7, [("topics", ["name:S", "partitions:i", "replicas:h", ("assigned", ["index:i", "nodes:[i"]),
                                           ("configs", ["name:S", "value:S"])]), "timeout:i", "validate:b"],
-                      ["throttle:i", ("topics", ["name:S", "id:U", "error:h", "message:S", "partitions:i", "replicas:h", (
-                          "configs", ["name:S", "value:S", "read_only:b", "source:b", "sensitive:b"])])]),
+                      ["throttle:i", ("topics", ["name:S", "id:U", "error:h", "message:S", "partitions:i",
+                                                 "replicas:h", ("configs", CONFIG)])]),
     "delete_topics": (20, 6, [("topics", ["name:S", "id:U"]), "timeout:i"],
                       ["throttle:i", ("topics", ["name:S", "id:U", "error:h", "message:S"])]),
     "delete_records": (21, 2, [("topics", ["name:S", ("partitions", ["index:i", "offset:q"])]), "timeout:i"],
                        ["throttle:i", ("topics", ["name:S", ("partitions", ["index:i", "first:q", "error:h"])])]),
     "configs": (32, 4, [("resources", ["type:b", "name:S", "keys:[S"]), "synonyms:b", "documentation:b"],
-                ["throttle:i", ("results", ["error:h", "message:S", "type:b", "name:S", ("configs", [
-                    "name:S", "value:S", "read_only:b", "source:b", "sensitive:b", "synonyms:[b", "type:b", "doc:S"])])]),
+                ["throttle:i", ("results", ["error:h", "message:S", "type:b", "name:S", (
+                    "configs", CONFIG + ["synonyms:[b", "type:b", "doc:S"])])]),
     "extend": (37, 3, [("topics", ["name:S", "count:i", ("assigned", ["nodes:[i"])]), "timeout:i", "validate:b"],
                ["throttle:i", ("topics", ["name:S", "error:h", "message:S"])]),
     "alter": (44, 1, [("resources", ["type:b", "name:S", ("configs", ["name:S", "operation:b", "value:S"])]),
@@ -82,7 +83,8 @@ def confluent_client():
     assert (entry.value, entry.is_default) == ("60000", False)
 
     # AlterConfigs resets what it does not name.
-    assert only(client.alter_configs([api.ConfigResource("topic", "confluent", {"retention.bytes": "5000000"})])) is None
+    resource = api.ConfigResource("topic", "confluent", {"retention.bytes": "5000000"})
+    assert only(client.alter_configs([resource])) is None
     entries = described("topic", "confluent")
     assert (entries["retention.ms"].value, entries["retention.ms"].is_default) == ("-1", True)
     assert entries["retention.bytes"].value == "5000000"
@@ -220,6 +222,7 @@ def brokers():
         assert alter(c, str(node), ("num.partitions", SET, "1"), kind=BROKER) == 42
 
         cluster, expected = c.ask("cluster", type=1), c.ask("metadata", topics=[])
-        assert (cluster.id, cluster.controller, cluster.nodes) == (expected.cluster, expected.controller, expected.nodes)
+        assert (cluster.id, cluster.controller) == (expected.cluster, expected.controller)
+        assert cluster.nodes == expected.nodes
         assert [f"{n.host}:{n.port}" for n in cluster.nodes] == ADDRESSES
         assert c.ask("cluster", type=2).error == 114

@@ -144,7 +144,7 @@ def foreign_acks():
     assert [r[1] for r in m.fetch(max_records=2)] == [0, 1]
     assert [r[1] for r in other.fetch(max_records=2)] == [2, 3]
     assert (m.ack((2, 3, ACCEPT)), m.ack((4, 1 << 50, ACCEPT))) == (121, 121)
-    for bad in [(1, 0, ACCEPT)], [(0, 1, 9)], [(0, 2, ACCEPT, ACCEPT)], [(0, 1, ACCEPT), (1, 1, ACCEPT)], [(-1, 0, GAP)]:
+    for bad in [(1, 0, GAP)], [(0, 1, 9)], [(0, 2, GAP, GAP)], [(0, 1, GAP), (1, 1, GAP)], [(-1, 0, GAP)]:
         assert m.ack(*bad) == 42, bad
     assert unfinished("foreign") == list("abcde")
     # This leases the last message to the member, which has not been sent it.
@@ -227,7 +227,8 @@ def failover(directory):
         assert (group.error, group.state, absent.error) == (0, "Stable", 69), (group, absent)
         assert [(x.id, x.client, x.topics) for x in group.members] == [(m.id, "test", ["failover"])]
         if address != leader:
-            assert Member("failover", address).request("share_fetch", max_records=0).topics[0].partitions[index].error == 6
+            response = Member("failover", address).request("share_fetch", max_records=0)
+            assert response.topics[0].partitions[index].error == 6
 
     with open(f"{directory}/{replicated.leader}/pid") as f:
         os.kill(int(f.read()), signal.SIGKILL)

@@ -70,7 +70,7 @@ int share_acks_settle(struct kafka_call *call, const struct shard *shard);
 void share_acks_on_settled(struct share_partition *p);
 
 int share_join(struct kafka_call *call, const struct shard *shard);
-void share_on_joined(struct share_partition *p);
+void share_take_join(struct share_partition *p);
 
 int share_fetch(struct kafka_call *call);
 int share_on_fetched(struct kafka_call *call);

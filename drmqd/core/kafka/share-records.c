@@ -68,7 +68,7 @@ static void fail_join(struct share_partition *p, enum drmq_error error, const ch
         p->message = text;
 }
 
-void share_on_joined(struct share_partition *p) {
+void share_take_join(struct share_partition *p) {
         const Drmq__Proto__GroupJoinResponse *native = p->joined ? p->joined->message : NULL;
 
         if (p->joined && !native)

@@ -167,7 +167,7 @@ static int on_committed(struct kafka_call *call) {
 
         SHARE_FOREACH(q, p) {
                 share_acks_on_settled(p);
-                share_on_joined(p);
+                share_take_join(p);
         }
         if (!is_fetching(call))
                 return respond(call);

@@ -31,7 +31,7 @@ struct admin_topics {
 };
 
 #define FOREACH_TOPIC(q, t)                                                                        \
-        for (struct admin_topic *t = (q)->all; (t) < (q)->all + (q)->n_all; (t)++)
+        for (struct admin_topic * (t) = (q)->all; (t) < (q)->all + (q)->n_all; (t)++)
 
 /* Distributes q->reply, which has a result for each topic that had not failed before. */
 static void take_results(struct kafka_call *call, Drmq__Proto__TopicResult **results, size_t n) {
