@@ -205,6 +205,7 @@ static int extents_add(struct pack *p, size_t *n_allocated, const struct pack_ro
 
                 if (!grow(p->extents, *n_allocated, p->n_extents + 1))
                         return -ENOMEM;
+                assert(p->extents);
                 e = p->extents + p->n_extents++;
                 *e = (struct pack_extent){
                         .partition_id = row->partition_id,
