@@ -148,6 +148,7 @@ help:
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
+	@echo 'make check-interop        the same with clients that are large or slow to install; needs micromamba'
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
@@ -171,7 +172,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-unit check-raft check-sim check-tools check-crash check-storage check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -361,7 +362,15 @@ deps-kafka: deps-check
 build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.json .npmrc) | deps-kafka
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
 check-kafka: deps-kafka all build/kafka-node/installed
+	@tests/lib/rsyslog.sh build/rsyslog
 	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
+
+.PHONY: check-interop
+check-interop: deps-kafka all
+	@tests/lib/deps.sh interop
+	@tests/interop/build-librdkafka.sh build/interop
+	@tests/interop/fetch-clients.sh build/interop
+	$(call run_tests,$(sort $(wildcard tests/interop/*.bats)))
 
 .PHONY: check-storage
 check-storage: deps-more all
