@@ -24,6 +24,7 @@
 #include "tests/sim/operator.h"
 #include "tests/sim/owners.h"
 #include "tests/sim/prober.h"
+#include "tests/sim/rot.h"
 #include "tests/sim/save.h"
 #include "tests/sim/workers.h"
 
@@ -66,6 +67,7 @@ struct run {
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
         unsigned n_given_up;
+        struct sim_rot rot;
         struct sim_nemesis nemesis;
         bool loses_end; /* a power cut may take what was acknowledged last */
         bool rots;      /* bits flip in the logs of several brokers, of one at a time */
@@ -88,6 +90,10 @@ static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
              sizeof((uint64_t[]){ __VA_ARGS__ }) / sizeof(uint64_t))
 
 /* ---- What kind of run it is ---- */
+
+static bool scrubs(uint64_t seed) {
+        return seed % 4 == 2 || seed % 8 == 1;
+}
 
 static void set_up_servers(struct run *run, uint64_t seed) {
         struct random *r = &run->random;
@@ -127,6 +133,7 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
+                s->config.scrub_interval_usec = scrubs(seed) ? 8 * USEC_PER_SEC : 0;
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
@@ -327,7 +334,8 @@ static void note_repaired(struct run *run) {
         for (unsigned i = 0; i < run->n_servers; i++) {
                 struct sim_server *s = run->servers + i;
 
-                if (!s->may_find_damage || sim_disk_has_flipped(s->disk, ".log"))
+                if (!s->may_find_damage || sim_disk_has_flipped(s->disk, ".log") ||
+                    sim_disk_has_flipped(s->disk, ".pack"))
                         continue;
                 sim_trace(run->verdict->trace, "%s is whole again", s->name);
                 s->may_find_damage = false;
@@ -893,6 +901,24 @@ static void stop_and_start(struct run *run) {
         }
 }
 
+static bool rot_is_healed(struct run *run) {
+        return sim_rot_is_healed(&run->rot);
+}
+
+/* Returns false if the run has ended. */
+static bool rot_and_heal(struct run *run) {
+        struct sim_server *s = run->servers + random_below(&run->random, run->n_servers);
+        bool is_healed;
+
+        if (!s->is_ready || run->clients.may_find_damage)
+                return true;
+
+        sim_rot_begin(&run->rot, s, &run->random, run->n_servers > 1 && may_lose_copy(run, s));
+        is_healed = run_until(run, rot_is_healed, "the scrubber has healed what no client reads");
+        sim_rot_done(&run->rot);
+        return is_healed;
+}
+
 /* Once more, when all is quiet. */
 static void end_servers(struct run *run) {
         const bool power_cut = random_chance(&run->random, 2, 3);
@@ -1011,6 +1037,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 return;
         if (run->check)
                 sim_cluster_check_judge(run->check);
+        if (!run->verdict->checker && scrubs(o->seed) && !rot_and_heal(run))
+                return;
         if (!run->verdict->checker)
                 stop_and_start(run);
         if (!run->verdict->checker && run->admin.snapshots && has_admin && run->servers[0].is_ready)
