@@ -71,8 +71,7 @@ static int seal(struct batch_header *h,
 
 int batch_filter(const struct batch_view *v,
                  struct codec_context *context,
-                 batch_keeps_t keeps,
-                 void *userdata,
+                 const struct batch_selector *selector,
                  struct slice *ret) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
         _cleanup_(buf_unrefp) struct buf *plain = NULL;
@@ -90,8 +89,10 @@ int batch_filter(const struct batch_view *v,
         if (!plain)
                 return -ENOMEM;
 
+        if (selector->prepare)
+                selector->prepare(selector->userdata, &it);
         for (const uint8_t *p = it.p; (r = batch_iterator_next(&it, &record)) > 0; p = it.p)
-                if (keeps(userdata, &record)) {
+                if (selector->keeps(selector->userdata, &record)) {
                         memcpy(plain->data + size, p, (size_t) (it.p - p));
                         size += (size_t) (it.p - p);
                         max_ms = MAX(max_ms, record.timestamp_ms);

@@ -194,6 +194,7 @@ static int map_batch(struct compaction *c, struct part *p, const struct batch_vi
         if (r < 0)
                 return r == -EBADMSG ? 0 : r;
 
+        key_map_prefetch(&c->map, &p->keys, &it);
         while (batch_iterator_next(&it, &record) > 0 && (uint64_t) record.offset < p->end) {
                 const uint64_t offset = (uint64_t) record.offset;
 
@@ -266,6 +267,12 @@ static int map_step(struct compaction *c, uint64_t *io_bytes) {
 
 /* ---- Removing ---- */
 
+static void prepare(void *userdata, const struct batch_iterator *records) {
+        const struct compaction *c = userdata;
+
+        key_map_prefetch(&c->map, &c->part->keys, records);
+}
+
 static bool keeps(void *userdata, const struct record *record) {
         struct compaction *c = userdata;
         const struct part *p = c->part;
@@ -309,6 +316,7 @@ search_row(struct compaction *c, struct pack_cursor *cursor, const struct pack_r
         if (r < 0)
                 return r == -EBADMSG ? 0 : r;
 
+        prepare(c, &it);
         while (batch_iterator_next(&it, &record) > 0)
                 if (!keeps(c, &record)) {
                         c->phase = PHASE_REWRITE;
@@ -365,7 +373,7 @@ edit_row(void *userdata, const struct pack_row *row, const uint8_t *batch, struc
             batch_is_control(&v))
                 return 0;
 
-        r = batch_filter(&v, c->codecs, keeps, c, &rest);
+        r = batch_filter(&v, c->codecs, &(struct batch_selector){ prepare, keeps, c }, &rest);
         if (r <= 0)
                 return r == -EBADMSG ? 0 : r; /* I3 */
         c->sums.n_superseded += c->found.n_superseded;

@@ -6,6 +6,8 @@
 
 #define ENTRY_HEAD_BYTES 8u
 #define SLOTS_MIN 16u
+#define PREFETCH_KEYS 32u
+#define SLOTS_PER_LINE 8u
 
 void key_map_done(struct key_map *m) {
         mem_free(m->slots);
@@ -120,6 +122,36 @@ int key_map_put(
         }
         le32_store(entry_of(m, *slot), value);
         return 0;
+}
+
+static void prefetch_entry(const struct key_map *m, uint32_t hash) {
+        for (size_t i = 0; i < SLOTS_PER_LINE; i++) {
+                const uint64_t slot = m->slots[(hash + i) & (m->n_slots - 1)];
+
+                if (slot == 0)
+                        return;
+                if (slot >> 32U == hash) {
+                        __builtin_prefetch(entry_of(m, slot));
+                        return;
+                }
+        }
+}
+
+void key_map_prefetch(const struct key_map *m,
+                      const struct key_scope *scope,
+                      const struct batch_iterator *records) {
+        struct batch_iterator it = *records;
+        uint32_t hashes[PREFETCH_KEYS];
+        struct record record;
+
+        for (size_t n = PREFETCH_KEYS; n == PREFETCH_KEYS && m->n_slots > 0;) {
+                for (n = 0; n < PREFETCH_KEYS && batch_iterator_next(&it, &record) > 0; n++) {
+                        hashes[n] = hash_of(m, scope, record.key, record.key_size);
+                        __builtin_prefetch(m->slots + (hashes[n] & (m->n_slots - 1)));
+                }
+                for (size_t i = 0; i < n; i++)
+                        prefetch_entry(m, hashes[i]);
+        }
 }
 
 bool key_map_get(const struct key_map *m,

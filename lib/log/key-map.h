@@ -8,7 +8,7 @@
  * Keys belong to a scope, which is one partition. Scopes are filled one after the other.
  */
 
-#include "base/macro.h"
+#include "batch/batch.h"
 
 /* Zero-initialize it and set .max_bytes, which must be below 4 GiB, and .seed, which should be random. */
 struct key_map {
@@ -33,6 +33,11 @@ struct key_scope key_map_scope(const struct key_map *m);
  * Return: 0; -ENOBUFS the key is new and the map is full; -ENOMEM. */
 int key_map_put(
         struct key_map *m, struct key_scope *scope, const uint8_t *key, size_t n, uint32_t value);
+/* Loads what the keys of the remaining records will need into the processor's cache. The cache misses then
+ * overlap, which makes the lookups several times faster. */
+void key_map_prefetch(const struct key_map *m,
+                      const struct key_scope *scope,
+                      const struct batch_iterator *records);
 bool key_map_get(const struct key_map *m,
                  const struct key_scope *scope,
                  const uint8_t *key,
