@@ -145,10 +145,16 @@ static int add_rows(struct store_adoption *a, const struct entry *e, uint64_t po
                         .pos = (uint32_t) pos,
                 };
 
-                if (pack_row_describe(&row, slice->batch) >= 0)
-                        a->rows[a->n_rows++] = row;
-                else if (note_corruption(a, e->index) < 0)
-                        return -EBADMSG;
+                if (pack_row_describe(&row, slice->batch) < 0) {
+                        if (note_corruption(a, e->index) < 0)
+                                return -EBADMSG;
+                        /* Only the next batch shows where this one ended, and there may be none. Its
+                         * first offset is recorded now, so that the loss stays visible. */
+                        row = (struct pack_row){ .partition_id = slice->partition_id,
+                                                 .base_offset = slice->base_offset,
+                                                 .next_offset = slice->base_offset + 1 };
+                }
+                a->rows[a->n_rows++] = row;
         }
         return 0;
 }

@@ -123,7 +123,7 @@ is_intact() { # NODE LAST
 @test "a single node names what is lost, stays degraded over a restart, and recovers after a purge" {
         cluster_start 1 "${small[@]}"
         fill_store
-        send 6000 7499
+        send 6000 6999
         flip_message 1 1200
         flip_message 1 6200
 

@@ -382,7 +382,7 @@ static void repair(struct scrubber *x, struct shard *s, const struct file_report
 static void on_step(struct scrubber *x, int r, _unused_ uint64_t n_bytes) {
         struct probe *p = &x->repair_probe;
         _cleanup_(file_check_freep) struct file_check *check = NULL;
-        const struct file_report *report = file_check_report(p->check);
+        const struct file_report *report;
         struct finding *f = x->current;
         struct shard *s = p->shard;
 
@@ -392,6 +392,7 @@ static void on_step(struct scrubber *x, int r, _unused_ uint64_t n_bytes) {
         }
 
         check = TAKE_PTR(p->check);
+        report = file_check_report(check);
         probe_end(p);
         if (r == -ESTALE)
                 scrub_repair_wake(x, usec_add(now_usec(x), SCRUB_POLL_USEC));

@@ -39,6 +39,7 @@ static void start(struct node *n) {
 static void begin(struct node *n, uint64_t seed) {
         broker_fixture_init(&n->f, seed);
         n->f.config.clean_within_usec = WITHIN_USEC;
+        n->f.config.scrub_interval_usec = 0; /* its reads would count as the cleaner's */
         start(n);
         n->kept = broker_client_topic(&n->c, "kept", 1);
         n->purged = broker_client_topic(&n->c, "purged", 1);
