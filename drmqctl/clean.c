@@ -82,7 +82,6 @@ static void nodes_wait(const struct view *v, struct every_node *ns) {
                         note, sizeof(note), "%s freed", format_bytes(freed, sum.freed_bytes));
                 state = (struct progress_state){
                         .n = sum.n_finished,
-                        .n_bytes = sum.read_bytes,
                         .done = sum.read_bytes,
                         .note = note,
                 };

@@ -34,7 +34,7 @@ is_gone() { # NODE...
         local node
 
         for node in "$@"; do
-                [ -z "$(grep -rls SECRET- "$(cluster_data "$node")")" ] || return 1
+                if grep -rqs SECRET- "$(cluster_data "$node")"; then return 1; fi
         done
 }
 
@@ -111,7 +111,7 @@ is_down() { # NODE
 }
 
 @test "the leader keeps its log for a lagging member, but only up to log.lag_bytes" {
-        cluster_start 3 "${small[@]}" --set log.lag_bytes=5M --set log.clean_within=1h
+        cluster_start 3 "${small[@]}" --set log.lag_bytes=5M
         drmqctl topics create kept --retention forever
         leader=$(cluster_leader 1)
         away=$(cluster_follower 1)
@@ -129,18 +129,28 @@ is_down() { # NODE
 }
 
 @test "catch-up sends a returning node only the packs that it lacks" {
-        cluster_start 3 "${small[@]}" --set log.lag_bytes=off --set log.clean_within=1h
+        cluster_start 3 "${small[@]}" --set log.lag_bytes=off
         drmqctl topics create kept --retention forever
         away=$(cluster_follower 1)
         for ((i = 0; i < 70000; i += 5000)); do
                 if ((i == 50000)); then
                         drmqctl clean --wait
                         cluster_kill "$away"
+                        cluster_wait_leader 1 "$away"
+                        drmqctl topics create marker
+                        drmq-send marker x
+                        missed=$(log_index "$(cluster_leader 1)" last_index)
                 fi
                 lines kept "$i" $((i + 4999)) | drmq-send kept
         done
-        has_moved() { [ "$(cleaner store_bytes "$(cluster_leader 1)")" -gt 11500000 ]; }
-        wait_until has_moved
+        # Neither of the others may be able to send the missed entries, from its log or from memory.
+        has_moved() { [ "$(log_index "$1" first_index)" -gt "$missed" ]; }
+        for node in $(cluster_live); do
+                wait_until has_moved "$node"
+                cluster_kill "$node"
+                cluster_node_start "$node"
+                wait_until drmq-send marker x
+        done
 
         cluster_node_start "$away"
         wait_until grep -q 'Shard 1 finished catch-up' "$cluster/$away/log"
@@ -157,6 +167,9 @@ is_down() { # NODE
         cmp <(all_of kept --read-from "$away") <(lines kept 0 69999)
         has_no_leftovers() { [ "$(du -sb "$(cluster_data "$away")/shard-1" | cut -f 1)" -lt 21000000 ]; }
         wait_until has_no_leftovers
+}
+log_index() { # NODE FIELD
+        drmqctl -b "$(cluster_address "$1")" status --json 2>/dev/null | jq ".shards[] | select(.shard == 1).$2"
 }
 received() { # NODE
         sed -n 's/.*Shard 1 finished catch-up.* \([0-9]*\) bytes in.*/\1/p' "$cluster/$1/log" | head -n 1
