@@ -78,7 +78,6 @@ struct recovered {
         /* Of a start (shard_log_recover()). */
         struct io_file *hardstate_file;
         struct hardstate hardstate;
-        struct store *store; /* also after an installation; else NULL */
 };
 
 /**

@@ -21,7 +21,6 @@
 enum http_method {
         HTTP_GET,
         HTTP_HEAD,
-        HTTP_OPTIONS,
         HTTP_OTHER,
 };
 

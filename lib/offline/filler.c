@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "batch/filler.h"
+#include "offline/filler.h"
 
 #include "base/crc32c.h"
 
