@@ -15,6 +15,7 @@ MANDIR ?= $(PREFIX)/share/man
 BASHCOMPLETIONDIR ?= $(PREFIX)/share/bash-completion/completions
 ZSHCOMPLETIONDIR ?= $(PREFIX)/share/zsh/site-functions
 FISHCOMPLETIONDIR ?= $(PREFIX)/share/fish/vendor_completions.d
+PKGDATADIR ?= $(PREFIX)/share/drmq
 EXAMPLEDIR ?= $(PREFIX)/share/doc/drmq/examples
 # systemd looks below /usr/lib and /usr/local/lib.
 SYSTEMDDIR ?= $(PREFIX)/lib/systemd
@@ -32,6 +33,7 @@ B := build$(addprefix /,$(VARIANT))
 LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libcrypto
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
+LIBRARIES_drmq-gateway := libmicrohttpd
 # protoc-c is deprecated. Without it, protoc finds the same generator as its plugin protoc-gen-c.
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 PKG_CONFIG ?= pkg-config
@@ -137,11 +139,16 @@ product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
-	@echo 'make run, make stop       install what is missing, build, start a node, pipe a file through it; stop it'
+	@echo 'make dashboard            install what the dashboard needs, and build it; DASHBOARD=debian, npm or no'
+	@echo 'make run, make stop       install what is missing, build, start a node and a gateway, pipe a file through; stop both'
 	@echo 'make run NODES=3          three nodes, whose leader is killed under load; a minute, nothing stays'
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
+	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
+	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
+	@echo 'make check-kafka          real Kafka clients against real nodes'
+	@echo 'make check-interop        the same with clients that are large or slow to install; needs micromamba'
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
@@ -165,8 +172,8 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-unit check-raft check-sim check-tools check-crash check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format stop deb dist uninstall check-package install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -175,6 +182,7 @@ $(B)/packages.mk: Makefile tests/lib/deps.sh
 	$(quiet)tests/lib/deps.sh $(if $(filter $(installing_goals),$(MAKECMDGOALS)),,--only-check) build
 	$(quiet){ echo "PKG_CFLAGS := $$($(PKG_CONFIG) --cflags $(LIBRARIES))" && \
 	  echo "PKG_LIBS := $$($(PKG_CONFIG) --libs $(LIBRARIES))" && \
+	  echo "PKG_LIBS_drmq-gateway := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmq-gateway)) -lwslay" && \
 	  echo "PKG_LIBS_drmqctl := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqctl))"; } > $@
 
 # Anything built depends on the flags it was built with.
@@ -237,6 +245,13 @@ $(B)/bin/$(1): $(call objects,$(sort $(wildcard $(1)/*.c))) $(if $(filter drmqd,
 endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
 
+# The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
+$(B)/obj/drmq-gateway/openapi.o: $(B)/gen/gateway-openapi.inc
+$(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) drmq-gateway/openapi/.
+	@mkdir -p $(@D)
+	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@.new
+	$(quiet)if cmp -s $@.new $@; then rm $@.new; else mv $@.new $@; fi
+
 $(C)/bash/%: lib/cli/completion/common.bash %/completion.bash
 	@mkdir -p $(@D)
 	$(quiet)cat $^ > $@
@@ -272,7 +287,10 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 $(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
-$(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
+$(B)/bin/drmq-gateway $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
+$(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live-meter.o
+$(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/lease-token.o
+$(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
@@ -289,6 +307,8 @@ $(B)/bench/%: $(B)/obj/tests/bench/%.o $(test_lib) $(core_lib) $(private_lib)
 
 .PHONY: bench
 bench: all $(filter-out $(optional_benches),$(benches)) soaker
+
+include drmq-gateway/web/dashboard.mk
 
 # ---- Tests: programs and bats suites alike speak TAP; one prove runs them and prints the totals ----
 
@@ -331,6 +351,30 @@ soaker:
 	$(quiet)$(MAKE) --no-print-directory PROFILE=use $(soaker)
 check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
+
+.PHONY: check-gateway
+check-gateway: dashboard-checkers product
+	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
+
+.PHONY: check-kafka deps-kafka
+deps-kafka: deps-check
+	@tests/lib/deps.sh kafka
+build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.json .npmrc) | deps-kafka
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
+check-kafka: deps-kafka all build/kafka-node/installed
+	@tests/lib/rsyslog.sh build/rsyslog
+	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
+
+.PHONY: check-interop
+check-interop: deps-kafka all
+	@tests/lib/deps.sh interop
+	@tests/interop/build-librdkafka.sh build/interop
+	@tests/interop/fetch-clients.sh build/interop
+	$(call run_tests,$(sort $(wildcard tests/interop/*.bats)))
+
+.PHONY: check-storage
+check-storage: deps-more all
+	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
 
 .PHONY: check-upgrade check-long release
 release: deps-more
@@ -400,6 +444,8 @@ $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
+$(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/lease-token.o
+$(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 
 .PHONY: fuzz fuzzers
@@ -412,7 +458,7 @@ fuzz: deps-more fuzzers
 .PHONY: lint format
 sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/unit/*/*.[ch]))
 
-lint: deps-more all
+lint: dashboard-checkers all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")
 
 format:
@@ -420,10 +466,11 @@ format:
 
 # ---- Install and run ----
 
-.PHONY: install install-built install-systemd uninstall run stop
-install: product install-built install-systemd
+.PHONY: install install-monitoring install-built install-systemd uninstall run stop
+install: product install-dashboard install-monitoring install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
 
+units := $(notdir $(wildcard systemd/*.service systemd/*.socket systemd/*.timer))
 functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
 
 # What is built, without a look at whether it is: what the tests install.
@@ -448,7 +495,7 @@ install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
 # Units, user, folders, catalog: nothing of it is built.
 install-systemd: $(completions)
 	install -d $(DESTDIR)$(UNITDIR)
-	for unit in $(notdir $(wildcard systemd/*@.*)); do \
+	for unit in $(units); do \
 	  sed 's|@BINDIR@|$(BINDIR)|' systemd/$$unit > $(DESTDIR)$(UNITDIR)/$$unit && chmod 644 $(DESTDIR)$(UNITDIR)/$$unit || exit; done
 	install -d $(DESTDIR)$(BASHCOMPLETIONDIR) $(DESTDIR)$(ZSHCOMPLETIONDIR) $(DESTDIR)$(FISHCOMPLETIONDIR)
 	install -m 644 $(tools:%=$(C)/bash/%) $(DESTDIR)$(BASHCOMPLETIONDIR)/
@@ -460,18 +507,25 @@ install-systemd: $(completions)
 	install -D -m 644 systemd/drmq-sysusers.conf $(DESTDIR)$(SYSUSERSDIR)/drmq.conf
 	install -D -m 644 systemd/drmq-tmpfiles.conf $(DESTDIR)$(TMPFILESDIR)/drmq.conf
 
+monitoring_files := $(patsubst deploy/%,%,$(wildcard deploy/prometheus/*.yml deploy/grafana/*/*.json deploy/grafana/*/*/*.yml))
+install-monitoring:
+	for file in $(monitoring_files); do install -D -m 644 deploy/$$file $(DESTDIR)$(PKGDATADIR)/$$file || exit; done
+	sed -i 's|/usr/share/drmq|$(PKGDATADIR)|' $(DESTDIR)$(PKGDATADIR)/grafana/provisioning/dashboards/drmq.yml
+
 installed_files = $(tools:%=$(BINDIR)/%) $(INCLUDEDIR)/drmq.h \
   $(addprefix $(LIBDIR)/,libdrmq.so.0 libdrmq.so libdrmq.a pkgconfig/libdrmq.pc) \
   $(foreach page,$(notdir $(wildcard man/*.[1-8])),$(MANDIR)/man$(subst .,,$(suffix $(page)))/$(page)) \
   $(patsubst %,$(MANDIR)/man3/%.3,$(shell $(functions_in_page) man/*.3)) \
   $(addprefix $(EXAMPLEDIR)/,$(notdir $(wildcard man/examples/*) $(filter-out systemd/drmq-%,$(wildcard systemd/*.conf)))) \
-  $(addprefix $(UNITDIR)/,$(notdir $(wildcard systemd/*@.*))) \
+  $(addprefix $(UNITDIR)/,$(units)) \
+  $(addprefix $(PKGDATADIR)/,$(monitoring_files)) $(addprefix $(DASHBOARDDIR)/,$(dashboard_names)) \
   $(SYSTEMDDIR)/catalog/drmq.catalog $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf \
   $(tools:%=$(BASHCOMPLETIONDIR)/%) $(tools:%=$(ZSHCOMPLETIONDIR)/_%) $(tools:%=$(FISHCOMPLETIONDIR)/%.fish)
 
 uninstall:
 	$(quiet)rm -fv $(addprefix $(DESTDIR),$(installed_files))
-	$(quiet)rmdir $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
+	$(quiet)find $(DESTDIR)$(PKGDATADIR) -type d -empty -delete 2>/dev/null || true
+	$(quiet)rmdir $(DESTDIR)$(DASHBOARDDIR) $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
 	$(if $(DESTDIR),,systemd/apply.sh --uninstalled)
 
 run: $(addprefix $(B)/bin/,$(tools))

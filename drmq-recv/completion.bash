@@ -39,7 +39,7 @@ _drmq_recv() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer -g --group= --exec= -P --parallel= --to= --keep-headers --no-commit --peek --take= --lease= --tries= --backoff= \
+                _drmq_offer -g --group= --ordered --exec= -P --parallel= --to= --keep-headers --no-commit --peek --take= --lease= --tries= --backoff= \
                         --single --from= --partition= --read-from= -e --exit-at-end -n --count= --idle= \
                         --fail-if-empty -0 --null -f --format= --json --framed --commit-interval= --dir= \
                         --stop-timeout= --config= --uncommitted --progress -b --brokers= --timeout= -h --help --version

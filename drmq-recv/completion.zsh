@@ -12,6 +12,7 @@ _arguments -s -S \
         '--stop-timeout=[with --exec\: after SIGINT or SIGTERM, end commands that still run after TIME]:time: ' \
         '--config=[read the topics, group and command from FILE; see drmq-worker(5)]:file:_files' \
         '--no-commit[with -g\: do not acknowledge; another program does that with the lease that --json prints]' \
+        '--ordered[with -g\: give each partition to one member, so that messages with the same key stay in order]' \
         '--peek[with -g\: show GROUP'\''s unacknowledged messages without consuming them]' \
         '--take=[with -g\: prefetch up to N messages per partition]:n: ' \
         '--lease=[with -g\: redeliver an unresponsive member'\''s messages after TIME (default 30s)]:time: ' \
@@ -26,10 +27,10 @@ _arguments -s -S \
         '--idle=[exit when no message has arrived for TIME]:time: ' \
         '--fail-if-empty[exit with status 3 if no message was received]' \
         '(-0 --null)'{-0,--null}'[end each message with NUL instead of newline]' \
-        '(-f --format)'{-f+,--format=}'[print FORMAT\: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h headers, %d delivery, %l lease, %s state, %u uncommitted, %% percent, and C escapes]:format: ' \
+        '(-f --format)'{-f+,--format=}'[print FORMAT\: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h headers, %d delivery, %l lease, %s state, %u uncommitted, %z tombstone, %% percent, and C escapes]:format: ' \
         '--json[print one JSON object per line]' \
         '--framed[prefix each value with its 4-byte big-endian length]' \
-        '--commit-interval=[with --single -g\: commit offsets every TIME (default 1s) and on exit]:time: ' \
+        '--commit-interval=[with --single -g or --ordered\: commit offsets every TIME (default 1s) and on exit]:time: ' \
         '--dir=[read a node'\''s data directory directly, whether or not drmqd is running]:dir:_files -/' \
         '--uncommitted[with --dir\: also print uncommitted messages]' \
         '--progress[show rates and totals on stderr]' \

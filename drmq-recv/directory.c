@@ -7,6 +7,9 @@
  * I1: nothing is waited for while output is held back.
  * I2: what is damaged is named once: the entries by file and position, and of each partition that
  *     lost something the offsets, as soon as what follows them tells which they are.
+ * I3: entries that have left the Raft log are read from the store, whenever the reader finds them gone.
+ * I4: what a shard has deleted is neither printed nor reported as corrupt. Its state is therefore kept
+ *     ahead of the reader.
  */
 
 #include "drmq-recv/directory.h"
@@ -27,6 +30,7 @@
 #include "cli/interrupt.h"
 #include "io/io-posix.h"
 #include "offline/offline.h"
+#include "offline/store-walk.h"
 
 #define OUTPUT_BYTES ((size_t) 256 << 10)
 /* What a batch may take up when decompressed; a message has 8 MiB at most. */
@@ -47,6 +51,7 @@ struct source {
         uint64_t next_offset; /* what must come next; UNKNOWN */
         char *bad_path;       /* damage since the last good batch; NULL: none */
         uint64_t bad_pos;
+        bool is_in_state; /* its shard has known it; if it no longer does, the topic was deleted */
 };
 
 /* A shard that is read. */
@@ -54,6 +59,14 @@ struct log {
         uint64_t number;
         struct offline_log *log;
         uint64_t limit_index; /* with exit_at_end: where it ends */
+        char *dir;
+        uint64_t stored_index; /* the store is to be read from this entry on (I3); 0: it is not */
+        bool is_manifest_lost; /* and that has been reported */
+
+        /* I4. These are loaded when they are first needed. */
+        struct offline_log *state_log;
+        struct state *state;
+        unsigned n_state_lost; /* places of the log that the state lacks */
 };
 
 struct directory {
@@ -80,6 +93,60 @@ struct directory {
 
 static int source_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct source, by_id)->id);
+}
+
+static struct source *find_source(const struct directory *d, const struct log *l, uint64_t id) {
+        struct map_node *n = map_find(&d->sources, &id);
+        struct source *s = n ? CONTAINER_OF(n, struct source, by_id) : NULL;
+
+        return s && s->shard == l->number ? s : NULL;
+}
+
+/* ---- What is deleted (I4) ---- */
+
+static int load_state(struct directory *d, struct log *l) {
+        int r;
+
+        l->state_log = offline_log_free(l->state_log);
+        l->state = state_free(l->state);
+        r = offline_node_open_log(d->node, l->number, &l->state_log);
+        if (r >= 0)
+                r = state_new(&l->state);
+        if (r < 0)
+                return r;
+        return offline_state_load(d->io, l->dir, l->number, l->state_log, offline_log_commit_index(l->state_log), l->state, &l->n_state_lost);
+}
+
+/* Brings the state up to what is committed. Return: 0; negative errno, logged. */
+static int update_state(struct directory *d, struct log *l) {
+        unsigned n_lost = 0;
+        int r = 0;
+
+        if (l->state)
+                r = offline_log_refresh(l->state_log);
+        if (l->state && r >= 0)
+                r = offline_state_apply(l->state_log, offline_log_commit_index(l->state_log), l->state, &n_lost);
+        /* If entries have left the log meanwhile, a newer checkpoint covers them. */
+        if (r >= 0 && (!l->state || n_lost > 0))
+                r = load_state(d, l);
+        return r < 0 ? log_error_errno(r, "Cannot read shard %" PRIu64 ": %m", l->number) : 0;
+}
+
+/* Returns the first offset from @offset on that has not been deleted, or UNKNOWN if the topic has. */
+static uint64_t next_live(const struct log *l, struct source *s, uint64_t offset) {
+        const struct partition *p;
+
+        if (!l->state || !l->state->policies.is_enabled)
+                return offset;
+        p = state_partition(l->state, s->id);
+        if (p)
+                s->is_in_state = true;
+        return p ? partition_next_live(p, offset) : s->is_in_state ? UNKNOWN : offset;
+}
+
+static bool has_expired(const struct directory *d, const struct log *l, int64_t expires_at_ms) {
+        return expires_at_ms > 0 &&
+               expires_at_ms <= MAX(io_wall_ms(d->io), l->state->policies.expiry_horizon_ms);
 }
 
 /* ---- Damage ---- */
@@ -113,6 +180,16 @@ static void source_tell_lost(struct directory *d, struct source *s, uint64_t nex
                           next - 1,
                           s->bad_path ?: "not in any file",
                           s->bad_pos);
+}
+
+/* Reports the offsets from s->next_offset up to @end as lost, unless they are deleted. */
+static void tell_gap(struct directory *d, const struct log *l, struct source *s, uint64_t end) {
+        const uint64_t first = s->next_offset == UNKNOWN ? UNKNOWN : next_live(l, s, s->next_offset);
+
+        if (first >= end)
+                return;
+        s->next_offset = first;
+        source_tell_lost(d, s, end);
 }
 
 static void on_damage(struct directory *d, const struct log *l) {
@@ -211,6 +288,7 @@ static int print_record(struct directory *d,
 
 /* Return: 1 go on; 0 enough were printed; negative errno, logged. */
 static int print_batch(struct directory *d,
+                       const struct log *l,
                        struct source *s,
                        const struct batch_view *v,
                        bool is_uncommitted) {
@@ -223,7 +301,7 @@ static int print_batch(struct directory *d,
                 return log_oom();
         if (r >= 0) {
                 while ((r = batch_iterator_next(&it, &record)) > 0) {
-                        if ((uint64_t) record.offset < s->from_offset)
+                        if ((uint64_t) record.offset < s->from_offset || next_live(l, s, (uint64_t) record.offset) != (uint64_t) record.offset)
                                 continue;
                         if (d->n == d->config->output->n_max)
                                 break;
@@ -252,14 +330,12 @@ static int take_slice(struct directory *d,
                       struct log *l,
                       const struct entry *e,
                       const struct entry_slice *slice) {
-        struct map_node *n = map_find(&d->sources, &slice->partition_id);
-        struct source *s = n ? CONTAINER_OF(n, struct source, by_id) : NULL;
+        struct source *s = find_source(d, l, slice->partition_id);
         struct batch_view v;
 
-        if (!s || s->shard != l->number || slice->base_offset + 1 == 0)
+        if (!s || slice->base_offset + 1 == 0)
                 return 1;
-        if (s->next_offset != UNKNOWN && slice->base_offset > s->next_offset)
-                source_tell_lost(d, s, slice->base_offset);
+        tell_gap(d, l, s, slice->base_offset);
 
         if (batch_view_init(slice->batch, slice->batch_bytes, &v) != 0 || batch_verify(&v) < 0) {
                 s->bad_path = mem_free(s->bad_path);
@@ -274,9 +350,160 @@ static int take_slice(struct directory *d,
                 return 1;
         if (s->from_time && e->append_time_ms < d->config->from_value)
                 return 1;
-        if (slice->expires_at_ms > 0 && io_wall_ms(d->io) >= slice->expires_at_ms)
+        if (has_expired(d, l, slice->expires_at_ms) || next_live(l, s, slice->base_offset) >= s->next_offset)
                 return 1;
-        return print_batch(d, s, &v, e->index > offline_log_commit_index(l->log));
+        return print_batch(d, l, s, &v, e->index > offline_log_commit_index(l->log));
+}
+
+/* Return: 1 go on; negative errno, logged unless -EPIPE. */
+static int check_output(struct directory *d) {
+        if (d->output.error < 0)
+                return d->output.error == -EPIPE ? -EPIPE : log_error_errno(d->output.error, "Cannot write to stdout: %m");
+        if (d->progress.is_on)
+                progress_update(&d->progress, &(struct progress_state){ .n = d->n, .n_bytes = d->n_bytes, .done = d->n });
+        return 1;
+}
+
+/* ---- The store (I3) ---- */
+
+struct reading {
+        struct directory *directory;
+        struct log *log;
+};
+
+static bool wants_row(void *userdata, const struct pack_row *row) {
+        const struct reading *g = userdata;
+        const struct directory *d = g->directory;
+        struct source *s = find_source(d, g->log, row->partition_id);
+
+        return s && next_live(g->log, s, MAX(row->base_offset, s->from_offset)) < row->next_offset &&
+               !has_expired(d, g->log, row->expires_at_ms) &&
+               (!s->from_time || row->append_time_ms == 0 || row->append_time_ms >= d->config->from_value);
+}
+
+static void tell_stored_loss(struct directory *d, const struct log *l, struct source *s, const char *path, uint64_t pos, uint64_t first, uint64_t end) {
+        s->bad_path = mem_free(s->bad_path);
+        source_note_bad(s, path, pos);
+        s->next_offset = MAX(first, s->from_offset);
+        tell_gap(d, l, s, end);
+        s->bad_path = mem_free(s->bad_path);
+        s->next_offset = end;
+}
+
+static bool is_wanted_pack(const struct directory *d, const struct log *l, const struct source *s, const struct pack *p) {
+        return p && p->info.last_index >= l->stored_index &&
+               (!s->from_time || p->info.last_time_ms >= d->config->from_value);
+}
+
+/* Moves on to @offset. What the store lacks before it was removed, unless a pack is unreadable. */
+static void pass_to(struct directory *d, const struct log *l, struct source *s, const struct store *store, uint64_t offset) {
+        uint64_t from = s->next_offset == UNKNOWN ? 0 : s->next_offset;
+        struct store_loss loss;
+
+        for (; store_find_loss(store, s->id, from, offset, &loss); from = loss.end)
+                if (is_wanted_pack(d, l, s, loss.pack))
+                        tell_stored_loss(d, l, s, loss.pack->path, 0, loss.first, loss.end);
+        s->next_offset = MAX(from, offset);
+}
+
+/* As print_batch(). */
+static int take_item(struct directory *d, struct log *l, const struct store *store, const struct store_item *item) {
+        struct source *s = find_source(d, l, item->row.partition_id);
+        struct entry_slice slice;
+        struct entry e;
+
+        pass_to(d, l, s, store, item->row.base_offset);
+        if (!item->batch) {
+                tell_stored_loss(d, l, s, item->path, item->row.pos, item->row.base_offset, item->row.next_offset);
+                return 1;
+        }
+        e = store_item_entry(item, &slice);
+        return take_slice(d, l, &e, &slice);
+}
+
+/* Continues in the Raft log, or in the store again if @limit_index has kept some of it back. */
+static void leave_store(struct directory *d, struct log *l, const struct store *store, uint64_t limit_index) {
+        const uint64_t next_index = MIN(store->last_index, limit_index) + 1;
+
+        if (store->is_lost && !l->is_manifest_lost) {
+                l->is_manifest_lost = true;
+                d->n_damaged++;
+                progress_clear(&d->progress);
+                log_error("%s/" STORE_MANIFEST_NAME " is missing or corrupt, so the packs cannot be read; see drmqctl log salvage", l->dir);
+        }
+        if (l->stored_index <= store->last_index && store->last_index <= limit_index)
+                MAP_FOREACH(&d->sources, n) {
+                        struct source *s = CONTAINER_OF(n, struct source, by_id);
+
+                        if (s->shard == l->number)
+                                pass_to(d, l, s, store, store_next_offset(store, s->id));
+                }
+
+        /* Below the start of the log and above the store, log.max_bytes has dropped the entries. */
+        if (next_index > store->last_index)
+                offline_log_seek(l->log, MAX(MAX(next_index, l->stored_index), offline_log_first_index(l->log)));
+        else
+                offline_log_seek(l->log, MAX(next_index, l->stored_index));
+        l->stored_index = 0;
+}
+
+/* As drain(). */
+static int drain_store(struct directory *d, struct log *l, uint64_t limit_index) {
+        _cleanup_(store_walk_freep) struct store_walk *walk = NULL;
+        struct reading reading = { .directory = d, .log = l };
+        struct store_item item;
+        int r;
+
+        r = store_walk_new(d->io,
+                           &(struct store_walk_config){
+                                   .dir = l->dir,
+                                   .shard = l->number,
+                                   .from_index = l->stored_index,
+                                   .to_index = limit_index,
+                                   .wants = wants_row,
+                                   .userdata = &reading,
+                           },
+                           &walk);
+        while (r >= 0 && (r = store_walk_next(walk, &item)) > 0) {
+                r = interrupt_count() > 0 ? 0 : take_item(d, l, store_walk_store(walk), &item);
+                if (r > 0)
+                        r = check_output(d);
+                if (r <= 0)
+                        return r;
+        }
+        if (r < 0)
+                return log_error_errno(r, "Cannot read the packs in %s: %m", l->dir);
+
+        leave_store(d, l, store_walk_store(walk), limit_index);
+        return 1;
+}
+
+/* Handles entries that the Raft log lacks. Return: 0; negative errno, logged. */
+static int on_missing(struct directory *d, struct log *l) {
+        _cleanup_(store_unrefp) struct store *store = NULL;
+        struct offline_damage damage;
+        int r;
+
+        offline_log_damage(l->log, &damage);
+        r = store_open_manifest(d->io, l->dir, l->number, &store);
+        if (r < 0)
+                return log_error_errno(r, "Cannot read the manifest in %s: %m", l->dir);
+        if (store->last_index < damage.first_index) {
+                on_damage(d, l);
+                return 0;
+        }
+
+        l->stored_index = damage.first_index;
+        return update_state(d, l);
+}
+
+/* ---- Reading on ---- */
+
+static bool has_sources(const struct directory *d, const struct log *l) {
+        MAP_FOREACH(&d->sources, n)
+                if (CONTAINER_OF(n, struct source, by_id)->shard == l->number)
+                        return true;
+        return false;
 }
 
 /* Return: 1 all there is was read; 0 enough were printed, or a signal came; negative errno,
@@ -285,6 +512,10 @@ static int drain(struct directory *d, struct log *l) {
         struct entry e;
         int r;
 
+        r = has_sources(d, l) ? update_state(d, l) : 0;
+        if (r < 0)
+                return r;
+
         for (;;) {
                 uint64_t limit = d->config->exit_at_end   ? l->limit_index
                                  : d->config->uncommitted ? offline_log_last_index(l->log)
@@ -292,11 +523,16 @@ static int drain(struct directory *d, struct log *l) {
 
                 if (interrupt_count() > 0 || d->n == d->config->output->n_max)
                         return 0;
+                r = l->stored_index > 0 ? drain_store(d, l, limit) : 1;
+                if (r <= 0)
+                        return r;
                 r = offline_log_next(l->log, limit, &e);
                 if (r == 0)
                         return 1;
                 if (r == -EBADMSG) {
-                        on_damage(d, l);
+                        r = on_missing(d, l);
+                        if (r < 0)
+                                return r;
                         continue;
                 }
                 if (r < 0)
@@ -307,15 +543,9 @@ static int drain(struct directory *d, struct log *l) {
                         if (r <= 0)
                                 return r;
                 }
-                if (d->output.error < 0)
-                        return d->output.error == -EPIPE
-                                       ? -EPIPE
-                                       : log_error_errno(d->output.error,
-                                                         "Cannot write to stdout: %m");
-                if (d->progress.is_on)
-                        progress_update(&d->progress,
-                                        &(struct progress_state){
-                                                .n = d->n, .n_bytes = d->n_bytes, .done = d->n });
+                r = check_output(d);
+                if (r < 0)
+                        return r;
         }
 }
 
@@ -341,8 +571,9 @@ static int open_log(struct directory *d, uint64_t shard) {
 
         if (!grow(d->logs, d->n_logs_allocated, d->n_logs + 1))
                 return log_oom();
-        l = &d->logs[d->n_logs];
-        r = offline_node_open_log(d->node, shard, &l->log);
+        l = &d->logs[d->n_logs++];
+        *l = (struct log){ .dir = datadir_path_of_shard(d->config->dir, shard), .stored_index = 1 };
+        r = l->dir ? offline_node_open_log(d->node, shard, &l->log) : -ENOMEM;
         if (r < 0)
                 return log_error_errno(
                         r, "Cannot read %s/shard-%" PRIu64 ": %m", d->config->dir, shard);
@@ -350,7 +581,6 @@ static int open_log(struct directory *d, uint64_t shard) {
         l->number = shard;
         l->limit_index = d->config->uncommitted ? offline_log_last_index(l->log)
                                                 : offline_log_commit_index(l->log);
-        d->n_logs++;
         return 0;
 }
 
@@ -499,43 +729,18 @@ static int refresh_topics(struct directory *d, bool is_first) {
 
 /* ---- Where to begin ---- */
 
-/* The state of a shard as it is committed: where partitions end. */
-static int load_state(struct directory *d, const struct log *l, struct state **ret) {
-        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(d->config->dir, l->number);
-        _cleanup_(state_freep) struct state *state = NULL;
-        int r;
-
-        if (!dir)
-                return -ENOMEM;
-        r = state_new(&state);
-        if (r >= 0)
-                r = offline_state_load(d->io,
-                                       dir,
-                                       l->number,
-                                       l->log,
-                                       offline_log_commit_index(l->log),
-                                       state,
-                                       NULL);
-        if (r < 0)
-                return r;
-
-        *ret = TAKE_PTR(state);
-        return 0;
-}
-
 /* By offset, or counted from the end. Lowers @index to where all sources' messages are. Return: 0;
  * EXIT_FAILED, negative errno; logged. */
 static int begin_at_offset(struct directory *d, struct log *l, uint64_t *index) {
-        _cleanup_(state_freep) struct state *state = NULL;
         int r;
 
-        r = load_state(d, l, &state);
+        r = update_state(d, l);
         if (r < 0)
-                return log_error_errno(r, "Cannot read shard %" PRIu64 ": %m", l->number);
+                return r;
 
         MAP_FOREACH(&d->sources, n) {
                 struct source *s = CONTAINER_OF(n, struct source, by_id);
-                const struct partition *p = state_partition(state, s->id);
+                const struct partition *p = state_partition(l->state, s->id);
                 uint64_t next = p ? p->next_offset : 0, value = (uint64_t) d->config->from_value;
                 uint64_t at;
 
@@ -593,7 +798,8 @@ static int begin(struct directory *d, struct log *l) {
                         }
         }
 
-        offline_log_seek(l->log, index);
+        /* The store may have begun to take over the segment with that entry, so it is always asked. */
+        l->stored_index = d->config->from != DRMQ_FROM_END && index <= offline_log_first_index(l->log) ? 1 : index;
         return r;
 }
 
@@ -768,8 +974,12 @@ static void directory_done(struct directory *d) {
                 mem_free(s->bad_path);
                 mem_free(s);
         }
-        for (size_t i = 0; i < d->n_logs; i++)
+        for (size_t i = 0; i < d->n_logs; i++) {
                 offline_log_free(d->logs[i].log);
+                offline_log_free(d->logs[i].state_log);
+                state_free(d->logs[i].state);
+                mem_free(d->logs[i].dir);
+        }
         mem_free(d->logs);
         offline_node_free(d->node);
         codec_context_free(d->codecs);

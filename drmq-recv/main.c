@@ -16,6 +16,7 @@
 #include "cli/options.h"
 #include "cli/where.h"
 #include "drmq-recv/directory.h"
+#include "drmq-recv/ordered.h"
 #include "drmq-recv/receiver.h"
 #include "drmq-recv/share.h"
 #include "drmq-recv/worker-file.h"
@@ -45,6 +46,7 @@ enum {
         ARG_TIMEOUT,
         ARG_DIR,
         ARG_UNCOMMITTED,
+        ARG_ORDERED,
 };
 
 #define PARTITIONS_MAX 1024u
@@ -62,6 +64,11 @@ static const struct option_spec options[] = {
           "group",
           "GROUP",
           "join consumer group GROUP and share the messages with its other members",
+          false },
+        { ARG_ORDERED,
+          "ordered",
+          NULL,
+          "with -g: give each partition to one member, so that messages with the same key stay in order",
           false },
         { ARG_EXEC,
           "exec",
@@ -148,7 +155,7 @@ static const struct option_spec options[] = {
           "format",
           "FORMAT",
           "print FORMAT: %t topic, %p partition, %o offset, %k key, %v value, %T timestamp, %h "
-          "headers, %d delivery, %l lease, %s state, %u uncommitted, %% percent, and C escapes",
+          "headers, %d delivery, %l lease, %s state, %u uncommitted, %z tombstone, %% percent, and C escapes",
           false },
         { ARG_JSON, "json", NULL, "print one JSON object per line", false },
         { ARG_FRAMED,
@@ -159,7 +166,7 @@ static const struct option_spec options[] = {
         { ARG_COMMIT_INTERVAL,
           "commit-interval",
           "TIME",
-          "with --single -g: commit offsets every TIME (default 1s) and on exit",
+          "with --single -g or --ordered: commit offsets every TIME (default 1s) and on exit",
           false },
         { ARG_DIR,
           "dir",
@@ -195,7 +202,7 @@ static const char *arg_brokers;
 static char **arg_topics;
 static size_t arg_n_topics;
 static const char *arg_group;
-static bool arg_single, arg_peek, arg_exit_at_end, arg_has_from;
+static bool arg_ordered, arg_single, arg_peek, arg_exit_at_end, arg_has_from;
 static enum drmq_from arg_from = DRMQ_FROM_BEGINNING;
 static int64_t arg_from_value;
 static enum drmq_read_from arg_read_from = DRMQ_READ_ANY;
@@ -350,15 +357,27 @@ static int parse_topic(const struct options *o, const char *value, const char **
         return 0;
 }
 
+/* An ordered group may have a wider name. --ordered can follow -g, so the rest is searched for it. */
+static bool wants_wide_name(const struct options *o, const char *name) {
+        bool is_ordered = arg_ordered;
+
+        for (int i = 1; i < o->argc; i++)
+                is_ordered = is_ordered || streq(o->argv[i], "--ordered");
+        return is_ordered && wide_name_is_valid(name);
+}
+
 static int parse_option(struct options *o, int id, const char *value) {
         switch (id) {
         case 'g':
-                if (!group_name_is_valid(value))
+                if (!group_name_is_valid(value) && !wants_wide_name(o, value))
                         return options_error(
                                 o,
                                 "Option -g/--group: '%.249s' is not a valid group name: " GROUP_NAME_RULE,
                                 value);
                 arg_group = value;
+                return 0;
+        case ARG_ORDERED:
+                arg_ordered = true;
                 return 0;
         case ARG_SINGLE:
                 arg_single = true;
@@ -465,6 +484,24 @@ static int check_peek_options(const struct options *o) {
         return exclude_all(o, ARG_PEEK, others, ELEMENTSOF(others));
 }
 
+static int check_ordered_options(const struct options *o) {
+        static const int others[] = { ARG_SINGLE, ARG_PEEK,      ARG_TO,       ARG_NO_COMMIT,
+                                      ARG_TAKE,   ARG_PARTITION, ARG_READ_FROM };
+
+        if (!arg_group)
+                return options_error(o, "--ordered needs -g to name the group");
+        if (arg_share.worker.to)
+                return options_error(o, "--to cannot be used with --ordered");
+        if (!arg_share.worker.command && (options_has(o, ARG_TRIES) || options_has(o, ARG_BACKOFF)))
+                return options_error(o, "With --ordered, --tries and --backoff need --exec");
+        if (arg_from == DRMQ_FROM_OFFSET)
+                return options_error(o, "With --ordered, --from cannot be an offset");
+        for (size_t i = 0; i < arg_n_topics; i++)
+                if (topic_is_pattern(arg_topics[i]))
+                        return options_error(o, "Topic patterns cannot be used with --ordered");
+        return exclude_all(o, ARG_ORDERED, others, ELEMENTSOF(others));
+}
+
 /* What makes sense for a member of a group only, and what for others only. */
 static int check_group_options(const struct options *o) {
         static const struct {
@@ -503,7 +540,7 @@ static int check_group_options(const struct options *o) {
         if (arg_exit_at_end && arg_share.no_commit)
                 return options_error(o, "-e cannot be used with --no-commit: use --idle or -n");
         for (size_t i = 0; i < ELEMENTSOF(of_alone); i++)
-                if (options_has(o, of_alone[i].id))
+                if (options_has(o, of_alone[i].id) && !arg_ordered)
                         return options_error(o,
                                              "--%s cannot be used with -g unless --single is given",
                                              of_alone[i].name);
@@ -529,7 +566,8 @@ static int check_options(const struct options *o) {
                 return options_error(o, "--uncommitted needs --dir");
         if (!arg_group && options_has(o, ARG_COMMIT_INTERVAL))
                 return options_error(o, "--commit-interval needs --single and -g");
-        return check_group_options(o);
+        r = arg_ordered ? check_ordered_options(o) : 0;
+        return r < 0 ? r : check_group_options(o);
 }
 
 /* What stands on the command line as a topic. */
@@ -759,7 +797,8 @@ static int run_shared(void) {
         arg_share.idle_usec = arg_config.idle_usec;
         arg_share.fail_if_empty = arg_config.fail_if_empty;
         arg_share.progress = arg_config.progress;
-        return share_run(client, &arg_share);
+        return arg_ordered ? ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share)
+                           : share_run(client, &arg_share);
 }
 
 /* What is read is what the group has not done yet; it commits nothing. */

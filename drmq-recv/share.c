@@ -472,8 +472,7 @@ static int status(const struct share *s, int r) {
         return s->n == 0 && s->config->fail_if_empty ? EXIT_NOTHING : EXIT_DONE;
 }
 
-/* Makes SIGHUP stop the member like SIGTERM, unless it is ignored, as under nohup(1). */
-static void stop_on_hangup(void) {
+void stop_on_hangup(void) {
         struct sigaction action;
 
         if (sigaction(SIGHUP, NULL, &action) == 0 && action.sa_handler != SIG_IGN &&

@@ -134,7 +134,7 @@ int worker_new(const struct worker_config *config,
         assert(config);
         assert(config->n_jobs > 0 && config->n_jobs <= JOBS_MAX);
         assert(c);
-        assert(m);
+        assert(m || config->on_outcome);
         assert(o);
         assert(ret);
 
@@ -244,6 +244,16 @@ void worker_signal(struct worker *w, int signal_number) {
 
 /* ---- Outcomes ---- */
 
+/* Without on_outcome, only for acknowledging and releasing. */
+static int report(struct worker *w, const struct drmq_lease *lease, enum drmq_outcome outcome) {
+        if (w->config->on_outcome) {
+                w->config->on_outcome(w->config->userdata, lease, outcome);
+                return 0;
+        }
+        return outcome == DRMQ_OUTCOME_ACK ? drmq_member_ack(w->member, lease, 1)
+                                           : drmq_member_release(w->member, lease, 1);
+}
+
 static int settled(struct worker *w, const struct job *j, int r) {
         if (r >= 0)
                 return 0;
@@ -296,6 +306,8 @@ static int exit_status(int wait_status) {
 }
 
 static int report_failure(struct worker *w, const struct job *j, bool reject) {
+        if (w->config->on_outcome)
+                return report(w, &j->lease, reject ? DRMQ_OUTCOME_REJECT : DRMQ_OUTCOME_NACK);
         return settled(w,
                        j,
                        drmq_member_fail(w->member,
@@ -336,9 +348,9 @@ static int succeed(struct worker *w, struct job *j) {
         if (w->config->to && j->n_output > 0)
                 return ack_with_output(w, j);
         if (!j->has_printed)
-                return settled(w, j, drmq_member_ack(w->member, &j->lease, 1));
+                return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
         if (w->outlet->error < 0) /* nobody has read it */
-                return settled(w, j, drmq_member_release(w->member, &j->lease, 1));
+                return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
         return outlet_expect(w->outlet, &j->lease) < 0 ? log_oom() : 0; /* I2 */
 }
 
@@ -349,7 +361,7 @@ static int cannot_run(struct worker *w, struct job *j, int status) {
                           status == STATUS_NOT_FOUND ? "not found" : "not executable",
                           w->config->command);
         w->is_broken = true;
-        return settled(w, j, drmq_member_release(w->member, &j->lease, 1));
+        return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
 }
 
 static int fail(struct worker *w, struct job *j) {
@@ -378,7 +390,7 @@ static int judge(struct worker *w, struct job *j) {
         if (status == STATUS_REJECT)
                 return report_failure(w, j, /* reject= */ true);
         if (j->is_excused)
-                return settled(w, j, drmq_member_release(w->member, &j->lease, 1));
+                return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
         return fail(w, j);
 }
 
@@ -625,7 +637,7 @@ static int cannot_start(struct worker *w, const struct drmq_lease *lease, int er
                 (void) log_error_errno(error, "The command cannot be run: %m");
                 w->is_broken = true;
         }
-        r = drmq_member_release(w->member, lease, 1);
+        r = report(w, lease, DRMQ_OUTCOME_RELEASE);
         return r < 0 ? connect_error(w->client, r, "Cannot release a message") : 0;
 }
 

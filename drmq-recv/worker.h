@@ -34,6 +34,11 @@ struct worker_config {
         const char *to;     /* the topic that gets what is printed; NULL: the outlet */
         uint32_t n_tries;   /* the limit of the group; 0 if unknown */
         bool keeps_headers; /* with to: the output gets the headers of its input */
+        /* Optional. Gets the outcomes instead of the member, which may then be NULL. Not with to. */
+        void (*on_outcome)(void *userdata,
+                           const struct drmq_lease *lease,
+                           enum drmq_outcome outcome);
+        void *userdata;
 };
 
 /* @config: borrows for the life of the worker, as all others. Return: 0; negative errno. */

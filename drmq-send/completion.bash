@@ -35,7 +35,7 @@ _drmq_send() {
                 _drmq_offer -0 --null -D --delimiter= --file --json --ignore-topic --framed \
                         -k --key= -K --key-separator= \
                         -H --header= --partition= --partitioner= -z --compress= --acks= --linger= --batch= \
-                        --rate= --delay= --at= --ttl= --atomic --offsets --progress -b --brokers= --timeout= \
+                        --rate= --delay= --at= --ttl= --tombstone --atomic --offsets --progress -b --brokers= --timeout= \
                         -h --help --version
                 return
         fi

@@ -22,6 +22,7 @@ complete -c drmq-send -l batch -x -d 'send a batch when it reaches SIZE (default
 complete -c drmq-send -l rate -x -d 'send at most N messages per second, minute or hour'
 complete -c drmq-send -l delay -x -d 'delay delivery to consumer groups by TIME'
 complete -c drmq-send -l at -x -d 'delay delivery to consumer groups until WHEN'
+complete -c drmq-send -l tombstone -d 'send a tombstone for each key in the input'
 complete -c drmq-send -l ttl -x -d 'do not deliver messages that are older than TIME'
 complete -c drmq-send -l atomic -d 'store all of the input or none of it (up to 16M)'
 complete -c drmq-send -l offsets -d 'print the topic, partition and offset of each message once it is stored'

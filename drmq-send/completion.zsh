@@ -22,6 +22,7 @@ _arguments -s -S \
         '--rate=[send at most N messages per second, minute or hour]:rate: ' \
         '--delay=[delay delivery to consumer groups by TIME]:time: ' \
         '--at=[delay delivery to consumer groups until WHEN]:when: ' \
+        '--tombstone[send a tombstone for each key in the input]' \
         '--ttl=[do not deliver messages that are older than TIME]:time: ' \
         '--atomic[store all of the input or none of it (up to 16M)]' \
         '--offsets[print the topic, partition and offset of each message once it is stored]' \

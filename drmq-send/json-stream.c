@@ -122,8 +122,10 @@ static ssize_t scan_word(struct json_stream *s, const char *p, size_t n) {
 }
 
 static ssize_t open_level(struct json_stream *s, char c) {
-        if (s->depth - s->is_in_list >= JSON_DEPTH_MAX)
-                return reject(s, "exceeds the limit of %u levels of nesting", JSON_DEPTH_MAX);
+        const unsigned depth_max = s->depth_max ?: JSON_DEPTH_MAX;
+
+        if (s->depth - s->is_in_list >= depth_max)
+                return reject(s, "exceeds the limit of %u levels of nesting", depth_max);
         s->closers[s->depth++] = c == '{' ? '}' : ']';
         s->expect = c == '{' ? JSON_EXPECT_FIRST_NAME : JSON_EXPECT_FIRST_VALUE;
         return 1;
@@ -160,7 +162,10 @@ static ssize_t scan_start(struct json_stream *s, const char *p, size_t n) {
                               "Convert it with: iconv -f UTF-16 -t UTF-8");
         if (*p == ',')
                 return invalid(s, 0, "commas between objects need [ and ] around all objects");
-        return invalid(s, 0, "expected an object. To send each line as it is, omit --json");
+        return invalid(s,
+                       0,
+                       s->not_object
+                               ?: "expected an object. To send each line as it is, omit --json");
 }
 
 static ssize_t scan_token(struct json_stream *s, const char *p, size_t n) {

@@ -29,6 +29,8 @@ enum json_expect {
 
 /* Start with {}. Lines and columns count from 0. */
 struct json_stream {
+        unsigned depth_max;     /* may be set to a lower limit than JSON_DEPTH_MAX */
+        const char *not_object; /* may be set to the error for input that is not an object */
         enum json_expect expect;
         size_t depth;
         char closers[JSON_DEPTH_MAX + 1]; /* '}' or ']' for each open level */

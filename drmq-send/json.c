@@ -200,15 +200,23 @@ static int read_either(struct json_message *m,
 /* ---- Headers ---- */
 
 static int read_header_name(struct json_message *m, struct json_text v, char **ret) {
+        const struct json_text encoded = json_text_field(v, "base64");
+        const bool is_base64 = is_string(encoded);
+        char *name = m->bytes + m->n_bytes; /* where read_bytes() puts it */
+        const void *bytes;
         size_t n;
         int r;
 
-        if (!is_string(v))
+        if (!is_string(v) && !is_base64)
                 return reject(m, "a name in \"headers\" is not a string");
-        r = read_text(m, v, FIELD_HEADERS, ret, &n);
-        if (r >= 0 && memchr(*ret, '\0', n))
+        r = read_bytes(m, is_base64 ? encoded : v, FIELD_HEADERS, is_base64, &bytes, &n);
+        if (r < 0)
+                return r;
+        if (memchr(name, '\0', n))
                 return reject(m, "a name in \"headers\" contains a NUL");
-        return r;
+        name[n] = '\0';
+        *ret = name;
+        return 0;
 }
 
 static int add_header(struct json_message *m, const char *name, struct json_text v) {
@@ -228,8 +236,8 @@ static int add_header(struct json_message *m, const char *name, struct json_text
         m->n_header_bytes += strlen(name) + h.value_size;
         if (m->n_header_bytes > MESSAGE_BYTES_MAX)
                 return -EMSGSIZE;
-        if (m->outgoing.n_headers == JSON_HEADERS_MAX)
-                return reject(m, "exceeds the limit of %zu headers", JSON_HEADERS_MAX);
+        if (m->outgoing.n_headers == (m->headers_max ?: JSON_HEADERS_MAX))
+                return reject(m, "exceeds the limit of %zu headers", m->outgoing.n_headers);
 
         if (!grow(m->headers, m->n_headers_allocated, m->outgoing.n_headers + 1))
                 return -ENOMEM;

@@ -20,6 +20,7 @@
 
 /* Start with {} and reuse it for all objects. The results are valid until the next parse. */
 struct json_message {
+        size_t headers_max; /* may be set to a lower limit than JSON_HEADERS_MAX */
         struct drmq_outgoing outgoing;
         /* The id of the cluster that the message was read from, if its "topic" field still names
          * the topic that it was read from. Otherwise absent. */

@@ -33,6 +33,7 @@ enum {
         ARG_DELAY,
         ARG_AT,
         ARG_TTL,
+        ARG_TOMBSTONE,
         ARG_ATOMIC,
         ARG_OFFSETS,
         ARG_PROGRESS,
@@ -68,6 +69,7 @@ static const struct option_spec options[] = {
           "split each message into key and value at the first SEP",
           false },
         { 'H', "header", "NAME=VALUE", "add a header; may be repeated", false },
+        { ARG_TOMBSTONE, "tombstone", NULL, "send a tombstone for each key in the input", false },
         { ARG_PARTITION, "partition", "N", "send to this partition", false },
         { ARG_PARTITIONER,
           "partitioner",
@@ -125,6 +127,7 @@ static const struct program program = {
 static const char *arg_brokers;
 static const char *arg_topic;
 static const char *arg_key;
+static bool arg_tombstone;
 static bool arg_file, arg_json, arg_ignore_topic, arg_null, arg_framed, arg_has_delimiter;
 static char *arg_delimiter, *arg_key_separator;
 static size_t arg_n_delimiter, arg_n_key_separator;
@@ -244,6 +247,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         case 'k':
                 arg_key = value;
                 return 0;
+        case ARG_TOMBSTONE:
+                arg_tombstone = true;
+                return 0;
         case 'K':
                 return parse_bytes(
                         o, "-K/--key-separator", value, &arg_key_separator, &arg_n_key_separator);
@@ -308,11 +314,23 @@ static int parse_option(struct options *o, int id, const char *value) {
 /* What makes no sense together. */
 static int check_options(const struct options *o) {
         static const int pairs[][2] = {
-                { '0', 'D' },        { '0', ARG_FILE },        { '0', ARG_JSON },
-                { '0', ARG_FRAMED }, { 'D', ARG_FILE },        { 'D', ARG_JSON },
-                { 'D', ARG_FRAMED }, { ARG_FILE, ARG_JSON },   { ARG_FILE, ARG_FRAMED },
-                { ARG_FILE, 'K' },   { ARG_JSON, ARG_FRAMED }, { ARG_JSON, 'K' },
-                { 'k', 'K' },        { ARG_DELAY, ARG_AT },
+                { '0', 'D' },
+                { '0', ARG_FILE },
+                { '0', ARG_JSON },
+                { '0', ARG_FRAMED },
+                { 'D', ARG_FILE },
+                { 'D', ARG_JSON },
+                { 'D', ARG_FRAMED },
+                { ARG_FILE, ARG_JSON },
+                { ARG_FILE, ARG_FRAMED },
+                { ARG_FILE, 'K' },
+                { ARG_JSON, ARG_FRAMED },
+                { ARG_JSON, 'K' },
+                { 'k', 'K' },
+                { ARG_DELAY, ARG_AT },
+                { ARG_TOMBSTONE, 'K' },
+                { ARG_TOMBSTONE, ARG_JSON },
+                { ARG_TOMBSTONE, ARG_FILE },
         };
         int r;
 
@@ -331,6 +349,10 @@ static int check_options(const struct options *o) {
                         o,
                         "Unexpected argument '%s': -0, -D, --json and --framed read messages from stdin",
                         arg_messages[0]);
+        if (arg_tombstone && arg_key &&
+            (arg_n_messages > 0 || arg_null || arg_has_delimiter || arg_framed))
+                return options_error(
+                        o, "--tombstone takes the key from -k or from the input, not from both");
         if (arg_ignore_topic && !arg_json)
                 return options_error(o, "--ignore-topic needs --json");
         if (arg_file && arg_n_messages == 0)
@@ -389,12 +411,15 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
+                .is_tombstone = arg_tombstone,
                 .ignore_topic = arg_ignore_topic,
                 .key_separator = arg_key_separator,
                 .n_key_separator = arg_n_key_separator,
                 .unit = "Line",
         };
 
+        if (arg_tombstone && arg_key)
+                return source_send_arguments(&src, s, (char *[]){ (char *) arg_key }, 1);
         if (arg_file)
                 return source_send_files(&src, s, arg_messages, arg_n_messages);
         if (arg_n_messages > 0)

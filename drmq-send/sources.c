@@ -36,6 +36,12 @@ static void split_key(const struct source *src, struct drmq_outgoing *m) {
 static int send_value(const struct source *src, struct sender *s, const char *p, size_t n) {
         struct drmq_outgoing m = src->message;
 
+        if (src->is_tombstone) {
+                m.key = p;
+                m.key_size = n;
+                return sender_send(s, &m);
+        }
+
         m.value = p;
         m.value_size = n;
         if (src->key_separator)

@@ -14,6 +14,7 @@ struct source {
         const char *delimiter;        /* of a stream; n 0: framed */
         size_t n_delimiter;
         bool is_json;
+        bool is_tombstone;         /* each record is a key, and the message has no value */
         bool ignore_topic;         /* the "topic" field of JSON objects */
         const char *key_separator; /* NULL: none */
         size_t n_key_separator;

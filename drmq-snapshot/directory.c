@@ -16,6 +16,7 @@
 #include "log/datadir.h"
 #include "log/segment.h"
 #include "log/shard-log.h"
+#include "log/store.h"
 
 #define CHECKPOINT_PREFIX "checkpoint-"
 
@@ -140,6 +141,10 @@ static int note_shard(struct manifest *m, uint64_t number, const struct shard_lo
                         s.first_index = g.first_index;
                 s.last_index = g.last_index;
         }
+        if (s.first_index == 0 && shard_log_store(log)->sequence > 0) { /* all is in the store */
+                s.checkpoint_index = s.last_index = shard_log_last_index(log);
+                s.first_index = s.last_index + 1;
+        }
         return manifest_add_shard(m, &s);
 }
 
@@ -160,6 +165,9 @@ static bool is_wanted(const char *name, struct manifest_shard *s) {
         const size_t n_prefix = sizeof(CHECKPOINT_PREFIX) - 1, n = strlen(name);
         uint64_t index;
 
+        /* Opening the log has removed the packs that the manifest does not list. */
+        if (store_name_is_valid(name))
+                return true;
         if (strncmp(name, CHECKPOINT_PREFIX, n_prefix) == 0) {
                 if (!parse_index(name + n_prefix, n - n_prefix, &index) || index > s->last_index)
                         return false;
@@ -225,6 +233,23 @@ static int note_all_files(struct dir_source *d) {
         return r;
 }
 
+/* A backup without some of the store would look complete. */
+static int check_store(const struct store *store, const char *dir) {
+        if (store->is_lost)
+                return log_error_errno(
+                        -EBADMSG,
+                        "%s/" STORE_MANIFEST_NAME
+                        " is missing or corrupt. Save the intact messages with: drmqctl log salvage",
+                        dir);
+        for (size_t i = 0; i < store->n_packs; i++)
+                if (store->packs[i]->health == PACK_UNREADABLE)
+                        return log_error_errno(
+                                -EBADMSG,
+                                "Pack %s is missing or corrupt. Save the intact messages with: drmqctl log salvage",
+                                store->packs[i]->path);
+        return 0;
+}
+
 static int close_shard(struct dir_source *d, uint64_t number) {
         _cleanup_(mem_freep) char *dir = datadir_shard_path(d->datadir, number);
         _cleanup_(shard_log_freep) struct shard_log *log = NULL;
@@ -248,6 +273,9 @@ static int close_shard(struct dir_source *d, uint64_t number) {
                            &report);
         if (r < 0)
                 return log_error_errno(r, "Cannot recover the log in %s: %m", dir);
+        r = check_store(shard_log_store(log), dir);
+        if (r < 0)
+                return r;
         r = close_segment(d, log, &c);
         if (r == -EBADMSG)
                 return log_error_errno(

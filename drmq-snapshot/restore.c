@@ -23,8 +23,10 @@
 #include "drmq-snapshot/segments.h"
 #include "drmq-snapshot/tool.h"
 #include "io/io-posix.h"
+#include "log/checkpoint.h"
 #include "log/datadir.h"
 #include "log/hardstate.h"
+#include "log/recovery.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
 
@@ -158,6 +160,18 @@ static const struct archive_events restore_events = {
 
 /* ---- The directory ---- */
 
+/* A shard whose entries are all in its store has no segment in the archive. */
+static int write_empty_segment(struct restore *d, const char *dir, const struct manifest_shard *s) {
+        _cleanup_(segment_unrefp) struct segment *segment = NULL;
+        _cleanup_(checkpoint_done) struct checkpoint c = {};
+        int r;
+
+        r = checkpoint_load(d->io, dir, s->shard, &c, /* ret_n_bad= */ NULL);
+        if (r <= 0)
+                return r < 0 ? r : -EBADMSG;
+        return recovery_create_segment(d->io, dir, s->shard, s->first_index, c.term, &segment);
+}
+
 static int write_hardstates(struct restore *d) {
         for (size_t i = 0; i < d->contents->n_shards; i++) {
                 const struct manifest_shard *s = d->contents->shards + i;
@@ -170,6 +184,8 @@ static int write_hardstates(struct restore *d) {
                         return -ENOMEM;
                 r = hardstate_create(
                         d->io, path, &(struct hardstate){ .sequence = 1, .term = s->term });
+                if (r >= 0 && s->first_index > s->last_index)
+                        r = write_empty_segment(d, dir, s);
                 if (r >= 0)
                         r = io_sync_dir(d->io, dir);
                 if (r < 0)

@@ -63,6 +63,8 @@ static int on_file(void *userdata, size_t i) {
         s->n_data = 0;
         s->has_header = s->has_footer = false;
         s->body_crc = 0;
+        if (f->kind >= MANIFEST_PACK)
+                return packs_begin_file(&s->packs, s->contents, f);
         s->keeps_body = f->kind == MANIFEST_CHECKPOINT && shard->first_index > 1 &&
                         f->index == shard->checkpoint_index;
         if (f->kind != MANIFEST_SEGMENT)
@@ -263,8 +265,21 @@ static int take_checkpoint(struct segments *s, const uint8_t *p, size_t n) {
         return 0;
 }
 
+/* @last_gone_index: the last entry that has left the log on purpose. */
+static int check_first_index(const struct manifest_shard *shard, uint64_t last_gone_index) {
+        if (shard->first_index <= last_gone_index + 1)
+                return 0;
+        return log_error_errno(-EBADMSG,
+                               "Shard %" PRIu64 " begins with entry %" PRIu64
+                               ", but should begin with entry %" PRIu64
+                               ": a segment file is missing",
+                               shard->shard,
+                               shard->first_index,
+                               last_gone_index + 1);
+}
+
 /* What is before the first segment was to go, by the newest checkpoint; or a file is missing. */
-static int check_start(const struct segments *s) {
+static int check_start(struct segments *s) {
         const struct manifest_shard *shard = manifest_find_shard(s->contents, file_of(s)->shard);
         _cleanup_(state_freep) struct state *state = NULL;
         int r;
@@ -278,18 +293,31 @@ static int check_start(const struct segments *s) {
                 return damaged(s, "the checkpoint state is invalid");
         if (r < 0)
                 return log_error_errno(r, "Cannot check %s: %m", file_of(s)->path);
-        if (shard->first_index <= state->log_start_index + 1)
+
+        /* The shard's manifest is its last file, and the check waits for it. */
+        if (manifest_find_file(s->contents, shard->shard, MANIFEST_STORE, 0)) {
+                s->log_start_index = state->log_start_index;
                 return 0;
-        return log_error_errno(-EBADMSG,
-                               "Shard %" PRIu64 " begins with entry %" PRIu64
-                               ", but should begin with entry %" PRIu64
-                               ": a segment file is missing",
-                               shard->shard,
-                               shard->first_index,
-                               state->log_start_index + 1);
+        }
+        return check_first_index(shard, state->log_start_index);
 }
 
-static int end_checkpoint(const struct segments *s) {
+static int end_store(struct segments *s) {
+        const struct manifest_shard *shard = manifest_find_shard(s->contents, file_of(s)->shard);
+        const uint64_t last_gone_index = MAX(s->log_start_index, s->packs.last_index);
+
+        s->log_start_index = 0;
+        if (s->packs.last_index > shard->last_index ||
+            (shard->first_index > shard->last_index &&
+             !manifest_find_file(
+                     s->contents, shard->shard, MANIFEST_CHECKPOINT, shard->last_index)))
+                return log_error_errno(-EBADMSG,
+                                       "The store of shard %" PRIu64 " does not match its log",
+                                       shard->shard);
+        return check_first_index(shard, last_gone_index);
+}
+
+static int end_checkpoint(struct segments *s) {
         const struct manifest_file *f = file_of(s);
         const uint8_t *p = s->data;
 
@@ -312,6 +340,10 @@ static int on_data(void *userdata, _unused_ size_t i, const void *p, size_t n) {
                 return take_segment(s, p, n);
         case MANIFEST_CHECKPOINT:
                 return take_checkpoint(s, p, n);
+        case MANIFEST_PACK:
+        case MANIFEST_PACK_SEGMENT:
+        case MANIFEST_STORE:
+                return packs_take(&s->packs, p, n);
         case MANIFEST_INDEX:
                 return 0;
         default:
@@ -323,6 +355,11 @@ static int on_data(void *userdata, _unused_ size_t i, const void *p, size_t n) {
 static int on_file_end(void *userdata, _unused_ size_t i) {
         struct segments *s = userdata;
 
+        if (file_of(s)->kind >= MANIFEST_PACK) {
+                const int r = packs_end_file(&s->packs);
+
+                return r < 0 || file_of(s)->kind != MANIFEST_STORE ? r : end_store(s);
+        }
         if (file_of(s)->kind == MANIFEST_CHECKPOINT)
                 return end_checkpoint(s);
         if (file_of(s)->kind != MANIFEST_SEGMENT)
@@ -347,6 +384,7 @@ int segments_end(struct segments *s) {
 
 void segments_done(struct segments *s) {
         entry_room_done(&s->room);
+        packs_done(&s->packs);
         mem_free(s->data);
         *s = (struct segments){};
 }

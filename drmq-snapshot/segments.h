@@ -10,6 +10,7 @@
  * Takes the files as they come out of archive_in_read(); what it finds it logs.
  */
 
+#include "drmq-snapshot/packs.h"
 #include "log/entry.h"
 #include "log/segment.h"
 #include "snapshot/archive.h"
@@ -33,6 +34,8 @@ struct segments {
         /* Of the shard at hand. */
         uint64_t shard;
         uint64_t shard_last_index; /* 0: no segment yet */
+        uint64_t log_start_index;  /* by its newest checkpoint */
+        struct packs packs;
 };
 
 extern const struct archive_events segments_events; /* userdata: the struct segments */

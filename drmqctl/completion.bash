@@ -5,10 +5,25 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --timeout"
 
         case $prev in
         --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
+                return
+                ;;
+        --before)
+                return
+                ;;
+        --retention)
+                _drmq_offer forever default
+                return
+                ;;
+        --retention-bytes | --tombstone-retention)
+                _drmq_offer default
+                return
+                ;;
+        --cleanup)
+                _drmq_offer delete compact acked
                 return
                 ;;
         --at)
@@ -35,14 +50,21 @@ _drmqctl() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer --json --table --partitions= --if-not-exists --with= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --data-dir= --accept-loss --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
+                _drmq_offer --json --table --partitions= --if-not-exists --with= \
+                        --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
+                        --replicas= --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader node watch metrics top shell topics offsets groups dlq log config help
+                _drmq_offer status leader nodes shards transfer-leader node watch metrics clean scrub top shell topics offsets groups dlq log config help
+                ;;
+        scrub)
+                _drmq_offer start status
+                ;;
+        clean)
+                _drmq_offer status
                 ;;
         shards)
                 _drmq_offer add alter
@@ -54,7 +76,7 @@ _drmqctl() {
                 _drmq_offer add remove drain undrain replace recover
                 ;;
         topics)
-                _drmq_offer list create describe alter delete
+                _drmq_offer list create describe alter purge delete
                 ;;
         groups)
                 _drmq_offer list describe why reset ack nack commit pause resume delete
@@ -76,7 +98,7 @@ _drmqctl() {
         config)
                 _drmq_offer show set unset
                 ;;
-        'topics describe'* | 'topics alter'* | 'topics delete'* | offsets*)
+        'topics describe'* | 'topics alter'* | 'topics purge'* | 'topics delete'* | offsets*)
                 _drmq_topics
                 ;;
         'log dump'* | 'log verify'* | 'log salvage'* | 'log accept-loss'*)

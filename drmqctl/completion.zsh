@@ -13,13 +13,18 @@ _arguments -C -s -S \
         '--partitions=[topics create, alter\: number of partitions]:n: ' \
         '--if-not-exists[topics create\: succeed if the topic already exists]' \
         '--with=[topics create\: use the same shards as TOPIC]:topic:_drmq_topics' \
+        '--retention=[topics create, alter\: keep messages for TIME, or forever]:time:(forever default)' \
+        '--retention-bytes=[topics create, alter\: trim each partition to SIZE]:size:(default)' \
+        '--cleanup=[topics create, alter\: delete (default), compact or acked]:policy:(delete compact acked)' \
+        '--tombstone-retention=[topics create, alter\: keep tombstones for TIME (default 1d)]:time:(default)' \
+        '--before=[topics purge\: only messages before this offset or time]:where: ' \
         '--yes[do not ask for confirmation]' \
         '--at=[offsets\: beginning, end (default), or a time]:when:(beginning end)' \
         '--shard=[log dump, node recover\: only this shard]:n: ' \
         '--from=[log dump\: start at this entry]:index: ' \
         '--groups[log dump\: show segment headers, group commits and footers instead of entries]' \
         '--to=[log salvage\: the directory to create; transfer-leader\: the new leader; groups reset\: beginning, end, an offset, -N or a time]:where:->where' \
-        '--partition=[groups why, commit, reset\: the partition]:n: ' \
+        '--partition=[topics purge, groups why, commit, reset\: the partition]:n: ' \
         '--delay=[groups nack\: redeliver after TIME]:time: ' \
         '--rate=[dlq redrive\: maximum message rate]:rate: ' \
         '--interval=[top\: refresh every TIME (default 1s)]:time: ' \
@@ -27,7 +32,8 @@ _arguments -C -s -S \
         '--replicas=[shards add, alter\: number of replicas]:n: ' \
         '--data-dir=[node recover\: data directory of a surviving node]:dir:_files -/' \
         '--accept-loss[node recover\: perform the recovery; data that only other nodes had is lost]' \
-        '--progress[log verify, salvage\: show progress]' \
+        '--wait[clean, scrub start\: wait until the work is finished]' \
+        '--progress[clean, scrub start, log verify, salvage\: show progress]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
@@ -50,9 +56,11 @@ first)
                 'node:add, remove, drain, undrain, replace, recover'
                 'watch:follow elections, membership changes and lag'
                 'metrics:print node metrics in Prometheus format'
+                'clean:free the disk space of deleted messages now, on all nodes'
+                'scrub:start, status'
                 'top:show rates, leaders, lag and leases live'
                 'shell:send, receive and acknowledge messages interactively or from a script on stdin'
-                'topics:list, create, describe, alter, delete'
+                'topics:list, create, describe, alter, purge, delete'
                 'offsets:show the offset of each partition of a topic'
                 'groups:list, describe, why, reset, ack, nack, commit, pause, resume, delete'
                 'dlq:list, show, redrive, purge'
@@ -70,12 +78,30 @@ rest)
                                 'list:list all topics'
                                 'create:create topics; - reads names from stdin'
                                 'describe:show a topic and its partitions'
-                                'alter:add partitions to a topic'
+                                'alter:change the settings of a topic, or add partitions'
+                                'purge:delete the oldest messages of a topic, or all of them'
                                 'delete:delete topics and all of their messages'
                         )
                         _describe verb verbs
-                elif [[ $words[2] == (describe|alter|delete) ]]; then
+                elif [[ $words[2] == (describe|alter|purge|delete) ]]; then
                         _drmq_topics
+                fi
+                ;;
+        scrub)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'start:verify all files now, on all nodes, and repair what is corrupt'
+                                'status:show the scrubber of each node, and what is corrupt'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        clean)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'status:show the cleaner of each replica'
+                        )
+                        _describe verb verbs
                 fi
                 ;;
         shards)

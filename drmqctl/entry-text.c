@@ -121,6 +121,140 @@ static void describe_call(struct byte_reader *b, char *line, size_t n_line) {
         (void) snprintf(line, n_line, "idempotency key %016" PRIx64, byte_reader_le64(b));
 }
 
+static void describe_ordered(struct byte_reader *b, char *line, size_t n_line) {
+        static const char *const actions[] = {
+                [ORDERED_OP_JOIN] = "joins, session timeout in ms",
+                [ORDERED_OP_LEAVE] = "leaves, generation",
+                [ORDERED_OP_RELEASE] = "releases revoked partitions, generation",
+                [ORDERED_OP_TARGET] = "is the new target, number of partitions",
+                [ORDERED_OP_DETAILS] = "has details, bytes",
+                [ORDERED_OP_REPLACE] = "is replaced, generation",
+        };
+        const uint8_t op = byte_reader_u8(b);
+        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
+        _cleanup_(mem_freep) char *member = byte_reader_string(b, TOPIC_NAME_MAX);
+        const uint64_t number = byte_reader_uleb(b);
+        size_t size;
+
+        if (op == 0 || op >= ELEMENTSOF(actions))
+                b->failed = true;
+        if (b->failed) {
+                (void) snprintf(line, n_line, "invalid operation on an ordered group");
+                return;
+        }
+        (void) snprintf(line,
+                        n_line,
+                        "ordered group %s: %s %s %" PRIu64,
+                        group,
+                        member[0]                  ? member
+                        : op == ORDERED_OP_REPLACE ? "the group"
+                                                   : "nobody",
+                        actions[op],
+                        number);
+        for (uint64_t n = op == ORDERED_OP_JOIN ? byte_reader_uleb(b) : 0; n > 0 && !b->failed; n--)
+                (void) byte_reader_blob(b, &size);
+        if (op == ORDERED_OP_DETAILS)
+                (void) byte_reader_take(b, number);
+        if (op == ORDERED_OP_REPLACE)
+                (void) byte_reader_blob(b, &size);
+        for (uint64_t n = op == ORDERED_OP_TARGET ? number : 0; n > 0 && !b->failed; n--)
+                (void) byte_reader_uleb(b);
+}
+
+static void describe_settings(struct byte_reader *b, const char *name, char *line, size_t n_line) {
+        struct policy p;
+
+        if (policy_decode(b, &p) < 0)
+                b->failed = true;
+        (void) snprintf(line,
+                        n_line,
+                        "settings of %s: retention %" PRIu64 " ms, %" PRIu64
+                        " bytes, cleanup %" PRIu64 ", tombstones %" PRIu64 " ms",
+                        name,
+                        p.values[POLICY_RETENTION_MS],
+                        p.values[POLICY_RETENTION_BYTES],
+                        p.values[POLICY_CLEANUP],
+                        p.values[POLICY_TOMBSTONE_MS]);
+}
+
+static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
+        struct byte_reader *b = &t->bytes;
+        _cleanup_(mem_freep) char *topic = NULL;
+        const uint8_t op = byte_reader_u8(b);
+        char name[300];
+        uint64_t n;
+
+        if ((op >= POLICY_OP_PARTITION && op <= POLICY_OP_ACKED) || op == POLICY_OP_TOMBSTONES ||
+            op == POLICY_OP_REMOVED)
+                partition_name(name, sizeof(name), t->node, byte_reader_uleb(b));
+
+        switch (op) {
+        case POLICY_OP_ENABLE:
+                (void) snprintf(line, n_line, "enable policies");
+                break;
+        case POLICY_OP_TOPIC:
+                topic = byte_reader_string(b, TOPIC_NAME_MAX);
+                describe_settings(b, topic ?: "?", line, n_line);
+                break;
+        case POLICY_OP_PARTITION:
+                describe_settings(b, name, line, n_line);
+                break;
+        case POLICY_OP_TRIM:
+        case POLICY_OP_PURGE:
+                (void) snprintf(line,
+                                n_line,
+                                "%s %s below offset %" PRIu64,
+                                op == POLICY_OP_TRIM ? "trim" : "purge",
+                                name,
+                                byte_reader_uleb(b));
+                if (op == POLICY_OP_TRIM)
+                        (void) byte_reader_uleb(b);
+                break;
+        case POLICY_OP_ACKED:
+                n = byte_reader_uleb(b);
+                (void) snprintf(
+                        line, n_line, "delete %" PRIu64 " acknowledged range(s) of %s", n, name);
+                for (; n > 0 && !b->failed; n--) {
+                        (void) byte_reader_uleb(b);
+                        (void) byte_reader_uleb(b);
+                }
+                break;
+        case POLICY_OP_EXPIRE:
+                (void) snprintf(line,
+                                n_line,
+                                "delete what expired up to %s",
+                                format_time_ms(name, (int64_t) byte_reader_uleb(b)));
+                break;
+        case POLICY_OP_COMPACT:
+                (void) snprintf(line, n_line, "compact keys up to here");
+                break;
+        case POLICY_OP_COMPACTED:
+                (void) snprintf(line,
+                                n_line,
+                                "all members have compacted up to index %" PRIu64,
+                                byte_reader_uleb(b));
+                break;
+        case POLICY_OP_TOMBSTONES:
+                (void) snprintf(line,
+                                n_line,
+                                "drop tombstones of %s below offset %" PRIu64,
+                                name,
+                                byte_reader_uleb(b));
+                break;
+        case POLICY_OP_REMOVED:
+                (void) snprintf(line,
+                                n_line,
+                                "%" PRIu64 " message(s) of %s have been removed",
+                                byte_reader_uleb(b),
+                                name);
+                (void) byte_reader_uleb(b);
+                break;
+        default:
+                (void) snprintf(line, n_line, "unknown policy operation %u", op);
+                b->failed = true;
+        }
+}
+
 static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *topic = NULL;
@@ -174,6 +308,12 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         case ADMIN_SETTING:
                 describe_setting(b, line, n_line);
                 break;
+        case ADMIN_ORDERED:
+                describe_ordered(b, line, n_line);
+                break;
+        case ADMIN_POLICY:
+                describe_policy(t, line, n_line);
+                break;
         case ADMIN_CALL:
                 describe_call(b, line, n_line);
                 break;
@@ -213,6 +353,7 @@ static void describe_leave(struct byte_reader *b, char *line, size_t n_line) {
                 [LEAVE_GONE] = "is lost",
                 [LEAVE_CLEAN] = "leaves",
                 [LEAVE_DEPARTED] = "leaves and keeps its leases",
+                [LEAVE_UNSEEN] = "leaves and returns messages that were not used",
         };
         const uint64_t group_id = byte_reader_uleb(b), member = byte_reader_le64(b);
         const unsigned i = byte_reader_u8(b);
@@ -236,11 +377,17 @@ static const char *range_text(char dest[static 48], uint64_t first, uint64_t las
 
 static void describe_settle(struct byte_reader *b, char *line, size_t n_line) {
         static const char *const outcomes[_OUTCOME_MAX] = {
-                [OUTCOME_ACK] = "acknowledged",   [OUTCOME_RELEASE] = "released",
-                [OUTCOME_NACK] = "failed",        [OUTCOME_REJECT] = "rejected",
-                [OUTCOME_ABANDON] = "abandoned",  [OUTCOME_RECALL] = "never sent",
-                [OUTCOME_DEFER] = "not due yet",  [OUTCOME_EXPIRE] = "expired",
-                [OUTCOME_BURY] = "dead-lettered", [OUTCOME_LOSE] = "cannot be read",
+                [OUTCOME_ACK] = "acknowledged",
+                [OUTCOME_RELEASE] = "released",
+                [OUTCOME_NACK] = "failed",
+                [OUTCOME_REJECT] = "rejected",
+                [OUTCOME_ABANDON] = "abandoned",
+                [OUTCOME_RECALL] = "never sent",
+                [OUTCOME_DEFER] = "not due yet",
+                [OUTCOME_EXPIRE] = "expired",
+                [OUTCOME_BURY] = "dead-lettered",
+                [OUTCOME_LOSE] = "cannot be read",
+                [OUTCOME_LAPSE] = "held until the deadline",
         };
         const unsigned outcome = byte_reader_u8(b);
         const uint64_t group_id = byte_reader_uleb(b);
@@ -300,6 +447,45 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
                         due_ms > 0 ? "not due yet" : "expired");
 }
 
+static void describe_metadata(struct byte_reader *b, char *line, size_t n_line) {
+        size_t size = 0;
+
+        (void) byte_reader_blob(b, &size);
+        (void) byte_reader_uleb(b);
+        (void) byte_reader_blob(b, &size);
+        (void) snprintf(line, n_line, "with %zu bytes of metadata", size);
+}
+
+static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
+        const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
+        const uint64_t lease_ms = byte_reader_uleb(b);
+
+        (void) n_resets;
+        (void) byte_reader_le64(b); /* the member */
+        (void) snprintf(line,
+                        n_line,
+                        "group %" PRIu64 ": %" PRIu64 " held for %" PRIu64 " ms, delivery %" PRIu64,
+                        group_id,
+                        offset,
+                        lease_ms,
+                        delivery);
+}
+
+static void describe_key(struct byte_reader *b, char *line, size_t n_line) {
+        const uint8_t *hash = byte_reader_take(b, sizeof(struct key_hash));
+        uint64_t n_results;
+
+        (void) byte_reader_le64(b); /* the fingerprint */
+        (void) byte_reader_uleb(b); /* the partition count */
+        n_results = byte_reader_uleb(b);
+        for (uint64_t i = 0; i < n_results && !b->failed; i++) {
+                (void) byte_reader_uleb(b);
+                (void) byte_reader_uleb(b);
+        }
+        (void) snprintf(line, n_line, "idempotency key %016" PRIx64, hash ? be64_load(hash) : 0);
+}
+
 static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
@@ -335,8 +521,20 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         case GROUP_OP_CHANGE:
                 describe_change(t, line, n_line);
                 break;
+        case GROUP_OP_KEY:
+                describe_key(b, line, n_line);
+                break;
+        case GROUP_OP_HOLD:
+                describe_hold(b, line, n_line);
+                break;
         case GROUP_OP_PASS:
                 describe_pass(b, line, n_line);
+                break;
+        case GROUP_OP_METADATA:
+                describe_metadata(b, line, n_line);
+                break;
+        case GROUP_OP_INDEX_DELAYS:
+                (void) snprintf(line, n_line, "enable the delay index");
                 break;
         case GROUP_OP_CALL:
                 describe_call(b, line, n_line);

@@ -12,6 +12,8 @@
 #include "cli/exit-code.h"
 #include "cli/lease.h"
 #include "cli/where.h"
+#include "drmqctl/groups-ordered.h"
+#include "dlq/letters.h"
 #include "drmqctl/view.h"
 
 /* The oldest messages are read of so many partitions. */
@@ -81,34 +83,6 @@ static uint64_t position_lag(const struct drmq_group_position *p) {
         return p->end_offset > p->offset ? p->end_offset - p->offset : 0;
 }
 
-/* Nobody knows who reads alone, only how far he has come. */
-static int list_single(const struct view *v, struct output *o) {
-        const struct drmq_group_position *infos;
-        size_t n, next;
-        int r;
-
-        r = drmq_group_positions(v->client, /* group= */ NULL, &infos, &n);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot list committed offsets");
-
-        for (size_t i = 0; i < n; i = next) {
-                uint64_t n_left = 0;
-
-                for (next = i; next < n && streq(infos[next].group, infos[i].group) &&
-                               streq(infos[next].topic, infos[i].topic);
-                     next++)
-                        n_left += position_lag(&infos[next]);
-                output_text(o, infos[i].group);
-                output_text(o, infos[i].topic);
-                output_text(o, "single");
-                output_none(o);
-                output_number(o, n_left);
-                for (unsigned k = 0; k < 5; k++) /* the rest is of who shares */
-                        output_none(o);
-        }
-        return 0;
-}
-
 int groups_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "GROUP", "group", OUTPUT_TEXT },
@@ -134,7 +108,7 @@ int groups_list(char **args, size_t n_args, void *userdata) {
                 return log_oom();
         r = list_shared(v, o);
         if (r >= 0)
-                r = list_single(v, o);
+                r = offset_groups_list(v, o);
         return r < 0 ? r : view_show(v, o);
 }
 
@@ -355,11 +329,14 @@ int groups_describe(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
+        r = ordered_group_describe(v, args[0]);
+        if (r != 0)
+                return MIN(r, 0);
         r = find_positions(v, args[0], &positions, &n_left);
         if (r < 0)
                 return r;
         r = drmq_groups(v->client, args[0], /* with_members= */ true, &infos, &n);
-        if (r == -ENOENT && output_size(positions) > 0)
+        if ((r == -ENOENT || r == -EINVAL) && output_size(positions) > 0)
                 return describe_single(v, args[0], &positions, n_left);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", args[0]);
@@ -423,32 +400,6 @@ static int parse_offset(const char *s, uint64_t *ret) {
                 return 0;
         log_error("'%s' is not an offset; see drmqctl --help", s);
         return EXIT_USAGE;
-}
-
-static const char *state_text(const char *state) {
-        static const struct {
-                const char *state, *text;
-        } texts[] = {
-                { "not-there", "the message does not exist yet" },
-                { "new", "the message has not been delivered yet" },
-                { "leased", "the message is leased to a member" },
-                { "waiting",
-                  "the message was released and will go to the next member that "
-                  "has capacity" },
-                { "backing-off", "the message failed and will be redelivered later" },
-                { "delayed", "the message is not due yet" },
-                { "dying", "the message is being moved to the dead-letter topic" },
-                { "done", "the message was acknowledged, expired, purged or skipped" },
-                { "acknowledged", "the message was acknowledged" },
-                { "expired", "the message's time to live expired" },
-                { "dead", "the message is in the dead-letter topic" },
-                { "gone", "the message was deleted by retention" },
-        };
-
-        for (size_t i = 0; i < ELEMENTSOF(texts); i++)
-                if (streq(texts[i].state, state))
-                        return texts[i].text;
-        return NULL;
 }
 
 /* What has become of a message that the group is done with, and that is no dead letter. The group keeps
@@ -591,7 +542,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         output_number(o, partition);
         output_number(o, offset);
         output_text(o, why.state);
-        output_text(o, state_text(why.state));
+        output_text(o, message_state_text(why.state));
         if (why.n_deliveries > 0) {
                 output_number(o, why.n_deliveries);
                 output_number(o, why.n_failures);
@@ -672,6 +623,8 @@ int groups_reset(char **args, size_t n_args, void *userdata) {
                 if (r == 0)
                         r = warn_of_offset(v, args[0], args[1], partition, (uint64_t) value);
         }
+        if (r == 0)
+                r = ordered_group_check_empty(v, "reset", args[0], args[1]);
         if (r != 0)
                 return r;
         /* No message is lost by it: a script need not say --yes. */
@@ -694,6 +647,9 @@ int groups_pause(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
+        r = ordered_group_check_empty(v, "pause", args[0], n_args > 1 ? args[1] : NULL);
+        if (r != 0)
+                return r;
         r = drmq_group_pause(v->client, args[0], n_args > 1 ? args[1] : NULL, /* on= */ true);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot pause group %s", args[0]);
@@ -717,7 +673,8 @@ static int check_deserted(const struct view *v, const char *group, const char *t
         int r;
 
         r = drmq_groups(v->client, group, /* with_members= */ true, &infos, &n);
-        if (r == -ENOENT) /* perhaps it reads alone: nobody knows whether it does now */
+        if (r == -ENOENT ||
+            r == -EINVAL) /* perhaps it reads alone: nobody knows whether it does now */
                 return 0;
         if (r < 0)
                 return connect_error(v->client, r, "Cannot delete group %s", group);
@@ -743,6 +700,8 @@ int groups_delete(char **args, size_t n_args, void *userdata) {
                 v, "Delete group %s and its progress in %s?", args[0], topic ?: "all topics");
         if (r == 0)
                 r = check_deserted(v, args[0], topic);
+        if (r == 0)
+                r = ordered_group_check_empty(v, "delete", args[0], topic);
         if (r != 0)
                 return r;
 

@@ -24,6 +24,7 @@
 #include "offline/accept-loss.h"
 #include "offline/offline.h"
 #include "offline/salvage.h"
+#include "offline/store-walk.h"
 #include "offline/verify.h"
 
 #define OUTPUT_BYTES ((size_t) 256 << 10)
@@ -48,6 +49,43 @@ static enum progress_when when(const struct view *v) {
         return v->progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL;
 }
 
+/* Logs what is wrong with the files of a store. Returns the number of files that cannot be read. */
+static unsigned warn_of_store(struct io *io, const char *dir, const struct store *store) {
+        unsigned n = store->is_lost;
+
+        if (store->is_lost)
+                log_warning("%s/" STORE_MANIFEST_NAME " is missing or corrupt", dir);
+        for (size_t i = 0; i < store->n_packs; i++) {
+                const struct pack *p = store->packs[i];
+                const char *path, *what;
+
+                if (p->health != PACK_UNREADABLE)
+                        continue;
+                what = pack_describe_damage(io, p, &path);
+                log_warning("%s: entries %" PRIu64 " to %" PRIu64 ": %s", path, p->info.first_index, p->info.last_index, what);
+                n++;
+        }
+        return n;
+}
+
+unsigned log_warn_of_packs(const char *path) {
+        _cleanup_(mem_freep) struct datadir_info *info = new0(struct datadir_info, 1);
+        struct io *io = NULL;
+        unsigned n = 0;
+
+        /* The caller reports a directory that cannot be read. */
+        if (info && io_posix_new(NULL, &io) >= 0 && datadir_read(io, path, info) >= 0)
+                for (size_t i = 0; i < info->n_shards; i++) {
+                        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(path, info->shards[i]);
+                        _cleanup_(store_unrefp) struct store *store = NULL;
+
+                        if (dir && store_open_unlocked(io, dir, info->shards[i], &store) >= 0)
+                                n += warn_of_store(io, dir, store);
+                }
+        io_posix_free(io);
+        return n;
+}
+
 /* ---- dump ---- */
 
 struct dump {
@@ -58,6 +96,7 @@ struct dump {
         struct writer output;
         uint64_t shard;
         uint64_t n_damaged;
+        bool has_checked_store; /* of this shard */
 };
 
 static const char *const kind_names[_ENTRY_KIND_MAX] = {
@@ -151,7 +190,8 @@ static void dump_outcomes(struct dump *d, const struct entry_slice *slice, bool 
                 dump_text(d, &t, json ? "," : "; ");
 }
 
-static void dump_entry(struct dump *d, const struct entry *e, bool is_committed) {
+/* @pack: the file that the entry's one batch is in; NULL if the entry is in the Raft log. */
+static void dump_entry(struct dump *d, const struct entry *e, bool is_committed, const char *pack) {
         const bool json = d->view->form == OUTPUT_JSON;
         const struct entry_slice *outcomes = NULL;
         struct entry_text t;
@@ -188,7 +228,12 @@ static void dump_entry(struct dump *d, const struct entry *e, bool is_committed)
                 entry_text_init(&t, d->node, e);
                 dump_text(d, &t, json ? "," : "; ");
         }
-        writer_put_string(&d->output, json ? "]}\n" : "\n");
+        writer_put_string(&d->output, json ? "]" : "");
+        if (pack) {
+                writer_put_string(&d->output, json ? ",\"pack\":" : " in ");
+                put_text(d, strrchr(pack, '/') + 1);
+        }
+        writer_put_string(&d->output, json ? "}\n" : "\n");
 }
 
 static void dump_damage(struct dump *d, const struct offline_log *l) {
@@ -214,28 +259,81 @@ static void dump_damage(struct dump *d, const struct offline_log *l) {
                   d->shard);
 }
 
-static int dump_entries(struct dump *d) {
-        struct offline_log *l;
-        struct entry e;
+static void dump_item(struct dump *d, const struct store_item *item) {
+        struct entry_slice slice;
+        char name[300];
+
+        if (item->batch) {
+                const struct entry e = store_item_entry(item, &slice);
+
+                dump_entry(d, &e, /* is_committed= */ true, item->path);
+                return;
+        }
+        d->n_damaged++;
+        (void) writer_flush(&d->output);
+        log_error("%s: offsets %" PRIu64 " to %" PRIu64 " of %s are corrupt or lost",
+                  item->path, item->row.base_offset, item->row.next_offset - 1,
+                  partition_name(name, sizeof(name), d->node, item->row.partition_id));
+}
+
+/* Dumps the batches in the store from an entry on. Returns in @ret_index the entry after the store. */
+static int dump_store(struct dump *d, const char *dir, uint64_t from_index, uint64_t *ret_index) {
+        _cleanup_(store_walk_freep) struct store_walk *walk = NULL;
+        struct store_item item;
         int r;
 
-        r = offline_node_open_log(d->node, d->shard, &l);
+        r = store_walk_new(d->io,
+                           &(struct store_walk_config){ .dir = dir, .shard = d->shard, .from_index = from_index, .to_index = UINT64_MAX },
+                           &walk);
+        while (r >= 0 && interrupt_count() == 0 && d->output.error == 0 && (r = store_walk_next(walk, &item)) > 0)
+                dump_item(d, &item);
         if (r < 0)
                 return r;
 
-        offline_log_seek(l, MAX(offline_log_first_index(l), d->view->from_index));
-        while (interrupt_count() == 0 && d->output.error == 0 &&
-               (r = offline_log_next(l, offline_log_last_index(l), &e)) != 0) {
-                if (r == -EBADMSG) {
-                        dump_damage(d, l);
-                        continue;
-                }
-                if (r < 0)
-                        break;
-                dump_entry(d, &e, e.index <= offline_log_commit_index(l));
-        }
-        offline_log_free(l);
-        return r < 0 && r != -EBADMSG ? r : 0;
+        if (!d->has_checked_store)
+                d->n_damaged += warn_of_store(d->io, dir, store_walk_store(walk));
+        d->has_checked_store = true;
+        *ret_index = store_walk_store(walk)->last_index + 1;
+        return 0;
+}
+
+/* A running daemon may have moved entries that the log lacks to the store. */
+static int dump_missing(struct dump *d, const char *dir, struct offline_log *l) {
+        struct offline_damage damage;
+        uint64_t index;
+        int r;
+
+        offline_log_damage(l, &damage);
+        r = dump_store(d, dir, damage.first_index, &index);
+        if (r >= 0 && index > damage.first_index)
+                offline_log_seek(l, index);
+        else if (r >= 0)
+                dump_damage(d, l);
+        return r;
+}
+
+static int dump_entries(struct dump *d) {
+        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(d->path, d->shard);
+        _cleanup_(offline_log_freep) struct offline_log *l = NULL;
+        struct entry e;
+        uint64_t index;
+        int r;
+
+        d->has_checked_store = false;
+        r = dir ? offline_node_open_log(d->node, d->shard, &l) : -ENOMEM;
+        if (r >= 0)
+                r = dump_store(d, dir, d->view->from_index, &index);
+        if (r < 0)
+                return r;
+
+        offline_log_seek(l, MAX(MAX(offline_log_first_index(l), index), d->view->from_index));
+        while (r >= 0 && interrupt_count() == 0 && d->output.error == 0 &&
+               (r = offline_log_next(l, offline_log_last_index(l), &e)) != 0)
+                if (r == -EBADMSG)
+                        r = dump_missing(d, dir, l);
+                else if (r > 0)
+                        dump_entry(d, &e, e.index <= offline_log_commit_index(l), /* pack= */ NULL);
+        return MIN(r, 0);
 }
 
 /* The frame that entries stand in: headers, group writes, footers. */
@@ -325,15 +423,43 @@ static int dump_file(struct dump *d, const char *dir, uint64_t first_index) {
         return 0;
 }
 
+static int dump_packs(struct dump *d, const char *dir) {
+        _cleanup_(store_unrefp) struct store *store = NULL;
+        int r;
+
+        r = store_open_unlocked(d->io, dir, d->shard, &store);
+        if (r < 0)
+                return r;
+        d->n_damaged += warn_of_store(d->io, dir, store);
+
+        for (size_t i = 0; i < store->n_packs; i++) {
+                const struct pack *p = store->packs[i];
+
+                if (p->info.last_index < d->view->from_index)
+                        continue;
+                put_member(d, "", d->shard);
+                writer_put_string(&d->output, "\tpack\t");
+                writer_put_string(&d->output, p->path);
+                put_member(d, "\tentries ", p->info.first_index);
+                put_member(d, "-", p->info.last_index);
+                put_member(d, " rows ", p->info.n_rows);
+                put_member(d, p->info.has_segment ? " segment " : " batches ", p->info.data_bytes);
+                writer_put_string(&d->output, " bytes\n");
+        }
+        return 0;
+}
+
 static int dump_groups(struct dump *d) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(d->path, d->shard);
         _cleanup_(mem_freep) uint64_t *indices = NULL;
-        size_t n;
+        size_t n = 0;
         int r;
 
         if (!dir)
                 return -ENOMEM;
-        r = segment_list(d->io, dir, &indices, &n);
+        r = dump_packs(d, dir);
+        if (r >= 0)
+                r = segment_list(d->io, dir, &indices, &n);
         for (size_t i = 0; i < n && r >= 0; i++)
                 if (i + 1 == n || indices[i + 1] > d->view->from_index)
                         r = dump_file(d, dir, indices[i]);
@@ -604,6 +730,8 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                 r = verify_measure(io, args[0], &n_bytes);
         if (r >= 0 && offline_node_open(io, args[0], &v.node, NULL) < 0)
                 v.node = NULL;
+        if (r >= 0)
+                (void) log_warn_of_packs(args[0]);
         progress_init(&v.progress, when(view), "MiB", n_bytes);
         if (r >= 0)
                 r = staging_new(io, view->to, ".part", &to, &what);
@@ -713,6 +841,8 @@ int log_accept_loss(char **args, size_t n_args, void *userdata) {
 
         if (offline_node_open(io, args[0], &node, NULL) < 0)
                 node = NULL;
+        if (log_warn_of_packs(args[0]) > 0)
+                log_warning("Accepting a loss does not repair packs or manifests; see 'drmqctl log salvage'");
         shards = accept_loss_shards(a, &n);
         for (size_t i = 0; i < n; i++)
                 if (shards[i].is_needed) {

@@ -10,6 +10,7 @@
 #include "cli/interrupt.h"
 #include "cli/rate.h"
 #include "cli/verbs.h"
+#include "drmqctl/scrub.h"
 #include "drmqctl/view.h"
 
 enum {
@@ -33,6 +34,12 @@ enum {
         ARG_DELAY,
         ARG_RATE,
         ARG_INTERVAL,
+        ARG_RETENTION,
+        ARG_RETENTION_BYTES,
+        ARG_CLEANUP,
+        ARG_TOMBSTONE_RETENTION,
+        ARG_BEFORE,
+        ARG_WAIT,
 };
 
 /* As many as a node gives a topic. */
@@ -52,6 +59,31 @@ static const struct option_spec options[] = {
           "topics create: succeed if the topic already exists",
           true },
         { ARG_WITH, "with", "TOPIC", "topics create: use the same shards as TOPIC", true },
+        { ARG_RETENTION,
+          "retention",
+          "TIME",
+          "topics create, alter: keep messages for TIME, or forever",
+          true },
+        { ARG_RETENTION_BYTES,
+          "retention-bytes",
+          "SIZE",
+          "topics create, alter: trim each partition to SIZE",
+          true },
+        { ARG_CLEANUP,
+          "cleanup",
+          "POLICY",
+          "topics create, alter: delete (default), compact or acked",
+          true },
+        { ARG_TOMBSTONE_RETENTION,
+          "tombstone-retention",
+          "TIME",
+          "topics create, alter: keep tombstones for TIME (default 1d)",
+          true },
+        { ARG_BEFORE,
+          "before",
+          "WHERE",
+          "topics purge: only messages before this offset or time",
+          true },
         { ARG_YES, "yes", NULL, "do not ask for confirmation", true },
         { ARG_AT, "at", "WHEN", "offsets: beginning, end (default), or a time", true },
         { ARG_SHARD, "shard", "N", "log dump, node recover: only this shard", true },
@@ -68,7 +100,11 @@ static const struct option_spec options[] = {
           "log salvage: the directory to create; transfer-leader: the new "
           "leader; groups reset: beginning, end, an offset, -N or a time",
           true },
-        { ARG_PARTITION, "partition", "N", "groups why, commit, reset: the partition", true },
+        { ARG_PARTITION,
+          "partition",
+          "N",
+          "topics purge, groups why, commit, reset: the partition",
+          true },
         { ARG_DELAY, "delay", "TIME", "groups nack: redeliver after TIME", true },
         { ARG_RATE, "rate", "N[/s|/min|/h]", "dlq redrive: maximum message rate", true },
         { ARG_INTERVAL, "interval", "TIME", "top: refresh every TIME (default 1s)", true },
@@ -85,14 +121,24 @@ static const struct option_spec options[] = {
           "node recover: perform the recovery; data that only other nodes "
           "had is lost",
           true },
-        { ARG_PROGRESS, "progress", NULL, "log verify, salvage: show progress", true },
+        { ARG_WAIT, "wait", NULL, "clean, scrub start: wait until the work is finished", true },
+        { ARG_PROGRESS,
+          "progress",
+          NULL,
+          "clean, scrub start, log verify, salvage: show progress",
+          true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
 };
 
-static const int create_options[] = { ARG_PARTITIONS, ARG_IF_NOT_EXISTS, ARG_WITH, 0 };
-static const int alter_options[] = { ARG_PARTITIONS, 0 };
+static const int create_options[] = {
+        ARG_PARTITIONS, ARG_IF_NOT_EXISTS,       ARG_WITH, ARG_RETENTION, ARG_RETENTION_BYTES,
+        ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, 0
+};
+static const int alter_options[] = { ARG_PARTITIONS, ARG_RETENTION,           ARG_RETENTION_BYTES,
+                                     ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, 0 };
+static const int purge_options[] = { ARG_BEFORE, ARG_PARTITION, ARG_YES, 0 };
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, 0 };
@@ -104,6 +150,7 @@ static const int top_options[] = { ARG_INTERVAL, 'n', 0 };
 static const int redrive_options[] = { ARG_RATE, 0 };
 static const int offsets_options[] = { ARG_AT, 0 };
 static const int dump_options[] = { ARG_SHARD, ARG_FROM, ARG_GROUPS, 0 };
+static const int clean_options[] = { ARG_WAIT, ARG_PROGRESS, 0 };
 static const int verify_options[] = { ARG_PROGRESS, 0 };
 static const int salvage_options[] = { ARG_TO, ARG_PROGRESS, 0 };
 
@@ -246,6 +293,38 @@ static const struct verb verbs[] = {
           "print node metrics in Prometheus format",
           metrics_show,
           .example = "metrics" },
+        { "clean",
+          "",
+          0,
+          0,
+          clean_options,
+          "free the disk space of deleted messages now, on all nodes",
+          clean_start,
+          .example = "clean --wait" },
+        { "clean status",
+          "",
+          0,
+          0,
+          NULL,
+          "show the cleaner of each replica",
+          clean_status,
+          .example = "clean status --table" },
+        { "scrub start",
+          "",
+          0,
+          0,
+          clean_options,
+          "verify all files now, on all nodes, and repair what is corrupt",
+          scrub_start,
+          .example = "scrub start --wait" },
+        { "scrub status",
+          "",
+          0,
+          0,
+          NULL,
+          "show the scrubber of each node, and what is corrupt",
+          scrub_status,
+          .example = "scrub status --table" },
         { "top",
           "",
           0,
@@ -289,11 +368,20 @@ static const struct verb verbs[] = {
           1,
           1,
           alter_options,
-          "add partitions to a topic",
+          "change the settings of a topic, or add partitions",
           topics_alter,
           .example = "topics alter orders --partitions 16",
-          .details = "--partitions is required, and cannot be less than the current number. "
-                     "Afterwards, a key may map to a different partition." },
+          .details = "The value 'default' removes a setting. --partitions cannot be less than the "
+                     "current number; afterwards, a key may map to a different partition." },
+        { "topics purge",
+          "NAME",
+          1,
+          1,
+          purge_options,
+          "delete the oldest messages of a topic, or all of them",
+          topics_purge,
+          .example = "topics purge events --before -1h --yes",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes." },
         { "topics delete",
           "NAME...",
           1,
@@ -536,6 +624,20 @@ static int parse_option(struct options *o, int id, const char *value) {
                 if (r >= 0)
                         arg_view.n_partitions = (uint32_t) v;
                 return r;
+        case ARG_RETENTION:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_RETENTION_MS, value);
+        case ARG_RETENTION_BYTES:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_RETENTION_BYTES, value);
+        case ARG_CLEANUP:
+                return topic_settings_parse(&arg_view.settings, o, DRMQ_SETTING_CLEANUP, value);
+        case ARG_TOMBSTONE_RETENTION:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_TOMBSTONE_MS, value);
+        case ARG_BEFORE:
+                arg_view.before = value;
+                return 0;
         case ARG_IF_NOT_EXISTS:
                 arg_view.if_not_exists = true;
                 return 0;
@@ -552,6 +654,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_TO:
                 arg_view.to = value;
+                return 0;
+        case ARG_WAIT:
+                arg_view.wait = true;
                 return 0;
         case ARG_PROGRESS:
                 arg_view.progress = true;

@@ -287,6 +287,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                 r = log_error_errno(r, "Cannot read %s: %m", v->data_dir);
         if (r < 0)
                 goto finish;
+        (void) log_warn_of_packs(v->data_dir);
         if (v->has_shard) {
                 r = recover_one(v, rec);
                 goto finish;

@@ -143,6 +143,19 @@ static void find_node_trouble(const struct drmq_node_info *n, struct findings *f
         }
 }
 
+/* An older node cannot report this, and the next request shows any other failure. */
+static void find_corrupt_nodes(drmq_client *client, struct findings *f) {
+        const struct drmq_scrub_info *info;
+
+        if (drmq_scrub(client, /* start= */ false, &info) < 0)
+                return;
+        for (size_t i = 0; i < info->n_corrupt_nodes; i++)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "node %" PRIu64 " has corrupt data",
+                             info->corrupt_nodes[i]);
+}
+
 /* Returns "healthy", "degraded: node 3 is down, …" or "no quorum: …" as a new string, or NULL. */
 static char *describe_state(const struct findings *f, bool is_screen) {
         static const char *const names[] = {
@@ -358,6 +371,7 @@ int status_show(char **args, size_t n_args, void *userdata) {
         r = summarise(v, is_screen ? STATUS_SCREEN_PROBLEMS_MAX : PROBLEMS_MAX, &s);
         if (r < 0)
                 return r;
+        find_corrupt_nodes(v->client, &s.findings);
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* drmqctl topics: list, create, describe, alter, delete. */
+/* drmqctl topics: list, create, describe, alter, purge, delete. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,27 +14,49 @@
 #include "cli/interrupt.h"
 #include "cli/progress.h"
 #include "cli/topic-list.h"
+#include "cli/where.h"
 #include "drmqctl/view.h"
 
 /* Names in one request. */
 #define CREATE_MAX 1000u
+
+/* Shows the output, with a note below a table that counts the messages of a compacted topic. */
+static int show_usage(const struct view *v,
+                      const struct output *o,
+                      const struct drmq_topic_usage *topics,
+                      size_t n) {
+        const int r = view_show(v, o);
+
+        if (v->form != OUTPUT_TABLE && (v->form != OUTPUT_AUTO || !isatty(STDOUT_FILENO)))
+                return r;
+        for (size_t i = 0; i < n && r >= 0; i++)
+                if (topics[i].settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT) {
+                        log_info(
+                                "For a compacted topic, count and size are an upper bound: they include superseded messages until the next compaction");
+                        break;
+                }
+        return r;
+}
 
 int topics_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },
                 { "PARTITIONS", "partitions", OUTPUT_NUMBER },
                 { "CREATED", "created", OUTPUT_TIME },
+                { "MESSAGES", "live_messages", OUTPUT_NUMBER },
+                { "SIZE", "live_bytes", OUTPUT_BYTES },
+                TOPIC_SETTINGS_COLUMNS("POLICY"),
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
-        const struct drmq_topic_info *topics;
+        const struct drmq_topic_usage *topics;
         size_t n;
         int r;
 
         (void) args;
         (void) n_args;
 
-        r = drmq_topics_list(v->client, &topics, &n);
+        r = drmq_topics_usage(v->client, /* name= */ NULL, &topics, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list topics");
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
@@ -42,14 +64,22 @@ int topics_list(char **args, size_t n_args, void *userdata) {
                 return log_oom();
 
         for (size_t i = 0; i < n; i++) {
-                output_text(o, topics[i].name);
-                output_number(o, topics[i].n_partitions);
-                output_time(o, topics[i].created_ms);
+                output_text(o, topics[i].topic->name);
+                output_number(o, topics[i].topic->n_partitions);
+                output_time(o, topics[i].topic->created_ms);
+                if (topics[i].is_complete) {
+                        output_number(o, topics[i].n_messages);
+                        output_number(o, topics[i].n_bytes);
+                } else {
+                        output_none(o);
+                        output_none(o);
+                }
+                topic_settings_output(o, topics[i].settings);
         }
-        return view_show(v, o);
+        return show_usage(v, o, topics, n);
 }
 
-static struct output *partition_rows(const struct drmq_topic_info *t) {
+static struct output *partition_rows(const struct drmq_topic_usage *u) {
         static const struct output_column columns[] = {
                 { "PARTITION", "partition", OUTPUT_NUMBER },
                 { "ID", "id", OUTPUT_NUMBER },
@@ -61,7 +91,13 @@ static struct output *partition_rows(const struct drmq_topic_info *t) {
                 { "BYTES", "bytes", OUTPUT_BYTES },
                 { NULL, "producers", OUTPUT_NUMBER },
                 { "APPENDED", "last_append", OUTPUT_TIME },
+                { "LIVE", "live_messages", OUTPUT_NUMBER },
+                { "SIZE", "live_bytes", OUTPUT_BYTES },
+                { NULL, "pinned_by", OUTPUT_TEXT },
+                { NULL, "pinned_offset", OUTPUT_NUMBER },
+                { NULL, "pinned_state", OUTPUT_TEXT },
         };
+        const struct drmq_topic_info *t = u->topic;
         struct output *o;
 
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
@@ -83,41 +119,80 @@ static struct output *partition_rows(const struct drmq_topic_info *t) {
                 output_number(o, p->n_bytes);
                 output_number(o, p->n_producers);
                 output_time(o, p->last_append_ms);
+                output_number(o, u->partitions[i].n_messages);
+                output_number(o, u->partitions[i].n_bytes);
+                output_text(o, u->partitions[i].pinned_by);
+                if (u->partitions[i].pinned_state)
+                        output_number(o, u->partitions[i].pinned_offset);
+                else
+                        output_none(o);
+                output_text(o, u->partitions[i].pinned_state);
         }
         return o;
 }
 
+/* Says what keeps the oldest message of the largest partition that something keeps. */
+static void output_pin(struct output *o, const struct drmq_topic_usage *u) {
+        const struct drmq_partition_usage *p = NULL;
+        char text[TOPIC_NAME_MAX + 150];
+
+        for (size_t i = 0; i < u->topic->n_partitions; i++)
+                if (u->partitions[i].pinned_state && (!p || u->partitions[i].n_bytes > p->n_bytes))
+                        p = u->partitions + i;
+        if (!p || !p->pinned_by) {
+                output_text(o, p ? "nothing is deleted until a group reads the topic" : NULL);
+                return;
+        }
+        (void) snprintf(text,
+                        sizeof(text),
+                        "group %s, partition %td, offset %" PRIu64 " (%s)",
+                        p->pinned_by,
+                        p - u->partitions,
+                        p->pinned_offset,
+                        p->pinned_state);
+        output_text(o, text);
+}
+
 int topics_describe(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
-                { "Topic", "topic", OUTPUT_TEXT },           { "Created", "created", OUTPUT_TIME },
-                { "Messages", "messages", OUTPUT_NUMBER },   { "Bytes", "bytes", OUTPUT_BYTES },
+                { "Topic", "topic", OUTPUT_TEXT },
+                { "Created", "created", OUTPUT_TIME },
+                { "Messages", "messages", OUTPUT_NUMBER },
+                { "Bytes", "bytes", OUTPUT_BYTES, "Appended" },
+                { NULL, "live_messages", OUTPUT_NUMBER },
+                { "Size", "live_bytes", OUTPUT_BYTES },
+                TOPIC_SETTINGS_COLUMNS("Policy"),
+                { "Pinned", "pinned", OUTPUT_TEXT, "Pinned by" },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
-        const struct drmq_topic_info *t;
-        uint64_t n_messages = 0, n_bytes = 0;
+        const struct drmq_topic_usage *u;
+        uint64_t n_bytes = 0;
+        size_t n;
         int r;
 
         (void) n_args;
 
-        r = drmq_topic_describe(v->client, args[0], &t);
+        r = drmq_topics_usage(v->client, args[0], &u, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe %s", args[0]);
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
                 return log_oom();
 
-        for (size_t i = 0; i < t->n_partitions; i++) {
-                n_messages += t->partitions[i].next_offset - t->partitions[i].first_offset;
-                n_bytes += t->partitions[i].n_bytes;
-        }
-        output_text(o, t->name);
-        output_time(o, t->created_ms);
-        output_number(o, n_messages);
+        for (size_t i = 0; i < u->topic->n_partitions; i++)
+                n_bytes += u->topic->partitions[i].n_bytes;
+        output_text(o, u->topic->name);
+        output_time(o, u->topic->created_ms);
+        output_number(o, u->n_messages);
         output_number(o, n_bytes);
-        output_list(o, partition_rows(t));
-        return view_show(v, o);
+        output_number(o, u->n_messages);
+        output_number(o, u->n_bytes);
+        topic_settings_output(o, u->settings);
+        output_pin(o, u);
+        output_list(o, partition_rows(u));
+        return show_usage(v, o, u, 1);
 }
 
 /* The account of what was to be done with several topics. */
@@ -194,13 +269,15 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
 
         for (size_t i = 0; i < n; i++)
                 results[i] = 1; /* not asked for */
-        r = drmq_topics_create_with(v->client,
-                                    names,
-                                    n,
-                                    v->n_partitions,
-                                    /* if_missing= */ v->if_not_exists,
-                                    v->with,
-                                    results);
+        r = drmq_topics_create_configured(v->client,
+                                          names,
+                                          n,
+                                          v->n_partitions,
+                                          /* if_missing= */ v->if_not_exists,
+                                          v->with,
+                                          v->settings.items,
+                                          v->settings.n,
+                                          results);
         if (r < 0 && is_unanswered(results, n)) {
                 for (size_t i = 0; i < n; i++)
                         tally_add(t, r);
@@ -298,11 +375,22 @@ static int create_from_stdin(const struct view *v, struct tally *t) {
         return r;
 }
 
+/* Logs why the options cannot be used together, if so. */
+static bool settings_conflict(const struct view *v, bool is_new) {
+        const char *conflict = topic_settings_conflict(&v->settings, is_new);
+
+        if (conflict)
+                log_error("%s; see drmqctl --help", conflict);
+        return conflict;
+}
+
 int topics_create(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct tally t = { 0 };
         int r;
 
+        if (settings_conflict(v, /* is_new= */ true))
+                return EXIT_USAGE;
         if (n_args == 1 && streq(args[0], "-")) {
                 r = create_from_stdin(v, &t);
                 if (r >= 0 && t.n_done + t.n_failed == 0)
@@ -335,14 +423,68 @@ int topics_alter(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        if (v->n_partitions == 0) {
-                log_error("'topics alter' needs --partitions; see drmqctl --help");
+        if (settings_conflict(v, /* is_new= */ false))
+                return EXIT_USAGE;
+        if (v->n_partitions == 0 && v->settings.n == 0) {
+                log_error(
+                        "'topics alter' needs --partitions, or a setting such as --retention; see drmqctl --help");
                 return EXIT_USAGE;
         }
-        r = drmq_topic_set_partitions(v->client, args[0], v->n_partitions);
+        r = drmq_topic_alter(v->client, args[0], v->n_partitions, v->settings.items, v->settings.n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", args[0]);
         return EXIT_DONE;
+}
+
+int topics_purge(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "Topic", "topic", OUTPUT_TEXT },
+                { "Purged", "purged", OUTPUT_NUMBER },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        enum drmq_from before = DRMQ_FROM_END;
+        char place[TOPIC_NAME_MAX + 40];
+        uint64_t n_messages;
+        int64_t value = 0;
+        int r;
+
+        (void) n_args;
+
+        if (v->before && (where_parse(v->before, &before, &value) < 0 ||
+                          before == DRMQ_FROM_BEGINNING || before == DRMQ_FROM_LAST)) {
+                log_error("Option --before: '%s' is not an offset or a time (such as -1h); see "
+                          "drmqctl --help",
+                          v->before);
+                return EXIT_USAGE;
+        }
+        if (v->has_partition)
+                (void) snprintf(place,
+                                sizeof(place),
+                                "partition %" PRIu32 " of %.249s",
+                                v->partition,
+                                args[0]);
+        else
+                (void) snprintf(place, sizeof(place), "topic %.249s", args[0]);
+        r = v->before ? view_confirm(v, "Delete the messages of %s before %s?", place, v->before)
+                      : view_confirm(v, "Delete all messages of %s?", place);
+        if (r != 0)
+                return r;
+
+        r = drmq_topic_purge(v->client,
+                             args[0],
+                             v->has_partition ? (int32_t) v->partition : -1,
+                             before,
+                             value,
+                             &n_messages);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot purge %s", args[0]);
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
+                return log_oom();
+
+        output_text(o, args[0]);
+        output_number(o, n_messages);
+        return view_show(v, o);
 }
 
 int topics_delete(char **args, size_t n_args, void *userdata) {

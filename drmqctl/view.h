@@ -5,25 +5,28 @@
 
 #include "cli/output.h"
 #include "drmq.h"
+#include "drmqctl/topic-settings.h"
 
 struct view {
         drmq_client *client;
         enum output_form form;
         uint32_t n_partitions; /* --partitions; 0: not given */
         bool if_not_exists, yes;
-        const char *at;       /* --at; NULL: not given */
-        const char *to;       /* --to; NULL: not given */
-        const char *data_dir; /* --data-dir; NULL: not given */
-        const char *with;     /* --with; NULL: not given */
-        uint32_t n_replicas;  /* --replicas; 0: not given */
-        uint32_t partition;   /* --partition, where has_partition */
+        struct topic_settings settings; /* --retention and the like */
+        const char *before;             /* --before; NULL: not given */
+        const char *at;                 /* --at; NULL: not given */
+        const char *to;                 /* --to; NULL: not given */
+        const char *data_dir;           /* --data-dir; NULL: not given */
+        const char *with;               /* --with; NULL: not given */
+        uint32_t n_replicas;            /* --replicas; 0: not given */
+        uint32_t partition;             /* --partition, where has_partition */
         bool has_partition;
         uint64_t delay_usec; /* --delay; 0: not given */
         double rate;         /* --rate, a second; 0: not given */
         bool accept_loss;
         uint64_t shard; /* --shard, where has_shard */
         uint64_t from_index;
-        bool has_shard, groups, progress;
+        bool has_shard, groups, progress, wait;
         uint64_t n_rounds;      /* --count; 0: not given */
         uint64_t interval_usec; /* --interval; 0: not given */
 };
@@ -53,6 +56,8 @@ int node_undrain(char **args, size_t n_args, void *userdata);
 int node_replace(char **args, size_t n_args, void *userdata);
 int watch_show(char **args, size_t n_args, void *userdata);
 int metrics_show(char **args, size_t n_args, void *userdata);
+int clean_start(char **args, size_t n_args, void *userdata);
+int clean_status(char **args, size_t n_args, void *userdata);
 int shell_run(char **args, size_t n_args, void *userdata);
 int top_show(char **args, size_t n_args, void *userdata);
 
@@ -60,6 +65,7 @@ int topics_list(char **args, size_t n_args, void *userdata);
 int topics_create(char **args, size_t n_args, void *userdata);
 int topics_describe(char **args, size_t n_args, void *userdata);
 int topics_alter(char **args, size_t n_args, void *userdata);
+int topics_purge(char **args, size_t n_args, void *userdata);
 int topics_delete(char **args, size_t n_args, void *userdata);
 
 int groups_list(char **args, size_t n_args, void *userdata);
@@ -97,4 +103,6 @@ int log_dump(char **args, size_t n_args, void *userdata);
 int log_verify(char **args, size_t n_args, void *userdata);
 int log_salvage(char **args, size_t n_args, void *userdata);
 int log_accept_loss(char **args, size_t n_args, void *userdata);
+/* Warns of each missing or unreadable pack and each lost manifest in a data directory. Returns their number. */
+unsigned log_warn_of_packs(const char *path);
 int node_recover(char **args, size_t n_args, void *userdata);

@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/format.h"
+#include "drmqd/config-listeners.h"
 #include "log/shard-log.h"
 #include "state/cluster.h"
 
@@ -30,6 +31,8 @@ const struct config_key config_keys[] = {
           "addresses to listen on", {} },
         { "node.advertise", CONFIG_ADDRESS, MEMBER(advertise), 0, 0, "the first address", false,
           "address that clients and other nodes connect to", {} },
+        { "node.advertise_on", CONFIG_LISTENERS, MEMBER(advertise_on), 0, BROKER_LISTENERS_MAX, "none", false,
+          "addresses for clients that connect to particular ports", {} },
         { "node.log_level", CONFIG_CHOICE, MEMBER(log_level), 0, 0, "info", true,
           "lowest severity that is logged",
           { { "err", LOG_ERR }, { "warning", LOG_WARNING }, { "notice", LOG_NOTICE },
@@ -39,6 +42,8 @@ const struct config_key config_keys[] = {
           "create a missing topic when a producer sends to it", {} },
         { "topics.partitions", CONFIG_COUNT, MEMBER(broker.default_partitions), 1, 10000, "1", true,
           "default number of partitions of a new topic", {} },
+        { "topics.verify_compressed", CONFIG_BOOL, MEMBER(broker.verify_compressed), 0, 1, "no", true,
+          "decompress produced batches to check their messages", {} },
 
         { "log.segment_size", CONFIG_SIZE, MEMBER(broker.segment_bytes),
           SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX, "64M", false,
@@ -60,6 +65,20 @@ const struct config_key config_keys[] = {
         { "log.max_age", CONFIG_DURATION, MEMBER(broker.log_max_age_usec),
           USEC_PER_SEC, 36500 * USEC_PER_DAY, "off", true,
           "retention limit by age", { { "off", 0 } } },
+        { "log.clean_within", CONFIG_DURATION, MEMBER(broker.clean_within_usec),
+          USEC_PER_SEC, 365 * USEC_PER_DAY, "10min", true,
+          "time until purged messages have left the disk", {} },
+        { "log.clean_rate", CONFIG_SIZE, MEMBER(broker.clean_bytes_per_second), MIB, TIB, "64M", true,
+          "bytes per second that the cleaner reads, per shard", { { "off", 0 } } },
+        { "log.compact_memory", CONFIG_SIZE, MEMBER(broker.compact_memory_bytes), MIB, 2048 * MIB, "64M", true,
+          "memory for the keys of one compaction pass", {} },
+        { "log.scrub_interval", CONFIG_DURATION, MEMBER(broker.scrub_interval_usec),
+          USEC_PER_SEC, 365 * USEC_PER_DAY, "14d", true,
+          "time in which the scrubber verifies all files once", { { "off", 0 } } },
+        { "log.scrub_rate", CONFIG_SIZE, MEMBER(broker.scrub_bytes_per_second), MIB, TIB, "64M", true,
+          "bytes per second that drmqctl scrub start reads", { { "off", 0 } } },
+        { "log.lag_bytes", CONFIG_SIZE, MEMBER(broker.log_lag_bytes), MIB, 1024 * TIB, "1G", true,
+          "log that the cleaner keeps for a lagging replica", { { "off", 0 } } },
 
         { "limits.request_bytes", CONFIG_SIZE, MEMBER(broker.request_budget_bytes),
           17 * MIB, TIB, "48M", true,
@@ -85,6 +104,10 @@ const struct config_key config_keys[] = {
           "maximum number of partitions across all topics", {} },
         { "limits.positions", CONFIG_COUNT, MEMBER(broker.positions_max), 0, 100000000, "1000000", true,
           "maximum number of committed offsets per shard", {} },
+        { "limits.delayed", CONFIG_COUNT, MEMBER(broker.delayed_max), 1, 1000000000, "10000000", true,
+          "maximum number of delayed messages per shard", {} },
+        { "limits.failed", CONFIG_COUNT, MEMBER(broker.failed_max), 1, 1000000000, "2000000", true,
+          "maximum number of failed messages per shard that wait for a retry", {} },
         { "limits.connections", CONFIG_COUNT, MEMBER(broker.connections_max), 1, 1000000, "10000", true,
           "maximum number of connections", {} },
         { "limits.snapshots", CONFIG_COUNT, MEMBER(broker.snapshots_max), 0, 1000, "16", true,
@@ -146,6 +169,7 @@ void config_done(struct config *c) {
         c->node_name = mem_free(c->node_name);
         c->data_dir = mem_free(c->data_dir);
         c->advertise = mem_free(c->advertise);
+        c->advertise_on = mem_free(c->advertise_on);
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
         c->secret_file = mem_free(c->secret_file);
@@ -232,6 +256,8 @@ char *config_key_describe(const struct config_key *k) {
                 return mem_strdup("a file");
         case CONFIG_ADDRESS:
                 return mem_strdup("HOST:PORT or unix:PATH");
+        case CONFIG_LISTENERS:
+                return mem_asprintf("NAME:PORT=HOST:PORT, up to %" PRIu64 " of them", k->max);
         case CONFIG_PEERS:
                 return mem_asprintf("NUMBER:HOST:PORT, up to %" PRIu64 " of them", k->max);
         case CONFIG_ASKED:
@@ -303,6 +329,12 @@ static int set_address(char **s, const char *value) {
 
         address_done(&address);
         return set_string(s, value);
+}
+
+static int set_listeners(char **s, const char *value) {
+        _cleanup_(config_listeners_done) struct config_listeners listeners = {};
+
+        return config_listeners_parse(value, &listeners) ?: set_string(s, value);
 }
 
 /* Blanks part as commas do. A trailing comma is dropped. */
@@ -503,6 +535,7 @@ static void set_default(struct config *c, const struct config_key *k) {
         case CONFIG_PATH:
         case CONFIG_FILENAME:
         case CONFIG_ADDRESS:
+        case CONFIG_LISTENERS:
         case CONFIG_PEERS:
         case CONFIG_ASKED:
                 *(char **) member = mem_free(*(char **) member);
@@ -561,6 +594,9 @@ int config_assign(struct config *c,
         case CONFIG_ADDRESS:
                 r = set_address(member, value);
                 break;
+        case CONFIG_LISTENERS:
+                r = set_listeners(member, value);
+                break;
         case CONFIG_PEERS:
         case CONFIG_ASKED:
                 r = set_nodes(member, k->type == CONFIG_PEERS, value, origin->source != source);
@@ -611,6 +647,7 @@ char *config_format(const struct config *c, const struct config_key *k) {
         case CONFIG_PATH:
         case CONFIG_FILENAME:
         case CONFIG_ADDRESS:
+        case CONFIG_LISTENERS:
         case CONFIG_PEERS:
         case CONFIG_ASKED:
                 return mem_strdup(*(char *const *) member ? *(char *const *) member

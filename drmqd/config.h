@@ -32,6 +32,7 @@ enum config_type {
         CONFIG_PATH,
         CONFIG_FILENAME,
         CONFIG_ADDRESS,
+        CONFIG_LISTENERS, /* drmqd/config-listeners.h */
         /* these two are lists, parted by commas: what is assigned is added */
         CONFIG_PEERS,     /* nodes: ID:HOST:PORT */
         CONFIG_ASKED,     /* addresses of nodes */
@@ -82,6 +83,7 @@ struct config {
         char *node_name; /* config_load() fills in these two where nothing is said */
         char *data_dir;
         char *advertise; /* NULL: the first TCP address */
+        char *advertise_on;
         struct address listen[LISTEN_MAX];
         size_t n_listen;    /* 0: 127.0.0.1, DEFAULT_PORT */
         uint64_t log_level; /* LOG_ERR … LOG_DEBUG */

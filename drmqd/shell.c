@@ -17,11 +17,14 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "drmqd/config-cluster.h"
+#include "drmqd/config-listeners.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
 #include "drmqd/status-line.h"
 #include "drmqd/usage.h"
+#include "io/fd-cache.h"
+#include "io/io-posix.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
@@ -47,10 +50,14 @@ struct shell {
         bool is_open; /* other machines can reach it */
         sd_event *event;
         struct io_loop *loop;
+        usec_t start_time_usec; /* since the Unix epoch */
         struct passed_fd *passed;
         size_t n_passed;
         struct sockets sockets;
-        struct io_stream *early[EARLY_MAX];
+        struct {
+                struct io_stream *stream;
+                uint16_t port;
+        } early[EARLY_MAX];
         size_t n_early;
         struct broker *broker;
         bool is_ready;
@@ -71,7 +78,7 @@ static void shell_done(struct shell *s) {
         config_nodes_free(s->nodes, s->n_nodes);
         secret_done(&s->secret);
         for (size_t i = 0; i < s->n_early; i++)
-                io_stream_close(s->early[i]);
+                io_stream_close(s->early[i].stream);
         sockets_close(&s->sockets);
         passed_fds_free(s->passed, s->n_passed);
         if (s->loop)
@@ -171,10 +178,10 @@ static void tell_refused(struct shell *s) {
         s->refused_usec = usec_add(now, REFUSED_USEC);
 }
 
-static void shell_let_in(struct shell *s, struct io_stream *stream) {
+static void shell_let_in(struct shell *s, struct io_stream *stream, uint16_t port) {
         int r;
 
-        r = broker_accept(s->broker, stream);
+        r = broker_accept_on(s->broker, stream, port);
         if (r == -EMFILE)
                 tell_refused(s);
         status_line_on_connection(&s->status);
@@ -183,18 +190,18 @@ static void shell_let_in(struct shell *s, struct io_stream *stream) {
 static void on_accept(struct listener *l, struct io_stream *stream, void *userdata) {
         struct shell *s = userdata;
 
-        (void) l;
         if (s->is_ready || s->lets_in)
-                shell_let_in(s, stream);
-        else if (s->n_early < EARLY_MAX)
-                s->early[s->n_early++] = stream;
-        else
+                shell_let_in(s, stream, listener_port(l));
+        else if (s->n_early < EARLY_MAX) {
+                s->early[s->n_early].stream = stream;
+                s->early[s->n_early++].port = listener_port(l);
+        } else
                 io_stream_close(stream); /* it comes again */
 }
 
 static void shell_let_early_in(struct shell *s) {
         for (size_t i = 0; i < s->n_early; i++)
-                shell_let_in(s, s->early[i]);
+                shell_let_in(s, s->early[i].stream, s->early[i].port);
         s->n_early = 0;
 }
 
@@ -248,8 +255,12 @@ static void on_broker_fatal(void *userdata, int error, const char *what) {
 }
 
 static void on_broker_usage(void *userdata, struct broker_usage *ret) {
-        (void) userdata;
+        const struct shell *s = userdata;
+
         usage_read(ret);
+        ret->n_file_waits = fd_cache_n_waits(io_base_fd_cache(io_loop_io(s->loop)));
+        ret->start_time_usec = s->start_time_usec;
+        io_loop_traffic(s->loop, &ret->received_bytes, &ret->sent_bytes);
 }
 
 static int on_signal(sd_event_source *source, const struct signalfd_siginfo *si, void *userdata) {
@@ -462,19 +473,56 @@ static const char *sandbox_hint(int r, const char *dir) {
                "/var/lib/drmq/NAME it must be added to ReadWritePaths= with \"systemctl edit\"";
 }
 
+/* Fails if a listener's port is not among the sockets, which may have been passed by systemd. */
+static int check_listeners(const struct shell *s, const struct config_listeners *l) {
+        for (size_t i = 0; i < l->n; i++) {
+                bool is_open = false;
+
+                for (size_t k = 0; k < s->sockets.n; k++)
+                        is_open = is_open ||
+                                  listener_port(s->sockets.listeners[k]) == l->items[i].port;
+                if (!is_open) {
+                        log_event(
+                                LOG_ERR,
+                                DRMQ_MESSAGE_START_FAILED,
+                                NULL,
+                                "node.advertise_on gives listener %s port %u, but the node does not "
+                                "listen on that port. Add it to node.listen",
+                                l->items[i].name,
+                                l->items[i].port);
+                        return EX_CONFIG;
+                }
+        }
+        return EX_OK;
+}
+
 static int shell_open(struct shell *s, usec_t started_usec) {
         _cleanup_(mem_freep) char *what = NULL;
         struct config *c = s->config;
         struct broker_config b = c->broker;
+        _cleanup_(config_listeners_done) struct config_listeners listeners = {};
         const char *hint;
         int r;
 
+        if (config_listeners_parse(c->advertise_on, &listeners) <
+            0) { /* it was valid when it was set */
+                log_event(LOG_ERR, DRMQ_MESSAGE_START_FAILED, NULL, "Out of memory");
+                return EX_OSERR;
+        }
+        r = check_listeners(s, &listeners);
+        if (r != EX_OK)
+                return r;
+
+        b.listeners = listeners.items;
+        b.n_listeners = listeners.n;
         b.data_dir = c->data_dir;
         b.node_name = c->node_name;
         b.advertise = c->advertise;
         b.version = DRMQ_VERSION;
         b.pid = (uint64_t) getpid();
         b.started_usec = started_usec;
+        s->start_time_usec = usec_sub((usec_t) now_wall_ms() * USEC_PER_MSEC,
+                                      now_monotonic_usec() - started_usec);
         b.nodes = s->nodes;
         b.n_nodes = s->n_nodes;
         b.secret = s->secret.bytes;
@@ -624,6 +672,7 @@ static int shell_start(struct shell *s) {
                 return r;
         }
 
+        fd_cache_enable_waiting(io_base_fd_cache(io_loop_io(s->loop)));
         broker_start(s->broker);
         tell_unborn(s);
         s->lets_in = s->n_nodes > 0;

@@ -11,16 +11,18 @@
 
 #define FD_DIR "/proc/self/fd"
 
-static uint64_t resident_bytes(void) {
+static void read_memory(struct broker_usage *u) {
+        const uint64_t page_bytes = (uint64_t) sysconf(_SC_PAGESIZE);
         unsigned long n_total, n_resident;
         FILE *f = fopen("/proc/self/statm", "re");
-        int n;
 
         if (!f)
-                return 0;
-        n = fscanf(f, "%lu %lu", &n_total, &n_resident);
+                return;
+        if (fscanf(f, "%lu %lu", &n_total, &n_resident) == 2) {
+                u->virtual_bytes = n_total * page_bytes;
+                u->resident_bytes = n_resident * page_bytes;
+        }
         fclose(f);
-        return n == 2 ? n_resident * (uint64_t) sysconf(_SC_PAGESIZE) : 0;
 }
 
 /* The kernel tells their number as the folder's size, since 6.2. */
@@ -51,10 +53,8 @@ void usage_read(struct broker_usage *ret) {
 
         assert(ret);
 
-        *ret = (struct broker_usage){
-                .resident_bytes = resident_bytes(),
-                .n_files = open_files(),
-        };
+        *ret = (struct broker_usage){ .n_files = open_files() };
+        read_memory(ret);
         if (getrusage(RUSAGE_SELF, &u) >= 0)
                 ret->cpu_usec = usec_add(usec_of(&u.ru_utime), usec_of(&u.ru_stime));
         if (getrlimit(RLIMIT_NOFILE, &limit) >= 0)

@@ -630,6 +630,110 @@ struct drmq_topic_info {
 int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n);
 int drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_info **ret);
 
+/* Topic settings. The value 0 means "not set", so it also removes a setting. A cluster that does not support
+ * them yet gives -EOPNOTSUPP. */
+enum drmq_setting {
+        DRMQ_SETTING_RETENTION_MS = 0,    /* or DRMQ_RETENTION_FOREVER */
+        DRMQ_SETTING_RETENTION_BYTES = 1, /* for each partition */
+        DRMQ_SETTING_CLEANUP = 2,         /* enum drmq_cleanup */
+        DRMQ_SETTING_TOMBSTONE_MS = 3,    /* of a compacted topic; 1 day if not set */
+};
+#define DRMQ_SETTINGS_MAX 16
+#define DRMQ_RETENTION_FOREVER ((uint64_t) INT64_MAX)
+enum drmq_cleanup {
+        DRMQ_CLEANUP_DELETE = 0,
+        DRMQ_CLEANUP_COMPACT = 1,
+        DRMQ_CLEANUP_ACKED = 2,
+};
+struct drmq_topic_setting {
+        enum drmq_setting key;
+        uint64_t value;
+};
+/* As drmq_topics_create_with(). A topic that already exists keeps its settings. */
+int drmq_topics_create_configured(drmq_client *c,
+                                  const char *const *names,
+                                  size_t n,
+                                  uint32_t n_partitions,
+                                  bool if_missing,
+                                  const char *with,
+                                  const struct drmq_topic_setting *settings,
+                                  size_t n_settings,
+                                  int *ret_results);
+/* Changes the given settings and, unless @n_partitions is 0, the number of partitions, atomically. */
+int drmq_topic_alter(drmq_client *c,
+                     const char *name,
+                     uint32_t n_partitions,
+                     const struct drmq_topic_setting *settings,
+                     size_t n_settings);
+/* Deletes the messages before DRMQ_FROM_END, _TIME or _OFFSET. @partition: -1 for all. @ret_n_messages may be
+ * NULL. */
+int drmq_topic_purge(drmq_client *c,
+                     const char *name,
+                     int32_t partition,
+                     enum drmq_from before,
+                     int64_t value,
+                     uint64_t *ret_n_messages);
+
+struct drmq_partition_usage {
+        uint64_t n_messages, n_bytes; /* live */
+        /* Why the oldest message of a topic with DRMQ_CLEANUP_ACKED is kept; NULL if nothing keeps it. */
+        const char *pinned_state;
+        const char *pinned_by; /* the group; NULL if the state is "no-group" */
+        uint64_t pinned_offset;
+};
+struct drmq_topic_usage {
+        const struct drmq_topic_info *topic;           /* as from drmq_topic_describe() */
+        const struct drmq_partition_usage *partitions; /* topic->n_partitions */
+        uint64_t settings[DRMQ_SETTINGS_MAX];          /* by enum drmq_setting */
+        uint64_t n_messages, n_bytes;                  /* sums over the partitions */
+        bool is_complete;                              /* false: a shard did not respond */
+};
+/* Describes the topic @name, or all topics (without the pinned fields) if it is NULL. */
+int drmq_topics_usage(drmq_client *c,
+                      const char *name,
+                      const struct drmq_topic_usage **ret,
+                      size_t *ret_n);
+
+/* The cleaner of one replica: drmq_clean(3). */
+struct drmq_cleaner_info {
+        uint64_t node_id, shard;
+        uint64_t log_bytes, n_packs, store_bytes, dead_bytes, pending_bytes;
+        uint64_t read_bytes, written_bytes, freed_bytes; /* since the node started */
+        const char *failure; /* why the last attempt failed; NULL if it did not */
+        bool is_cleaning;    /* a requested run has not finished */
+        bool is_overdue;
+};
+/* Reports on the cleaners of the connected node. With @start, they first begin to free the space of deleted
+ * messages without their usual delays. Does not wait for them. */
+int drmq_clean(drmq_client *c, bool start, const struct drmq_cleaner_info **ret, size_t *ret_n);
+
+/* Corruption that has not been repaired: drmq_scrub(3). */
+struct drmq_corruption {
+        uint64_t shard;
+        const char *file;  /* NULL: not known yet */
+        const char *topic; /* NULL: no messages are known to be affected, and the rest is 0 */
+        uint64_t first_offset, last_offset;
+        uint32_t partition;
+        bool is_lost; /* no replica has an intact copy */
+};
+struct drmq_scrub_info {
+        uint64_t node_id;
+        uint64_t done_bytes, total_bytes; /* of the current or the last pass */
+        int64_t finished_ms, next_ms;     /* the last complete pass, and the next one; 0: none */
+        uint64_t n_found, n_repaired;     /* files, since the node started */
+        const char *failure;              /* why a file could not be checked; NULL: all could */
+        const struct drmq_corruption *corruptions;
+        size_t n_corruptions;
+        uint64_t n_omitted;
+        const uint64_t *corrupt_nodes; /* other nodes that report corruption */
+        size_t n_corrupt_nodes;
+        bool is_running; /* a pass is in progress */
+        bool is_busy;    /* a requested pass, or a first attempt at a repair, is unfinished */
+};
+/* Reports on the scrubber of the connected node. With @start, it first begins a pass over all files. Does not
+ * wait for it. */
+int drmq_scrub(drmq_client *c, bool start, const struct drmq_scrub_info **ret);
+
 struct drmq_offset_info {
         uint32_t partition;
         uint64_t offset;
@@ -961,6 +1065,26 @@ int drmq_group_why(drmq_client *c,
                    uint64_t offset,
                    struct drmq_group_why *ret);
 
+/* A range of messages that one member holds. */
+struct drmq_lease_info {
+        const char *topic;
+        uint32_t partition;
+        uint64_t first_offset, last_offset;
+        uint64_t n_messages; /* unfinished messages in the range */
+        uint64_t member;
+        const char *member_name;
+        uint32_t n_deliveries, n_failures;
+        bool has_deadline; /* false until the messages are sent to the member */
+        uint64_t left_usec;
+};
+/* Lists a group's active leases by topic, partition and offset: the first @n_max (1 to 1024) of each
+ * partition. Return: 0, also if there is no such group; -EOPNOTSUPP a node is too old to list leases. */
+int drmq_group_leases(drmq_client *c,
+                      const char *group,
+                      uint32_t n_max,
+                      const struct drmq_lease_info **ret,
+                      size_t *ret_n);
+
 enum drmq_outcome {
         DRMQ_OUTCOME_ACK,
         DRMQ_OUTCOME_NACK,    /* it failed: again, after @delay_usec, or 0: the group's back-off */
@@ -976,6 +1100,148 @@ int drmq_leases_settle(drmq_client *c,
                        size_t n,
                        uint64_t delay_usec,
                        int *ret_results);
+
+/* ---- Ordered groups: each partition has one owner at a time; see drmq_ordered(3) ---- */
+
+struct drmq_ordered_partition {
+        const char *topic;
+        uint32_t partition;
+        bool is_revoked;   /* drmq_ordered_members(): the member has yet to give it up */
+        bool is_committed; /* drmq_ordered_offsets(): false if offset is the first available one */
+        uint64_t offset;   /* the next one to read; set by drmq_ordered_offsets() */
+        uint64_t partition_id, shard; /* 0: looked up by topic and partition */
+};
+struct drmq_ordered_member {
+        const char *group, *member;
+        uint64_t generation; /* of the group */
+        uint64_t session_usec;
+        const struct drmq_ordered_partition *partitions; /* that it owns, by topic and number */
+        size_t n_partitions;
+        uint64_t n_pending; /* partitions that it gets when their owners have given them up */
+        /* Only from drmq_ordered_members(): */
+        const char *const *topics;
+        size_t n_topics;
+        uint64_t left_usec; /* until it is expelled, unless it sends a heartbeat */
+};
+
+/* All of these wait for the response. What they return is borrowed until the next call on the client,
+ * except that drmq_ordered_offsets() and drmq_ordered_commit() leave it valid. They fail with
+ * -EOPNOTSUPP or -EPERM if the cluster is too old. */
+
+/* Joins, or replaces the topics of a member. The partitions in @ret may be used for the session timeout,
+ * counted from the start of the call. @session_usec: 1 s to 12 h; 0: 10 s. Return: 0; -EBUSY a group
+ * with leases reads one of the topics under this name; -ENOBUFS a limit is reached; -EINVAL. */
+int drmq_ordered_join(drmq_client *c,
+                      const char *group,
+                      const char *member,
+                      const char *const *topics,
+                      size_t n_topics,
+                      uint64_t session_usec,
+                      struct drmq_ordered_member *ret);
+/* Extends the session and returns the current assignment. @generation declares that the member uses no
+ * partition that the assignment of that generation omits. With 0, an omitted partition moves only after
+ * the session timeout. Return: 0; -ESRCH it is no member; -ESTALE it has joined again since. */
+int drmq_ordered_heartbeat(drmq_client *c,
+                           const char *group,
+                           const char *member,
+                           uint64_t generation,
+                           struct drmq_ordered_member *ret);
+/* Gives up all partitions at once. @generation may be 0. Return: 0, also if it was no member; -ESTALE. */
+int drmq_ordered_leave(drmq_client *c, const char *group, const char *member, uint64_t generation);
+/* Sets offset and is_committed of each partition. No commit of an earlier owner takes effect afterwards.
+ * Return: 0; -ENOENT; -ENXIO; -EBUSY as for a join. */
+int drmq_ordered_offsets(drmq_client *c,
+                         const char *group,
+                         struct drmq_ordered_partition *partitions,
+                         size_t n);
+/* Commits the offset of each partition, one shard after the other. With @member NULL and @generation 0
+ * it is unconditional. Return: 0; -ESTALE @member has not owned a partition ever since @generation;
+ * -ERANGE an offset is past the end; the errors of drmq_ordered_offsets(). */
+int drmq_ordered_commit(drmq_client *c,
+                        const char *group,
+                        const char *member,
+                        uint64_t generation,
+                        struct drmq_ordered_partition *partitions,
+                        size_t n);
+/* Lists the members of @group, or of all ordered groups if it is NULL, by group and member. A group
+ * without members is only its offsets: drmq_group_positions(). Return: 0, also if there are none or
+ * the cluster is too old. */
+int drmq_ordered_members(drmq_client *c,
+                         const char *group,
+                         const struct drmq_ordered_member **ret,
+                         size_t *ret_n);
+
+/* ---- Operations: sending with an idempotency key, and receiving without staying a member ---- */
+
+/* The functions that start an operation never wait. They copy their arguments, and fail only with -EINVAL,
+ * -ENOMEM or -EDEADLK. Every other error is the operation's result. A cluster that lacks the feature gives
+ * -EOPNOTSUPP or -EPERM. */
+typedef struct drmq_operation drmq_operation;
+
+/* Waits for the operation's result, which can be asked for again. On a non-blocking client it returns
+ * -EINPROGRESS instead of waiting. */
+int drmq_operation_wait(drmq_operation *op);
+/* Called once, from drmq_client_dispatch(), when the operation has finished. */
+int drmq_operation_set_ready_callback(drmq_operation *op,
+                                      drmq_ready_callback callback,
+                                      void *userdata);
+/* Cancels an unfinished operation, which may still take effect. Takes NULL, returns NULL. */
+drmq_operation *drmq_operation_free(drmq_operation *op);
+
+#define DRMQ_IDEMPOTENCY_KEY_MAX 255u
+/* Sends @n messages to one topic. If any client has already sent them to that topic with this key, nothing is
+ * appended and the result is the same. Each shard remembers the last 100,000 keys for 24 hours.
+ * Result: 0; -EEXIST the key was used for other messages; as drmq_producer_send_sync(). */
+int drmq_send_once(drmq_client *c,
+                   const char *idempotency_key,
+                   const struct drmq_outgoing *messages,
+                   size_t n,
+                   drmq_operation **ret);
+/* Where message @i of a successful drmq_send_once() is. Return: 1 if all messages had been appended before,
+ * otherwise 0; -EINVAL. */
+int drmq_operation_position(const drmq_operation *op,
+                            size_t i,
+                            uint32_t *ret_partition,
+                            uint64_t *ret_offset);
+
+#define DRMQ_RECEIPTS_MAX 1000u
+/* Names a received message to any client of the cluster. */
+struct drmq_receipt {
+        struct drmq_lease lease;
+        uint64_t shard;
+};
+struct drmq_receive_request {
+        const char *group, *topic; /* a new group starts at the beginning of the topic */
+        const char *name;          /* shown by drmqctl; NULL: "HOST:PID" */
+        uint32_t n_max;            /* 1 to DRMQ_RECEIPTS_MAX */
+        uint32_t n_tries;          /* as drmq_member_set_tries(); 0: unchanged */
+        uint64_t lease_usec;       /* of these messages only: 1 s to 12 h; 0: 30 s */
+        uint64_t wait_usec;        /* for the first message */
+};
+/* Leases messages of a consumer group. Each lease lasts for its time, whatever happens to this client or to the
+ * leader. Result: the number of messages, 0 if none came in time; as drmq_member_subscribe(). */
+int drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operation **ret);
+/* Message @i of a finished drmq_receive(), valid until the operation is freed; NULL past the last.
+ * @ret_receipt may be NULL. */
+const drmq_message *
+drmq_operation_message(const drmq_operation *op, size_t i, struct drmq_receipt *ret_receipt);
+
+/* Acknowledges or returns 1 to DRMQ_RECEIPTS_MAX messages, as drmq_leases_settle() does. Result: 0 if every
+ * shard has responded, even if some leases had ended. */
+int drmq_receipts_settle(drmq_client *c,
+                         enum drmq_outcome outcome,
+                         const struct drmq_receipt *receipts,
+                         size_t n,
+                         uint64_t delay_usec,
+                         drmq_operation **ret);
+/* Makes the leases end @lease_usec from now (1 s to 12 h). The result is that of drmq_receipts_settle(). */
+int drmq_receipts_extend(drmq_client *c,
+                         const struct drmq_receipt *receipts,
+                         size_t n,
+                         uint64_t lease_usec,
+                         drmq_operation **ret);
+/* The result for receipt @i. Return: 0; -ESTALE the lease has ended; the error of its shard. */
+int drmq_operation_receipt_result(const drmq_operation *op, size_t i);
 
 #ifdef __cplusplus
 }

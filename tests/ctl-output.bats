@@ -19,8 +19,8 @@ is_documented() { # PAGE KEYS
 
 @test "--table prints headers and units in a pipe" {
         head -c 3000 /dev/urandom | base64 -w 0 | drmq-send "$topic"
-        drmqctl topics list --table | head -n 1 | grep -E '^TOPIC +PARTITIONS +CREATED$'
-        drmqctl topics describe "$topic" --table | grep -E '^ +Bytes: [0-9.]+K$'
+        drmqctl topics list --table | head -n 1 | grep -E '^TOPIC +PARTITIONS +CREATED +MESSAGES +SIZE +POLICY$'
+        drmqctl topics describe "$topic" --table | grep -E '^ +Size: [0-9.]+K$'
         drmqctl topics describe "$topic" | grep -P '^Bytes\t[0-9]+$'
         drmqctl top --table --interval 100ms | grep -E '^TOPIC +IN/S'
         drmqctl log dump "$(drmqd_dir)/data" --table | head -n 1 | grep -P '^SHARD\tINDEX\t'

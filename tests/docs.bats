@@ -42,6 +42,18 @@ setup() {
         shows 'logs.db checkpoint done'
 }
 
+@test "the HTTP API" {
+        follow docs/http.md
+        shows 'The dashboard and the HTTP API are at http://127.0.0.1:8080/'
+        shows '"value":"Hello, World!","headers":{"source":"web-app"}'
+        shows '{"messages":[],"next_offset":4}'
+        shows 'data: {"topic":"greetings","partition":0,"offset":3'
+        shows '"status":"healthy"'
+        shows 'Stopped the gateway'
+        # Only the request that demonstrates an error fails.
+        [ "$(grep -c '"retriable"' <<<"$output")" -eq 1 ]
+}
+
 @test "running a cluster" {
         follow docs/cluster.md
         shows healthy

@@ -97,3 +97,43 @@ salvages() { # VERSION STATE
 @test "a daemon serves it, and goes on" {
         for_each serves
 }
+
+# The directory of tests/golden/make-store.sh.
+stored_messages() { # [OPTION]...
+        local topic
+        for topic in kept sized jobs cut; do
+                drmq-recv "$topic" -e -f '%t %p %o %T %k %v\n' "$@" | sort
+        done | cmp - <(zcat "$golden/store/messages.gz")
+}
+
+serves_store() { # NODE
+        local data
+        data=$(drmqd_dir "$1")/data
+        drmqctl log verify "$data"
+        stored_messages --dir "$data"
+
+        start_drmqd_as "$1"
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$1/socket
+        stored_messages
+        drmqctl topics describe kept | grep -q forever
+        drmqctl topics describe jobs | grep -q acked
+        [ "$(drmq-recv jobs -g workers -n 1)" = 151 ]
+        [ "$(drmqctl groups why workers jobs 0 --json | jq -r .state)" = delayed ]
+        [ "$(drmq-recv cut -g inorder --ordered -n 1)" = 70 ]
+        stop_drmqd "$1"
+        drmqctl log verify "$data"
+}
+
+@test "a directory and an archive with packs and a version 7 checkpoint are read" {
+        mkdir "$(drmqd_dir stored)" "$(drmqd_dir restored)"
+        tar -C "$(drmqd_dir stored)" -xzf "$golden/store/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir stored)/data" --groups >files.txt
+        grep -q '	pack	.* batches ' files.txt
+        grep -q '	pack	.* segment ' files.txt
+        drmqctl log salvage "$(drmqd_dir stored)/data" --to rescued
+        stored_messages --dir rescued
+        serves_store stored
+
+        drmq-snapshot restore "$golden/store/backup.tar.zst" --data-dir "$(drmqd_dir restored)/data"
+        serves_store restored
+}

@@ -55,9 +55,9 @@ metric() {
 
 @test "messages before a malformed record are delivered" {
         drmqctl topics create "$topic"
-        { record 0 a && record 1 b && printf '\xff%.0s' {1..16}; } | send_batch 0 4
+        { record 0 a && record 1 b && printf '\xff%.0s' {1..16}; } | gzip | send_batch 1 4
         # Offset 1 of this batch is missing, so there is no offset left for its last record.
-        { record 0 c && record 2 d && record 3 e; } | send_batch 0 3
+        { record 0 c && record 2 d && record 3 e; } | gzip | send_batch 1 3
         echo after | drmq-send "$topic"
 
         run_timeout drmq-recv "$topic" -g g -n 4 --exec 'cat; echo'

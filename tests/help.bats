@@ -70,7 +70,7 @@ check_verbs() {
         expect 0
         prints "$(drmqctl help topics)"
         [ "$(grep -oE '^  [a-z]+ [a-z]+' <<<"$output" | grep -v drmqctl | xargs)" = \
-                'topics list topics create topics describe topics alter topics delete' ]
+                'topics list topics create topics describe topics alter topics purge topics delete' ]
         # "shards" is both a verb and a family.
         run_timeout drmqctl shards --help
         [[ $output == 'Usage: drmqctl shards [OPTION]...'*'shards alter SHARD'* ]]

@@ -91,6 +91,7 @@ raw() {
         # So that there are a partition and a group.
         seq 1 | drmq-send "$topic"
         drmq-recv "$topic" -g me -n 1
+        drmq-recv "$topic" -g alone --single -n 1
         drmqctl metrics | metric_families >"$BATS_TEST_TMPDIR/says"
         # A node alone has no links, and nobody who lags: cluster-three.bats looks at their labels.
         metric_families_of_page | sed -E 's/^(drmq_(member|link)[a-z_]* [a-z]+):.*/\1/' >"$BATS_TEST_TMPDIR/page"
@@ -101,7 +102,7 @@ raw() {
 @test "--json: an object for each sample" {
         run_timeout drmqctl metrics --json
         expect 0
-        jq -se 'all(.[]; (.name | startswith("drmq_")) and (.labels | type) == "object" and (.value | type) == "number" and
+        jq -se 'all(.[]; (.name | test("^(drmq|process)_")) and (.labels | type) == "object" and (.value | type) == "number" and
                 (.type | IN("counter", "gauge", "histogram")))' <<<"$output" >/dev/null
         [ "${#lines[@]}" = "$(drmqctl metrics | grep -vc '^#')" ]
         jq -se 'any(.[]; .name == "drmq_raft_term" and .labels == {"shard": "1"} and .type == "gauge" and .value >= 1)' <<<"$output"
@@ -232,7 +233,35 @@ raw() {
         [ "$resident" -lt $((shown * 2)) ]
 }
 
+@test "the standard process metrics: memory, descriptors, start time, network" {
+        drmqctl metrics --json | jq -se --argjson now "$(date +%s)" 'map({(.name): .value}) | add |
+                .process_cpu_seconds_total == .drmq_process_cpu_seconds_total and
+                .process_resident_memory_bytes == .drmq_process_resident_memory_bytes and
+                .process_virtual_memory_bytes > .process_resident_memory_bytes and
+                .process_open_fds == .drmq_process_open_files and .process_max_fds == .drmq_process_files_limit and
+                (.process_start_time_seconds + .drmq_uptime_seconds - $now | fabs) < 60'
+
+        network() { metric ".name == \"process_network_$1_bytes_total\""; }
+        received=$(network receive) sent=$(network transmit)
+        head -c 900000 /dev/zero | drmq-send -D x "$topic"
+        [ $((($(network receive) - received) / 900000)) = 1 ]
+        [ $((($(network transmit) - sent) / 900000)) = 0 ]
+        all_of "$topic" >/dev/null
+        [ $((($(network receive) - received) / 900000)) = 1 ]
+        [ $((($(network transmit) - sent) / 900000)) = 1 ]
+}
+
 # ---- HTTP ----
+
+@test "OPTIONS names the methods, and /health reports health to it" {
+        curl -sSi -X OPTIONS "$(url health)" | tr -d '\r' >"$BATS_TEST_TMPDIR/out"
+        grep -qx 'HTTP/1.1 200 OK' "$BATS_TEST_TMPDIR/out"
+        grep -qx 'Allow: GET, HEAD, OPTIONS' "$BATS_TEST_TMPDIR/out"
+        [ "$(tail -n 1 "$BATS_TEST_TMPDIR/out")" = ok ]
+        [ "$(curl -sS -w '%{http_code}' -X OPTIONS "$(url metrics)")" = 200 ]
+        [ "$(curl -sS -o /dev/null -w '%{http_code}' -X OPTIONS "$(url nothing)")" = 404 ]
+        raw 'OPTIONS * HTTP/1.1\r\n\r\n' | head -n 1 | grep -q '^HTTP/1.1 200'
+}
 
 @test "curl: metrics, health, HEAD, what is not there, and over the socket" {
         [ "$(curl -sS -o "$BATS_TEST_TMPDIR/out" -w '%{http_code} %{content_type}' "$(url metrics)")" = \
@@ -337,6 +366,7 @@ raw() {
         expect 0
         prints 503
         [ "$(cat "$BATS_TEST_TMPDIR/out")" = 'shard 1 rejects writes: the end of its log is corrupt' ]
+        [ "$(curl -sS -o /dev/null -w '%{http_code}' -X OPTIONS --unix-socket "${b#unix:}" http://node/health)" = 503 ]
         [ "$(metric '.name == "drmq_healthy"' -b "$b")" = 0 ]
         [ "$(metric '.name == "drmq_shard_writable" and .labels.shard == "1"' -b "$b")" = 0 ]
         stop_drmqd damaged

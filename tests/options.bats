@@ -155,7 +155,7 @@ each_tool() {
         usage dance
         says "Unknown verb 'dance'"
         usage topics
-        says "'topics' needs one of list, create, describe, alter, delete"
+        says "'topics' needs one of list, create, describe, alter, purge, delete"
         usage topics drop
         usage topics describe
         usage topics describe a b

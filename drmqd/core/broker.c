@@ -18,15 +18,23 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
+#include "drmqd/core/groups/ordered-coordinator.h"
+#include "drmqd/core/kafka/classic.h"
+#include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/refill.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/health.h"
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/enforcer.h"
+#include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/service.h"
 #include "log/recovery.h"
 
@@ -64,11 +72,19 @@ void broker_config_init(struct broker_config *c) {
                 .poll_usec_max = POLL_USEC_MAX_DEFAULT,
                 .partitions_max = PARTITIONS_MAX_DEFAULT,
                 .positions_max = POSITIONS_MAX_DEFAULT,
+                .delayed_max = DELAYED_MAX_DEFAULT,
+                .failed_max = FAILED_MAX_DEFAULT,
                 .snapshots_max = SNAPSHOTS_MAX_DEFAULT,
                 .idle_usec = IDLE_USEC_DEFAULT,
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
                 .heartbeat_usec = HEARTBEAT_USEC_DEFAULT,
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
+                .scrub_interval_usec = SCRUB_INTERVAL_USEC_DEFAULT,
+                .scrub_bytes_per_second = SCRUB_RATE_DEFAULT,
+                .clean_within_usec = CLEAN_WITHIN_USEC_DEFAULT,
+                .clean_bytes_per_second = CLEAN_RATE_DEFAULT,
+                .compact_memory_bytes = KEY_MAP_BYTES_DEFAULT,
+                .log_lag_bytes = CLEAN_LAG_BYTES_DEFAULT,
                 .peer_window_bytes = PEER_WINDOW_BYTES_DEFAULT,
                 .peer_whole_bytes = PEER_WHOLE_BYTES_DEFAULT,
                 .tail_bytes = TAIL_BYTES_DEFAULT,
@@ -261,12 +277,16 @@ static void on_settle(struct broker *b) {
                 fetch_resume(b);
                 snapshots_resume(b);
                 cluster_settle(b);
+                ordered_settle(b->ordered);
+                classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++)
                         coordinator_settle(b->shards[i]->coordinator);
                 peering_settle(b);
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
 
+        for (size_t i = 0; i < b->n_shards; i++)
+                enforcer_settle(b->shards[i]->enforcer);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
         quorum_settle(b);
@@ -303,6 +323,8 @@ static void on_shard_ready(void *userdata, struct shard *s) {
 static void on_shard_checkpoint(void *userdata, struct shard *s, int error) {
         struct broker *b = userdata;
 
+        if (b->scrubber)
+                scrubber_notice(b->scrubber, s);
         /* After a failure the next start reads the log instead; who follows always has more. */
         if (b->stage == BROKER_CHECKPOINTING && (error < 0 || !shard_is_leader(s)))
                 s->is_checkpoint_due = false;
@@ -337,8 +359,10 @@ static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) 
         cluster_on_shard_changed(b, s, changes);
         if (!b->ships)
                 return;
-        if (changes & SHARD_INSTALLED)
+        if (changes & SHARD_INSTALLED) {
                 ship_on_installed(b->ships, s);
+                scrubber_notice(b->scrubber, s);
+        }
         ship_drive(b->ships, s);
 }
 
@@ -353,7 +377,13 @@ static bool on_shard_wants_entry(void *userdata, struct shard *s, uint64_t index
         return b->mender && mender_want(b->mender, s, index);
 }
 
+static bool on_shard_awaits_policies(void *userdata, struct shard *s) {
+        (void) userdata;
+        return enforcer_defers_limits(s->enforcer);
+}
+
 static const struct shard_events shard_events = {
+        .awaits_policies = on_shard_awaits_policies,
         .on_changed = on_shard_changed,
         .wants_entry = on_shard_wants_entry,
         .wants_files = on_shard_wants_files,
@@ -367,6 +397,10 @@ static const struct shard_events shard_events = {
 };
 
 int broker_accept(struct broker *b, struct io_stream *s) {
+        return broker_accept_on(b, s, /* port= */ 0);
+}
+
+int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port) {
         struct conn *c;
         int r;
 
@@ -383,6 +417,7 @@ int broker_accept(struct broker *b, struct io_stream *s) {
                 return r;
         }
 
+        c->listener = listeners_find(b, port);
         b->metrics.n_accepted++;
         broker_settle(b);
         return 0;
@@ -420,6 +455,11 @@ static void broker_shard_config(struct broker *b, const struct broker_config *co
                 .sync_usec = config->sync_usec,
                 .reserve_bytes = config->reserve_bytes,
                 .retention = broker_retention(config, SHARD_METADATA + 1),
+                .cleaner = { .within_usec = config->clean_within_usec,
+                             .bytes_per_second = config->clean_bytes_per_second,
+                             .lag_bytes = config->log_lag_bytes,
+                             .key_map_bytes = config->compact_memory_bytes,
+                             .has_key_map = &b->has_key_map },
                 .tracer = b->tracer,
         };
 }
@@ -466,7 +506,10 @@ static int broker_open_shard(struct broker *b,
         }
 
         r = coordinator_new(b, s, &s->coordinator);
+        if (r >= 0 && number != SHARD_METADATA)
+                r = enforcer_new(b, s, &s->enforcer);
         if (r < 0) {
+                s->coordinator = coordinator_free(s->coordinator);
                 shard_free(s);
                 return r;
         }
@@ -507,6 +550,8 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         snapshots_on_gone(b, number);
         ship_forget(b->ships, s);
         mender_forget(b->mender, number);
+        scrubber_forget(b->scrubber, s);
+        s->enforcer = enforcer_free(s->enforcer);
         s->coordinator = coordinator_free(s->coordinator);
         shard_free(s);
 }
@@ -578,6 +623,10 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
         r = ships_new(b, config->catch_up_bytes_per_second, &b->ships);
         if (r >= 0)
                 r = mender_new(b, &b->mender);
+        if (r >= 0)
+                r = range_reads_new(&b->range_reads);
+        if (r >= 0)
+                r = scrubber_new(b, config, &b->scrubber);
         if (r < 0)
                 return r;
         r = cluster_is_unborn(b) ? 0 : broker_open_shards(b, reterr_what);
@@ -597,6 +646,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
 
         b->idle_usec = config->idle_usec;
         b->auto_create = config->auto_create;
+        b->verify_compressed = config->verify_compressed;
         b->default_partitions = (uint32_t) config->default_partitions;
         b->connections_max = config->connections_max;
         b->requests_per_connection = config->requests_per_connection;
@@ -605,6 +655,8 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->poll_usec_max = config->poll_usec_max;
         b->partitions_max = config->partitions_max;
         b->positions_max = config->positions_max;
+        b->delayed_max = config->delayed_max;
+        b->failed_max = config->failed_max;
         b->snapshots_max = config->snapshots_max;
         budget_set_limit(&b->requests, request_bytes, request_bytes / 2);
         budget_set_limit(&b->small_requests, request_bytes / 8, request_bytes / 16);
@@ -614,8 +666,10 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
 }
 
 static void on_start_shards(struct broker *b) {
-        for (size_t i = 0; i < b->n_shards; i++)
+        for (size_t i = 0; i < b->n_shards; i++) {
                 shard_start(b->shards[i]);
+                scrubber_notice(b->scrubber, b->shards[i]);
+        }
         /* where none of them can lead: it serves what is good */
         on_shard_ready(b, broker_metadata(b));
 }
@@ -626,6 +680,7 @@ static const struct broker_hooks hooks = {
         .start_shards = on_start_shards,
         .take_shard = on_take_shard,
         .drop_shard = on_drop_shard,
+        .on_bad_pack = scrubber_on_bad_read,
         .make_topic = topics_make_internal,
 };
 
@@ -636,7 +691,11 @@ static const struct conn_events conn_events = {
         .fetches_wait = fetches_wait,
 };
 
-static const struct conn_protocol *const protocols[] = { &http_protocol, &native_protocol };
+static const struct conn_protocol *const protocols[] = {
+        &http_protocol,
+        &kafka_protocol,
+        &native_protocol,
+};
 
 int broker_new(struct io *io,
                const struct broker_config *config,
@@ -676,6 +735,7 @@ int broker_new(struct io *io,
         list_init(&b->waiting_fetches);
         list_init(&b->waiting_jobs);
         list_init(&b->all_queries);
+        list_init(&b->openings);
         list_init(&b->topic_changes);
         list_init(&b->decisions);
         list_init(&b->hand_overs);
@@ -684,14 +744,20 @@ int broker_new(struct io *io,
         watch_init(b);
         quorum_init(b);
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
+        kafka_init_metrics(&b->metrics);
         broker_apply(b, config);
         b->node_name = mem_strdup(config->node_name);
         b->advertise = mem_strdup(config->advertise);
         b->version = mem_strdup(config->version);
-        if (!b->node_name || !b->advertise || !b->version)
+        if (!b->node_name || !b->advertise || !b->version ||
+            listeners_open(b, config->listeners, config->n_listeners) < 0)
                 return -ENOMEM;
 
-        r = broker_open(b, config, reterr_what);
+        r = ordered_coordinator_new(b, &b->ordered);
+        if (r >= 0)
+                r = classic_new(b, &b->classic);
+        if (r >= 0)
+                r = broker_open(b, config, reterr_what);
         if (r < 0)
                 return r;
 
@@ -715,6 +781,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
 
         broker_apply(b, config);
         ships_set_rate(b->ships, config->catch_up_bytes_per_second);
+        scrubber_set_config(b->scrubber, config);
         broker_shard_config(b, config);
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
@@ -722,6 +789,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
 
                 s->checkpoint_bytes = config->checkpoint_bytes;
                 shard_set_retention(s, &limits);
+                cleaner_set_config(s->cleaner, &b->shard_config.cleaner);
                 shard_log_set_reserve(s->log, config->reserve_bytes);
                 if (s->number != SHARD_METADATA)
                         shard_log_set_sync(s->log, config->sync_usec);
@@ -744,12 +812,18 @@ struct broker *broker_free(struct broker *b) {
         b->stage = BROKER_FAILED; /* nothing is answered from here on */
         io_timer_cancel(b->io, &b->stop_timer);
         broker_close_conns(b);
+        b->classic = classic_free(b->classic);
         cluster_free(b);
+        for (size_t i = 0; i < b->n_shards; i++)
+                b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);
         b->ships = ships_free(b->ships);
         b->mender = mender_free(b->mender);
+        b->range_reads = range_reads_free(b->range_reads);
+        b->scrubber = scrubber_free(b->scrubber);
         b->peers = peers_free(b->peers);
         fetch_free_all(b);
         offsets_free_all(b);
+        produce_openings_free(b);
         topics_free_all(b);
         decisions_free_all(b);
         hand_overs_free_all(b);
@@ -761,11 +835,13 @@ struct broker *broker_free(struct broker *b) {
                 shard_free(b->shards[b->n_shards - 1]);
         }
         mem_free(b->shards);
+        b->ordered = ordered_coordinator_free(b->ordered);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
         quorum_done(b);
         metrics_done(&b->metrics);
         mem_free(b->node_name);
+        listeners_close(b);
         mem_free(b->advertise);
         mem_free(b->version);
         return mem_free(b);

@@ -51,6 +51,8 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config);
  * nodes are named: they are let in, clients are told to come again. Return: 0; -EMFILE over
  * connections_max; -ENOMEM; the stream is closed then too. */
 int broker_accept(struct broker *b, struct io_stream *s);
+/* Like broker_accept(), for a stream that arrived on a TCP port, which may be that of a listener. */
+int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port);
 /* Refuses new work, answers what is in flight, writes checkpoints, says goodbye; then
  * on_stopped(). */
 void broker_stop(struct broker *b);

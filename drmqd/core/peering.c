@@ -8,9 +8,12 @@
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/shard/compactor.h"
 #include "state/cluster.h"
 
 static void on_rows(void *userdata, const struct raft_message *rows, size_t n) {
@@ -69,6 +72,39 @@ static size_t list_damaged(const struct broker *b, uint64_t *ret) {
         return n;
 }
 
+/* @rows and ping->compaction have room for all shards. */
+static void fill_compactions(const struct broker *b,
+                             Drmq__Proto__PeerCompaction *rows,
+                             Drmq__Proto__PeerPing *ping) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct compactor_report report;
+
+                if (!compactor_report(cleaner_compactor(b->shards[i]->cleaner), &report))
+                        continue;
+                drmq__proto__peer_compaction__init(rows + i);
+                rows[i].shard = b->shards[i]->number;
+                rows[i].compacted_index = report.compacted_index;
+                rows[i].wanted_index = report.wanted_index;
+                ping->compaction[ping->n_compaction++] = rows + i;
+        }
+}
+
+static void on_compaction(struct broker *b,
+                          uint64_t node_id,
+                          uint64_t incarnation,
+                          const Drmq__Proto__PeerCompaction *row) {
+        const struct shard *s = broker_find_shard(b, row->shard);
+
+        if (s)
+                compactor_on_report(cleaner_compactor(s->cleaner),
+                                    &(struct compactor_report){
+                                            .node_id = node_id,
+                                            .incarnation = incarnation,
+                                            .compacted_index = row->compacted_index,
+                                            .wanted_index = row->wanted_index,
+                                    });
+}
+
 /* The newest checkpoints, of the shards that the other one has too; and what is wrong here. */
 static void
 write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_writer *w) {
@@ -80,10 +116,15 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         _cleanup_(mem_freep) Drmq__Proto__PeerLag *lags = watch_lags(b, &ping.n_lag);
         _cleanup_(mem_freep) Drmq__Proto__PeerLag **lag_pointers =
                 new (Drmq__Proto__PeerLag *, ping.n_lag + 1);
+        _cleanup_(mem_freep) Drmq__Proto__PeerCompaction *compactions =
+                new (Drmq__Proto__PeerCompaction, b->n_shards + 1);
+        _cleanup_(mem_freep) Drmq__Proto__PeerCompaction **compaction_pointers =
+                new (Drmq__Proto__PeerCompaction *, b->n_shards + 1);
 
         rows = new (Drmq__Proto__PeerCheckpoint, b->n_shards + 1);
         pointers = new (Drmq__Proto__PeerCheckpoint *, b->n_shards + 1);
-        if (!rows || !pointers || !damaged || !lags || !lag_pointers)
+        if (!rows || !pointers || !damaged || !lags || !lag_pointers || !compactions ||
+            !compaction_pointers)
                 return;
 
         for (size_t i = 0; i < b->n_shards; i++) {
@@ -100,11 +141,15 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         ping.checkpoint = pointers;
         ping.time_ms = io_wall_ms(b->io);
         ping.is_below_reserve = is_below_reserve(b);
+        ping.has_corruption = b->scrubber && scrubber_has_corruption(b->scrubber);
         ping.damaged_shard = damaged;
         ping.n_damaged_shard = list_damaged(b, damaged);
         for (size_t i = 0; i < ping.n_lag; i++)
                 lag_pointers[i] = lags + i;
         ping.lag = lag_pointers;
+        ping.compaction = compaction_pointers;
+        fill_compactions(b, compactions, &ping);
+        listeners_fill_ping(b, &ping);
         (void) message_pack(&ping, w); /* @w knows */
 }
 
@@ -125,6 +170,7 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                 return r == -EBADMSG ? r : 0; /* without memory: the next one */
 
         clock_hear(&b->clock, node_id, ping->time_ms);
+        listeners_on_ping(b, node_id, ping);
         for (size_t i = 0; i < ping->n_checkpoint; i++) {
                 const Drmq__Proto__PeerCheckpoint *c = ping->checkpoint[i];
                 struct shard *s = broker_find_shard(b, c->shard);
@@ -145,6 +191,10 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                 if (shard_on_space(s, node_id, incarnation, ping->is_below_reserve))
                         drive_touch(b->drive);
         }
+        for (size_t i = 0; i < ping->n_compaction; i++)
+                on_compaction(b, node_id, incarnation, ping->compaction[i]);
+        if (b->scrubber)
+                scrubber_on_ping(b->scrubber, node_id, ping->has_corruption);
         watch_on_lags(b, node_id, ping->lag, ping->n_lag);
         return 0;
 }

@@ -33,6 +33,7 @@ struct drmq_client {
         atomic_bool is_interrupted;
         unsigned n_refs; /* the caller's, and one of each producer and consumer */
         struct list producers, consumers, members;
+        struct list operations;
         bool is_nonblocking;
         bool is_running; /* inside of sd_event_run(), or of a partition callback */
         /* The caller's loop, where it is attached to one: its sources for our loop's descriptor and
@@ -77,6 +78,10 @@ bool consumers_have_call(const drmq_client *c);
 bool consumers_call(drmq_client *c);
 bool members_have_call(const drmq_client *c);
 bool members_call(drmq_client *c);
+/* drmq-operation.c: the same for operations. The last function is for a client without references. */
+bool operations_have_call(const drmq_client *c);
+bool operations_call(drmq_client *c);
+void operations_free_orphans(drmq_client *c);
 /* drmq-groups.c: implements drmq_member_status(). */
 struct sharer;
 int groups_of_sharer(drmq_client *c,

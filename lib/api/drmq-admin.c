@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #include "api/api.h"
+#include "api/topics.h"
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/parse.h"
@@ -22,7 +23,7 @@ static int client_check(drmq_client *c, const char *what, const Drmq__Proto__Err
         return drmq_error_to_errno(e->code);
 }
 
-static int check_name(drmq_client *c, const char *name) {
+int client_check_topic_name(drmq_client *c, const char *name) {
         if (name && topic_name_is_valid(name))
                 return 0;
 
@@ -37,6 +38,8 @@ struct results {
         const char *const *names;
         size_t n;
         bool if_missing;
+        Drmq__Proto__TopicSetting **settings;
+        size_t n_settings;
         int *results;
         int first; /* error */
         /* What an answer says where an attempt before, whose answer was lost, has done it; and of which
@@ -144,6 +147,8 @@ static int create_some(struct results *rs, uint32_t n_partitions, const char *wi
                 topics[i].name = (char *) rs->names[i];
                 topics[i].partitions = n_partitions;
                 topics[i].if_missing = rs->if_missing;
+                topics[i].setting = rs->settings;
+                topics[i].n_setting = rs->n_settings;
                 if (with)
                         topics[i].with = (char *) with;
                 pointers[i] = &topics[i];
@@ -162,25 +167,31 @@ static int create_some(struct results *rs, uint32_t n_partitions, const char *wi
         return r < 0 || rs->n_repeated == 0 ? r : check_repeated(rs, n_partitions);
 }
 
-_public_ int drmq_topics_create_with(drmq_client *c,
-                                     const char *const *names,
-                                     size_t n,
-                                     uint32_t n_partitions,
-                                     bool if_missing,
-                                     const char *with,
-                                     int *ret_results) {
+_public_ int drmq_topics_create_configured(drmq_client *c,
+                                           const char *const *names,
+                                           size_t n,
+                                           uint32_t n_partitions,
+                                           bool if_missing,
+                                           const char *with,
+                                           const struct drmq_topic_setting *settings,
+                                           size_t n_settings,
+                                           int *ret_results) {
+        Drmq__Proto__TopicSetting **packed;
         int first = 0, r;
 
         assert_return(c, -EINVAL);
         assert_return(names || n == 0, -EINVAL);
+        assert_return(settings || n_settings == 0, -EINVAL);
 
         client_forget(c);
         for (size_t i = 0; i < n; i++) {
-                r = check_name(c, names[i]);
+                r = client_check_topic_name(c, names[i]);
                 if (r < 0)
                         return r;
         }
-        r = with ? check_name(c, with) : 0;
+        r = with ? client_check_topic_name(c, with) : 0;
+        if (r >= 0)
+                r = client_pack_settings(c, settings, n_settings, &packed);
         if (r < 0)
                 return r;
 
@@ -190,6 +201,8 @@ _public_ int drmq_topics_create_with(drmq_client *c,
                         .names = names + i,
                         .n = MIN(n - i, (size_t) TOPICS_PER_REQUEST),
                         .if_missing = if_missing,
+                        .settings = packed,
+                        .n_settings = n_settings,
                         .results = ret_results ? ret_results + i : NULL,
                 };
 
@@ -203,6 +216,17 @@ _public_ int drmq_topics_create_with(drmq_client *c,
                         first = r;
         }
         return first;
+}
+
+_public_ int drmq_topics_create_with(drmq_client *c,
+                                     const char *const *names,
+                                     size_t n,
+                                     uint32_t n_partitions,
+                                     bool if_missing,
+                                     const char *with,
+                                     int *ret_results) {
+        return drmq_topics_create_configured(
+                c, names, n, n_partitions, if_missing, with, /* settings= */ NULL, 0, ret_results);
 }
 
 _public_ int drmq_topics_create(drmq_client *c,
@@ -246,7 +270,7 @@ _public_ int drmq_topic_delete(drmq_client *c, const char *name) {
         assert_return(c, -EINVAL);
 
         client_forget(c);
-        r = check_name(c, name);
+        r = client_check_topic_name(c, name);
         if (r < 0)
                 return r;
         m.name = names;
@@ -261,37 +285,13 @@ _public_ int drmq_topic_delete(drmq_client *c, const char *name) {
 }
 
 _public_ int drmq_topic_set_partitions(drmq_client *c, const char *name, uint32_t n_partitions) {
-        Drmq__Proto__TopicAlterRequest m = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
-        int r;
-
-        assert_return(c, -EINVAL);
-
-        client_forget(c);
-        r = check_name(c, name);
-        if (r < 0)
-                return r;
-        m.name = (char *) name;
-        m.partitions = n_partitions;
-        m.call = client_new_call(c);
-        return client_call(c,
-                           FRAME_TOPIC_ALTER,
-                           &m,
-                           &drmq__proto__topic_alter_response__descriptor,
-                           /* on_answer= */ NULL,
-                           NULL);
+        return drmq_topic_alter(c, name, n_partitions, /* settings= */ NULL, 0);
 }
 
 /* ---- Looking ---- */
 
 /* Who is cut off may know less than others: so long somebody who knows is looked for. */
 #define CURRENT_USEC USEC_PER_SEC
-
-struct topics {
-        drmq_client *client;
-        struct drmq_topic_info *topics;
-        size_t n;
-        bool is_current;
-};
 
 static int take_topic(drmq_client *c, const Drmq__Proto__Topic *t, struct drmq_topic_info *ret) {
         struct drmq_partition_info *partitions;
@@ -317,6 +317,13 @@ static int take_topic(drmq_client *c, const Drmq__Proto__Topic *t, struct drmq_t
         return 0;
 }
 
+static void take_settings(const Drmq__Proto__Topic *t, uint64_t ret[static DRMQ_SETTINGS_MAX]) {
+        memset(ret, 0, DRMQ_SETTINGS_MAX * sizeof(ret[0]));
+        for (size_t i = 0; i < t->n_setting; i++)
+                if (t->setting[i]->tag < DRMQ_SETTINGS_MAX)
+                        ret[t->setting[i]->tag] = t->setting[i]->value;
+}
+
 static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__MetadataResponse *m = (const void *) answer;
         struct topics *ts = userdata;
@@ -325,7 +332,8 @@ static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
                 return r;
 
         ts->topics = client_keep(ts->client, m->n_topic * sizeof(struct drmq_topic_info));
-        if (!ts->topics)
+        ts->settings = client_keep(ts->client, m->n_topic * sizeof(ts->settings[0]));
+        if (!ts->topics || !ts->settings)
                 return client_no_memory(ts->client);
         for (size_t i = 0; i < m->n_topic; i++) {
                 r = client_check(ts->client, m->topic[i]->name, m->topic[i]->error);
@@ -333,6 +341,7 @@ static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
                         r = take_topic(ts->client, m->topic[i], &ts->topics[i]);
                 if (r < 0)
                         return r;
+                take_settings(m->topic[i], ts->settings[i]);
         }
         ts->n = m->n_topic;
         ts->is_current = m->is_current;
@@ -366,8 +375,24 @@ static int ask_topics(drmq_client *c, Drmq__Proto__MetadataRequest *m, struct to
         return r == -EAGAIN || r == -ETIMEDOUT || r == -ENOTCONN ? 0 : r;
 }
 
-_public_ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
+int client_ask_topics(drmq_client *c, const char *name, struct topics *ret) {
         Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        char *names[] = { (char *) name };
+        int r;
+
+        r = name ? client_check_topic_name(c, name) : 0;
+        if (r < 0)
+                return r;
+        m.all = !name;
+        m.topic = names;
+        m.n_topic = name ? 1 : 0;
+        r = ask_topics(c, &m, ret);
+        if (r >= 0 && name && (ret->n != 1 || !streq(ret->topics[0].name, name)))
+                return client_no_sense(c);
+        return r;
+}
+
+_public_ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
         struct topics ts;
         int r;
 
@@ -375,8 +400,7 @@ _public_ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret
         assert_return(ret && ret_n, -EINVAL);
 
         client_forget(c);
-        m.all = true;
-        r = ask_topics(c, &m, &ts);
+        r = client_ask_topics(c, /* name= */ NULL, &ts);
         if (r < 0)
                 return r;
 
@@ -387,24 +411,13 @@ _public_ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret
 
 /* One topic by name, without the numbers of its partitions. */
 static int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info **ret) {
-        Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
         struct topics ts;
-        char *names[] = { (char *) name };
         int r;
 
-        r = check_name(c, name);
-        if (r < 0)
-                return r;
-        m.topic = names;
-        m.n_topic = 1;
-        r = ask_topics(c, &m, &ts);
-        if (r < 0)
-                return r;
-        if (ts.n != 1 || !streq(ts.topics[0].name, name))
-                return client_no_sense(c);
-
-        *ret = &ts.topics[0];
-        return 0;
+        r = client_ask_topics(c, name ?: "", &ts);
+        if (r >= 0)
+                *ret = &ts.topics[0];
+        return r;
 }
 
 /* Partitions of a topic that are asked about together: those of one shard, by their numbers. */
@@ -448,6 +461,19 @@ static bool run_next(struct run *run) {
         return run->n > 0;
 }
 
+void client_take_partition(drmq_client *c,
+                           const Drmq__Proto__PartitionStatus *s,
+                           struct drmq_partition_info *p) {
+        if (p->leader == 0) /* who was asked for the topic has no replica */
+                p->leader = roster_leader(c->roster, p->shard);
+        p->first_offset = s->first_offset;
+        p->next_offset = s->next_offset;
+        p->n_batches = s->n_batches;
+        p->n_bytes = s->n_bytes;
+        p->n_producers = s->n_producers;
+        p->last_append_ms = s->last_append_ms;
+}
+
 static int on_described(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__PartitionResponse *m = (const void *) answer;
         const struct run *run = userdata;
@@ -466,14 +492,7 @@ static int on_described(int r, const ProtobufCMessage *answer, void *userdata) {
                         return r;
                 if (s->partition_id != p->id)
                         return client_no_sense(run->client);
-                if (p->leader == 0) /* who was asked for the topic has no replica */
-                        p->leader = roster_leader(run->client->roster, run->shard);
-                p->first_offset = s->first_offset;
-                p->next_offset = s->next_offset;
-                p->n_batches = s->n_batches;
-                p->n_bytes = s->n_bytes;
-                p->n_producers = s->n_producers;
-                p->last_append_ms = s->last_append_ms;
+                client_take_partition(run->client, s, p);
         }
         return 0;
 }
@@ -560,28 +579,17 @@ static int offset_kind(enum drmq_from from) {
         }
 }
 
-_public_ int drmq_topic_offsets(drmq_client *c,
-                                const char *name,
-                                enum drmq_from from,
-                                int64_t value,
-                                const struct drmq_offset_info **ret,
-                                size_t *ret_n) {
+int client_topic_offsets(drmq_client *c,
+                         const struct drmq_topic_info *topic,
+                         enum drmq_from from,
+                         int64_t value,
+                         struct drmq_offset_info **ret) {
         Drmq__Proto__OffsetsRequest m = DRMQ__PROTO__OFFSETS_REQUEST__INIT;
         _cleanup_(mem_freep) Drmq__Proto__OffsetQuery **pointers = NULL;
         _cleanup_(mem_freep) Drmq__Proto__OffsetQuery *queries = NULL;
         _cleanup_(run_done) struct run run = { 0 };
-        struct drmq_topic_info *topic;
-        int kind, r;
-
-        assert_return(c, -EINVAL);
-        assert_return(ret && ret_n, -EINVAL);
-        kind = offset_kind(from);
-        assert_return(kind >= 0, -EINVAL);
-
-        client_forget(c);
-        r = client_find_topic(c, name, &topic);
-        if (r < 0)
-                return r;
+        const int kind = offset_kind(from);
+        int r;
 
         r = run_init(&run, c, topic);
         if (r < 0)
@@ -614,6 +622,31 @@ _public_ int drmq_topic_offsets(drmq_client *c,
         }
 
         *ret = run.offsets;
+        return 0;
+}
+
+_public_ int drmq_topic_offsets(drmq_client *c,
+                                const char *name,
+                                enum drmq_from from,
+                                int64_t value,
+                                const struct drmq_offset_info **ret,
+                                size_t *ret_n) {
+        struct drmq_offset_info *offsets;
+        struct drmq_topic_info *topic;
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(ret && ret_n, -EINVAL);
+        assert_return(offset_kind(from) >= 0, -EINVAL);
+
+        client_forget(c);
+        r = client_find_topic(c, name, &topic);
+        if (r >= 0)
+                r = client_topic_offsets(c, topic, from, value, &offsets);
+        if (r < 0)
+                return r;
+
+        *ret = offsets;
         *ret_n = topic->n_partitions;
         return 0;
 }

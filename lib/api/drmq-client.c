@@ -208,6 +208,7 @@ _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
         list_init(&c->producers);
         list_init(&c->consumers);
         list_init(&c->members);
+        list_init(&c->operations);
         c->timeout_usec = CLIENT_TIMEOUT_USEC;
         c->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
         r = c->wake_fd < 0 ? -errno : sd_event_new(&c->event);
@@ -240,6 +241,7 @@ void client_unref(drmq_client *c) {
 
         drmq_client_detach_event(c);
         client_forget(c);
+        operations_free_orphans(c);
         roster_free(c->roster);
         io_loop_free(c->loop);
         sd_event_source_disable_unref(c->wake);
@@ -414,7 +416,8 @@ _public_ uint64_t drmq_client_wait_usec(drmq_client *c) {
 
         assert_return(c, UINT64_MAX);
 
-        if (producers_have_call(c) || consumers_have_call(c) || members_have_call(c))
+        if (producers_have_call(c) || consumers_have_call(c) || members_have_call(c) ||
+            operations_have_call(c))
                 return 0;
         /* Sockets and completions show in the descriptor; the rest is here. */
         deadline = io_loop_deadline(c->loop);
@@ -433,7 +436,8 @@ _public_ int drmq_client_dispatch(drmq_client *c) {
                 did = did || r > 0;
         }
         for (unsigned i = 0; i < DISPATCH_CALLS_MAX && r >= 0; i++) {
-                if (!producers_call(c) && !consumers_call(c) && !members_call(c))
+                if (!producers_call(c) && !consumers_call(c) && !members_call(c) &&
+                    !operations_call(c))
                         break;
                 did = 1;
         }

@@ -324,6 +324,114 @@ _public_ int drmq_groups(drmq_client *c,
         return r;
 }
 
+struct lease_list {
+        drmq_client *client;
+        const struct places *places;
+        struct drmq_lease_info *infos; /* grow(): mem_free() */
+        size_t n, n_allocated;
+        uint64_t next_group_id;
+};
+
+static void lease_list_done(struct lease_list *l) {
+        mem_free(l->infos);
+}
+
+static int on_leases(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__GroupsResponse *m = (const void *) answer;
+        struct lease_list *l = userdata;
+
+        if (r < 0)
+                return r;
+        if (!m->has_leases) {
+                client_say(l->client, "the node is too old to list leases; upgrade drmqd");
+                return -EOPNOTSUPP;
+        }
+        if (m->next_group_id != 0 && m->next_group_id <= l->next_group_id)
+                return client_no_sense(l->client);
+        l->next_group_id = m->next_group_id;
+
+        for (size_t i = 0; i < m->n_lease; i++) {
+                const Drmq__Proto__GroupLease *p = m->lease[i];
+                const struct place *place = places_find(l->places, p->partition_id);
+                const char *name = client_keep_string(l->client, p->member_name);
+
+                if (!name || !grow(l->infos, l->n_allocated, l->n + 1))
+                        return client_no_memory(l->client);
+                if (place)
+                        l->infos[l->n++] = (struct drmq_lease_info){
+                                .topic = place->topic,
+                                .partition = place->number,
+                                .first_offset = p->first_offset,
+                                .last_offset = p->last_offset,
+                                .n_messages = p->n_messages,
+                                .member = p->member,
+                                .member_name = name,
+                                .n_deliveries = p->delivery,
+                                .n_failures = p->n_failures,
+                                .has_deadline = p->has_deadline,
+                                .left_usec = p->left_usec,
+                        };
+        }
+        return 0;
+}
+
+static int lease_compare(const void *a, const void *b) {
+        const struct drmq_lease_info *x = a, *y = b;
+
+        return strcmp(x->topic, y->topic) ?: CMP(x->partition, y->partition) ?: CMP(x->first_offset, y->first_offset);
+}
+
+_public_ int drmq_group_leases(drmq_client *c,
+                               const char *group,
+                               uint32_t n_max,
+                               const struct drmq_lease_info **ret,
+                               size_t *ret_n) {
+        Drmq__Proto__GroupsRequest m = DRMQ__PROTO__GROUPS_REQUEST__INIT;
+        _cleanup_(places_done) struct places places = {};
+        _cleanup_(lease_list_done) struct lease_list l = { .client = c, .places = &places };
+        struct drmq_lease_info *infos;
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(group && ret && ret_n, -EINVAL);
+
+        if (!group_name_is_valid(group)) {
+                client_say(c, "\"%.249s\" is not a valid group name: " GROUP_NAME_RULE, group);
+                return -EINVAL;
+        }
+        if (n_max < 1 || n_max > 1024) {
+                client_say(c, "the number of leases per partition must be from 1 to 1024");
+                return -EINVAL;
+        }
+        m.group = (char *) group;
+        m.max_leases = n_max;
+        r = places_gather(c, &places);
+        for (size_t i = 0; r >= 0 && i < places.n_shards; i++)
+                do {
+                        m.shard = places.shards[i];
+                        m.from_group_id = l.next_group_id;
+                        r = client_call_to(c,
+                                           m.shard,
+                                           FRAME_GROUPS,
+                                           &m,
+                                           &drmq__proto__groups_response__descriptor,
+                                           on_leases,
+                                           &l);
+                } while (r >= 0 && l.next_group_id != 0);
+        if (r < 0)
+                return r;
+
+        infos = client_keep(c, (l.n + 1) * sizeof(*infos));
+        if (!infos)
+                return client_no_memory(c);
+        if (l.n > 0)
+                memcpy(infos, l.infos, l.n * sizeof(*infos));
+        qsort(infos, l.n, sizeof(*infos), lease_compare);
+        *ret = infos;
+        *ret_n = l.n;
+        return 0;
+}
+
 static void keep_one_member(struct drmq_group_info *g, uint64_t id) {
         while (g->n_members > 0 && g->members->member != id) {
                 g->members++;
@@ -623,7 +731,8 @@ commit_on_shard(drmq_client *c, const struct drmq_group_info *infos, size_t n, u
         m.call = client_new_call(c);
         return client_call_to(c,
                               shard,
-                              FRAME_POSITION_COMMIT,
+                              group_name_is_valid(m.group) ? FRAME_POSITION_COMMIT
+                                                           : FRAME_ORDERED_COMMIT,
                               &m,
                               &drmq__proto__position_commit_response__descriptor,
                               /* on_answer= */ NULL,
@@ -717,7 +826,7 @@ _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *to
                         return r;
         }
         r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
-        if (r == -ENOENT && n_alone > 0)
+        if ((r == -ENOENT || r == -EINVAL) && n_alone > 0)
                 return 0;
         return r < 0 ? r : delete_all(c, infos, n);
 }

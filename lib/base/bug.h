@@ -43,7 +43,13 @@
         X(HAND_OUT_EARLY, "hand-out-early")   /* a leader applies what is not committed */         \
         X(LOSE_APPEND, "lose-append")         /* an append that was lost is not sent again */      \
         X(OWN_CLOCK, "own-clock")             /* chance comes from the machine's clock */          \
-        X(KEEP_CHRONICLE, "keep-chronicle")   /* what a node remembers is not freed */
+        X(RELEASE_EARLY, "release-early")   /* a revocation counts as received once it is sent */  \
+        X(STALE_OWNER, "stale-owner")       /* a commit is accepted from a former owner */         \
+        X(FORGET_READER, "forget-reader")   /* cleanup=acked ignores groups of other partitions */ \
+        X(RETAIN_HALF, "retain-half")       /* messages are deleted at half of their retention */  \
+        X(SKIP_TOMBSTONE, "skip-tombstone") /* a tombstone supersedes nothing */                   \
+        X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
+        X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
 
 enum bug {
         BUG_NONE,

@@ -49,6 +49,12 @@
 #define DRMQ_MESSAGE_DISK_SPACE "194bb73f29e54b20a856a279d597205a"
 #define DRMQ_MESSAGE_COPY_ON_WRITE "5e0c7b1fa3d94c6e8b27f41d90a6c358"
 #define DRMQ_MESSAGE_LOG_DROPPED "89a33caf82b2439e85d6f6decf204d45"
+#define DRMQ_MESSAGE_ERASED "b6f1c93e07a54d2c8e4a51d97c30f6a8"
+#define DRMQ_MESSAGE_CLEANER_FAILED "4c8d20e7f95b47a1b3e6097ad2c15f84"
+#define DRMQ_MESSAGE_CORRUPTION_REPAIRED "e3a91c5d7b0f4e6a9c2d81f47b35a60e"
+#define DRMQ_MESSAGE_MESSAGES_LOST "71c4d0b8a2e94f3587d6e1a9c05b3f42"
+#define DRMQ_MESSAGE_SCRUB_FINISHED "a85f2e6c19d34b70b4c7039e6d1f8a25"
+#define DRMQ_MESSAGE_SCRUB_FAILED "2d07b9f4c6a1482e95e3a7c10f68d4b9"
 
 /* Other nodes: one is connected; it is not any more; it is refused, or refuses us; it sent entries
  * that are not what they should be; our clock is far from theirs, or near again. */

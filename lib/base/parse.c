@@ -799,3 +799,29 @@ bool group_name_is_valid(const char *s) {
 
         return name_is_valid(s, "_-");
 }
+
+bool wide_name_is_valid(const char *s) {
+        static const uint32_t lowest[] = { 0x20, 0xa0, 0x800, 0x10000 }; /* by continuation bytes */
+        const uint8_t *p = (const uint8_t *) s;
+
+        assert(s);
+
+        if (!s[0] || strlen(s) > TOPIC_NAME_MAX)
+                return false;
+        while (*p) {
+                const unsigned n = (unsigned) ((*p >= 0xc0) + (*p >= 0xe0) + (*p >= 0xf0));
+                uint32_t c = n == 0 ? *p : *p & (0x3fU >> n);
+
+                if (*p >= 0xf8 || (n == 0 && *p >= 0x7f))
+                        return false;
+                p++;
+                for (unsigned i = 0; i < n; i++, p++) {
+                        if ((*p & 0xc0) != 0x80)
+                                return false;
+                        c = c << 6 | (*p & 0x3fU);
+                }
+                if (c < lowest[n] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff))
+                        return false;
+        }
+        return true;
+}

@@ -74,6 +74,9 @@ int parse_escapes(const char *s, char **ret, size_t *ret_n);
 bool topic_name_is_valid(const char *s);
 /* As a topic's, but without dots (so that dlq.<group>.<topic> is plain). */
 bool group_name_is_valid(const char *s);
+/* For ordered groups and their members, whose names never become part of a topic name. */
+bool wide_name_is_valid(const char *s);
+#define WIDE_NAME_RULE "use 1 to 249 bytes of UTF-8 without control characters"
 #define TOPIC_NAME_MAX 249u
 
 /* The naming rules, for error messages: "'a b' is not a valid topic name: " TOPIC_NAME_RULE. Node names follow

@@ -26,12 +26,12 @@
  *     27     8     base timestamp     ms since 1970 of the first record, -1 if empty      iterator:
  *     no overflow
  *     35     8     max timestamp      ms; every record's, with BATCH_APPEND_TIME
- *     verify_produced: >= base
+ *     verify_records corrects it
  *     43     8     producer id        -1: not idempotent
  *     verify_produced
- *     51     2     producer epoch     -1 with producer id -1
+ *     51     2     producer epoch     ignored with producer id -1
  *     verify_produced
- *     53     4     base sequence      of the first record, -1 with producer id -1
+ *     53     4     base sequence      of the first record, ignored with producer id -1
  *     verify_produced
  *     57     4     records            how many                                            verify:
  *     >= 0, plausible

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * Reads record batches: header, checks, records. Writes nothing but the 21 bytes that are the
- * leader's.
+ * Reads record batches: header, checks, records. Writes only the 21 bytes that are the leader's,
+ * and a maximum timestamp that the producer got wrong.
  *
  *  I1  No byte is read before a comparison with what is left has allowed it.
  *  I2  An iterator's p never moves past end; a record's fields lie inside the record's own length.
@@ -95,16 +95,13 @@ int batch_verify_produced(const struct batch_view *v, unsigned flags) {
 
         if (v->base_offset != 0 || v->n_records == 0 || v->last_offset_delta != v->n_records - 1)
                 return -EPROTO;
-        if (v->max_timestamp_ms < v->base_timestamp_ms)
+        if ((size_t) v->n_records > BATCH_UNPACKED_BYTES_MAX / RECORD_BYTES_MIN)
                 return -EPROTO;
 
-        if (v->producer_id == -1) {
-                if (v->producer_epoch != -1 || v->base_sequence != -1 || batch_is_transactional(v))
-                        return -EPROTO;
-        } else if (v->producer_id < 0 || v->producer_epoch < 0 || v->base_sequence < 0)
-                return -EPROTO;
-
-        return 0;
+        /* Without a producer id, clients put all kinds of values in epoch and sequence. */
+        if (v->producer_id == -1)
+                return batch_is_transactional(v) ? -EPROTO : 0;
+        return v->producer_id < 0 || v->producer_epoch < 0 || v->base_sequence < 0 ? -EPROTO : 0;
 }
 
 void batch_assign(void *p, int64_t base_offset, int32_t leader_epoch) {
@@ -311,6 +308,87 @@ int batch_iterator_next(struct batch_iterator *it, struct record *ret) {
 
         it->failed = true;
         return -EBADMSG;
+}
+
+/* Reads a varint of up to three bytes without checking bounds or undoing the zigzag. A longer one
+ * sets bits of *@too_long. */
+static inline uint32_t short_varint(const uint8_t **p, uint32_t *too_long) {
+        const uint8_t *q = *p;
+        uint32_t x = *q++;
+
+        if (x >= 0x80) {
+                x = (x & 0x7f) | (uint32_t) *q++ << 7;
+                if (x >= 0x4000) {
+                        *too_long |= *q & 0x80;
+                        x = (x & 0x3fff) | (uint32_t) *q++ << 14;
+                }
+        }
+        *p = q;
+        return x;
+}
+
+/* Passes over records of the usual form, several times faster than record_decode(): short varints,
+ * consecutive offsets, no headers. It stops at any other record, valid or not. */
+static void skip_plain_records(struct batch_iterator *it, int64_t *max_ms) {
+        /* The most bytes that are read before the key, and between key and value. */
+        enum { FRONT_BYTES = 3 + 1 + 3 + 3 + 3, MIDDLE_BYTES = 3 };
+        const uint8_t *start = it->p, *const end = it->end;
+        const uint32_t first = (uint32_t) (it->offset_delta + 1);
+        int32_t max_delta = INT32_MIN;
+        uint32_t n = 0;
+
+        if (it->base_timestamp_ms < INT64_MIN / 2 || it->base_timestamp_ms > INT64_MAX / 2)
+                return;
+        for (; n < (uint32_t) it->n_left && end - start >= FRONT_BYTES + MIDDLE_BYTES; n++) {
+                const uint8_t *p = start, *body;
+                uint32_t is_other = 0, length, time, key, value;
+
+                length = short_varint(&p, &is_other);
+                body = p++;
+                time = short_varint(&p, &is_other);
+                is_other |= short_varint(&p, &is_other) ^ 2 * (first + n);
+                key = short_varint(&p, &is_other);
+                if (is_other || length & 1 || length / 2 > (size_t) (end - body) ||
+                    (key & 1 && key != 1) || key / 2 > (size_t) (end - p) - MIDDLE_BYTES)
+                        break;
+                p += key / 2;
+                value = short_varint(&p, &is_other);
+                if (is_other || (value & 1 && value != 1) ||
+                    (size_t) (p - body) + value / 2 + 1 != length / 2 || p[value / 2] != 0)
+                        break;
+                start = body + length / 2;
+                max_delta = MAX(max_delta, (int32_t) (time >> 1) ^ -(int32_t) (time & 1));
+        }
+        if (n > 0)
+                *max_ms = MAX(*max_ms, it->base_timestamp_ms + max_delta);
+        it->p = start;
+        it->offset_delta += (int32_t) n;
+        it->n_left -= (int32_t) n;
+}
+
+int batch_verify_records(struct batch_view *v) {
+        struct batch_header *h = (struct batch_header *) v->data;
+        _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+        int64_t max_ms = INT64_MIN;
+        struct record record;
+        int r;
+
+        r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        while (r >= 0) {
+                skip_plain_records(&it, &max_ms);
+                r = batch_iterator_next(&it, &record);
+                if (r <= 0)
+                        break;
+                max_ms = MAX(max_ms, record.timestamp_ms);
+        }
+        if (r < 0 || max_ms == v->max_timestamp_ms)
+                return r == -EBADMSG ? -EPROTO : r;
+
+        v->max_timestamp_ms = max_ms;
+        h->max_timestamp_ms = be64_of((uint64_t) max_ms);
+        v->crc = crc32c(0, v->data + BATCH_CHECKED_FROM, v->size - BATCH_CHECKED_FROM);
+        h->crc = be32_of(v->crc);
+        return 0;
 }
 
 void header_iterator_init(struct header_iterator *it, const struct record *record) {

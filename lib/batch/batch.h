@@ -10,7 +10,7 @@
  *     other
  *     batch_iterator_…()    the records, one by one; decompressed first where there is a codec
  *
- * A broker stops at the second and never looks into records. Views and records are windows: they
+ * A broker also walks the records of a produced batch, once. Views and records are windows: they
  * borrow the bytes they were made from.
  *
  *     for (;;) {
@@ -75,12 +75,21 @@ enum batch_produced_flags {
  *
  * As batch_verify(), and: at least one record, offsets without gaps from 0 on (the broker gives the
  * next free offsets by counting them), a codec that is known, no attribute that only the broker
- * sets, times in order, and producer id, epoch and sequence there together or not at all.
+ * sets, no more records than a reader can unpack, and an epoch and a sequence if it has a producer id.
  *
  * Return: 0; -EBADMSG damaged, the producer sends it again; -EOPNOTSUPP unknown codec; -EPROTO
  * whole, but not allowed: sending it again is of no use.
  */
 int batch_verify_produced(const struct batch_view *v, unsigned flags);
+
+/* Decodes every record of a batch that has passed batch_verify_produced(). If the header's maximum
+ * timestamp is not that of the records, it corrects that and the crc, in @v and in the batch's bytes.
+ * Return: 0; -EPROTO the records are invalid; -EMSGSIZE over BATCH_UNPACKED_BYTES_MAX; -ENOMEM. */
+int batch_verify_records(struct batch_view *v);
+
+static inline bool batch_lacks_max_timestamp(const struct batch_view *v) {
+        return v->max_timestamp_ms < v->base_timestamp_ms;
+}
 
 /* Writes base offset (>= 0) and leader epoch into the batch at @p, a whole one. The crc stays
  * right. */

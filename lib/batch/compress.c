@@ -264,7 +264,8 @@ static int snappy_decompress_blocks(const uint8_t *p, size_t n, struct output *o
             memcmp(p, SNAPPY_XERIAL_MAGIC, SNAPPY_XERIAL_MAGIC_BYTES) != 0)
                 return snappy_decompress_block(p, n, o);
 
-        if (be32_load(p + 8) < 1 || be32_load(p + 12) > 1)
+        /* Some clients write both versions in the wrong byte order. Java checks only this much. */
+        if (be32_load(p + 8) < 1)
                 return -EBADMSG;
         p += SNAPPY_XERIAL_HEADER_BYTES;
         n -= SNAPPY_XERIAL_HEADER_BYTES;

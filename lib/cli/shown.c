@@ -70,7 +70,7 @@ static int split(struct format *f, size_t n) {
                         f, (struct format_part){ .literal = p, .n_literal = (size_t) (stop - p) });
                 if (r < 0 || !percent)
                         return r;
-                if (percent + 1 == end || percent[1] == '\0' || !strchr("%tpokvThudls", percent[1]))
+                if (percent + 1 == end || percent[1] == '\0' || !strchr("%tpokvThudlsz", percent[1]))
                         return -EINVAL;
 
                 if (percent[1] == '%')
@@ -171,6 +171,10 @@ static void print_custom(const struct format *f, struct writer *w, const struct 
                 case 'l':
                         if (m->lease)
                                 writer_put_string(w, m->lease);
+                        break;
+                case 'z':
+                        if (!m->value)
+                                writer_put_string(w, "tombstone");
                         break;
                 case 's':
                         if (m->state)

@@ -73,7 +73,7 @@ struct format {
  * format_parse() - take a -f apart
  * @s: literals with C escapes, %t topic, %p partition, %o offset, %k key, %v value, %T timestamp
  *     (ms since 1970), %h headers (name=value,…), %u "uncommitted" or nothing, %d delivery to a group or
- *     nothing, %l lease or nothing, %s state or nothing, %%
+ *     nothing, %l lease or nothing, %s state or nothing, %z "tombstone" or nothing, %%
  *
  * Return: 0, f->form is FORMAT_CUSTOM; -EINVAL an escape or a % is not known; -ENOMEM. @f is
  * unchanged then.

@@ -197,8 +197,8 @@ static int call_send_to(struct call *c, struct session *s) {
                          c->header_bytes,
                          c->sent_table.data,
                          c->sent_table.size,
-                         /* body= */ NULL,
-                         0);
+                         &c->sent_body,
+                         c->sent_body.size > 0);
         if (r < 0 || c->target == ROSTER_HERE || !roster_has_others(c->roster))
                 return r;
 

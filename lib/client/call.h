@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * A request without a body that may be made twice: repeated over broken connections, changes of
+ * A request that may be made twice: repeated over broken connections, changes of
  * leader and retriable errors, with back-off, until it is answered or its deadline passes. Everything
  * but produce and fetch. A leader that says nothing keeps it until another one is known.
  */
@@ -33,6 +33,7 @@ struct call {
         uint8_t *header;
         size_t header_bytes;
         struct slice sent_table; /* goes with it; borrows until it ends */
+        struct slice sent_body;  /* the same; the owner sets it before the start */
         usec_t deadline_usec;
         usec_t retry_usec; /* 0: not waiting */
         usec_t look_usec;  /* when to look for a session again; 0: it has one */

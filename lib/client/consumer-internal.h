@@ -36,6 +36,7 @@ struct chunk {
         struct batch_view view;
         struct batch_iterator iterator;
         bool has_iterator;
+        uint64_t first_offset; /* the node has passed over the messages before it as deleted */
         int64_t not_before_ms, expires_at_ms;
 };
 
@@ -65,6 +66,7 @@ struct feed {
 struct source {
         struct list link;     /* consumer->sources */
         struct list of_topic; /* subscription->sources */
+        struct map_node by_number;
         struct list in_state; /* idle or delayed (I1) */
         struct list in_ready; /* it has chunks */
         struct list in_taken; /* the last take handed something of it out */
@@ -129,6 +131,7 @@ struct subscription {
         struct list link;
         struct map_node by_topic; /* consumer->topics, as long as it is in the list */
         struct list sources;
+        struct map by_number; /* the same sources */
         struct consumer *consumer;
         char *topic;
         uint32_t *wanted; /* NULL: all */
@@ -203,6 +206,7 @@ void consumer_say(struct consumer *k, const char *format, ...) _printf_(2, 3);
 /* @p: what the node says of it. */
 struct source *source_new(struct subscription *sub, const Drmq__Proto__Partition *p);
 void source_free(struct source *s);
+int source_compare_number(const void *key, const struct map_node *n);
 /* NULL: there is none. */
 struct source *source_find(const struct consumer *k, const char *topic, uint32_t number);
 /* Reads from @offset on; what was fetched of it is of no use. */

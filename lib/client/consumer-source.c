@@ -176,6 +176,7 @@ void source_free(struct source *s) {
         list_remove(&s->in_taken);
         list_remove(&s->link);
         list_remove(&s->of_topic);
+        map_remove(&s->subscription->by_number, &s->by_number);
         mem_free(s->text);
         mem_free(s);
 }
@@ -196,18 +197,19 @@ struct source *source_new(struct subscription *sub, const Drmq__Proto__Partition
         list_init(&s->chunks);
         list_append(&sub->consumer->sources, &s->link);
         list_append(&sub->sources, &s->of_topic);
+        (void) map_insert(&sub->by_number, &s->number, &s->by_number, /* ret_existing= */ NULL);
         return s;
+}
+
+int source_compare_number(const void *key, const struct map_node *n) {
+        return CMP(*(const uint32_t *) key, CONTAINER_OF(n, struct source, by_number)->number);
 }
 
 struct source *source_find(const struct consumer *k, const char *topic, uint32_t number) {
         const struct subscription *sub = subscription_find(k, topic);
+        struct map_node *n = sub ? map_find(&sub->by_number, &number) : NULL;
 
-        if (!sub)
-                return NULL;
-        LIST_FOREACH(&sub->sources, s, struct source, of_topic)
-                if (s->number == number)
-                        return s;
-        return NULL;
+        return n ? CONTAINER_OF(n, struct source, by_number) : NULL;
 }
 
 /* The chunk at hand can be iterated. Return: 1; 0 there is nothing in it; negative: it cannot be
@@ -253,7 +255,7 @@ int chunk_take(struct chunk *c, size_t n_max) {
                 r = batch_iterator_next(&c->iterator, &m->record);
                 if (r <= 0)
                         break;
-                if ((uint64_t) m->record.offset < position)
+                if ((uint64_t) m->record.offset < MAX(position, c->first_offset))
                         continue;
                 if (s->has_end && (uint64_t) m->record.offset >= s->end_offset) {
                         r = 0;

@@ -548,6 +548,7 @@ int subscription_new(struct consumer *k,
         s->consumer = k;
         list_init(&s->link);
         list_init(&s->sources);
+        map_init(&s->by_number, source_compare_number);
         call_init(&s->call, on_subscription_call, s);
         s->timer = (struct io_timer){ .on_timer = on_subscription_timer, .userdata = s };
         s->from = from;

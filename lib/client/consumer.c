@@ -251,9 +251,9 @@ int consumer_next_partition(const struct consumer *k,
 
         if (!sub)
                 return -ENOENT;
-        LIST_FOREACH(&sub->sources, s, struct source, of_topic)
-                if (s->is_resolved && s->number >= from && (!found || s->number < found->number))
-                        found = s;
+        for (struct map_node *n = map_find_ge(&sub->by_number, &from); n && !found; n = map_next(n))
+                if (CONTAINER_OF(n, struct source, by_number)->is_resolved)
+                        found = CONTAINER_OF(n, struct source, by_number);
         if (!found)
                 return -ENOENT;
 

@@ -51,7 +51,8 @@ struct sharer_config {
         uint32_t backoff_min_ms, backoff_max_ms;
         bool auto_ack; /* what a take has handed out is acknowledged by the next one */
         bool wait_for_topic;
-        bool keeps_leases; /* sharer_leave() leaves to others what was handed out */
+        bool keeps_leases;  /* sharer_leave() leaves to others what was handed out */
+        bool leaves_unseen; /* what it has when it leaves does not count as delivered */
         size_t fetch_bytes;
         size_t buffer_bytes;
         usec_t timeout_usec; /* of what is asked on the way */
@@ -110,6 +111,10 @@ int sharer_subscribe(struct sharer *s, const char *topic, enum consumer_from fro
  * -ENOENT no such topic; -EBUSY the group is in single mode there; another error, -EAGAIN where nobody
  * leads. The subscription is gone after an error but -EINPROGRESS. */
 int sharer_subscription_result(struct sharer *s, const char *topic);
+/* Whether sharer_subscription_result() would return anything but -EINPROGRESS. */
+bool sharer_has_subscription_result(const struct sharer *s, const char *topic);
+/* Before the first take: whether all messages that were leased to the member when it joined have arrived. */
+bool sharer_has_announced(const struct sharer *s);
 /* Its result is not going to be asked for: what goes wrong with it is told by sharer_take(). */
 void sharer_subscription_tell(struct sharer *s, const char *topic);
 /* What of it is not settled is given back; messages that were handed out stay until the next take.

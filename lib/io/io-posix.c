@@ -3,7 +3,7 @@
  * Files, clock and timers by system calls, and the blocking struct io made of them. Not here:
  * threads and sockets (lib/loop).
  *
- *  I1  File operations keep no state outside the file, so that jobs may call them from any thread.
+ *  I1  File operations keep no state outside the file and io/fd-cache.h, so that jobs may call them from any thread.
  *  I2  A timer that is set while timers fire does not fire in the same pass: the pass ends at the
  *      first node that is younger than it, and b->pass_usec keeps the younger ones behind all older
  *      ones that are due.
@@ -24,6 +24,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "io/fd-cache.h"
 #include "io/storage.h"
 
 #define FILE_MODE 0640
@@ -38,8 +39,8 @@
 
 struct posix_file {
         struct io_file file;
-        int fd;
-        int direct_fd; /* -EBADF: not asked for, or refused */
+        struct cached_fd *fd;
+        struct cached_fd *direct_fd; /* NULL: not asked for, or refused */
         bool is_direct;
 };
 
@@ -103,6 +104,7 @@ static int open_flags(unsigned flags) {
 static int posix_open(struct io *io, const char *path, unsigned flags, struct io_file **ret) {
         struct io_base *b = base_of(io);
         _cleanup_(mem_freep) struct posix_file *f = NULL;
+        int r;
 
         assert(flags & (IO_OPEN_READ | IO_OPEN_WRITE));
 
@@ -110,18 +112,20 @@ static int posix_open(struct io *io, const char *path, unsigned flags, struct io
         if (!f)
                 return -ENOMEM;
 
-        f->direct_fd = -EBADF;
         f->is_direct = flags & IO_OPEN_DIRECT;
-        f->fd = fs_open_at(b->root_fd, path, open_flags(flags), FILE_MODE);
-        if (f->fd < 0)
-                return f->fd;
+        r = cached_fd_open(b->fds, b->root_fd, path, open_flags(flags), FILE_MODE, &f->fd);
+        if (r < 0)
+                return r;
 
         if (f->is_direct && (flags & IO_OPEN_READ)) {
-                f->direct_fd = openat(b->root_fd, path, O_RDONLY | O_CLOEXEC | O_DIRECT);
-                if (f->direct_fd < 0 && errno != EINVAL) {
-                        int r = -errno;
-
-                        fd_close(f->fd);
+                r = cached_fd_open(b->fds,
+                                   b->root_fd,
+                                   path,
+                                   O_RDONLY | O_CLOEXEC | O_DIRECT,
+                                   0,
+                                   &f->direct_fd);
+                if (r < 0 && r != -EINVAL) {
+                        cached_fd_free(f->fd);
                         return r;
                 }
         }
@@ -133,8 +137,8 @@ static int posix_open(struct io *io, const char *path, unsigned flags, struct io
 static void posix_close(struct io_file *file) {
         struct posix_file *f = file_of(file);
 
-        fd_close(f->direct_fd);
-        fd_close(f->fd);
+        cached_fd_free(f->direct_fd);
+        cached_fd_free(f->fd);
         mem_free(f);
 }
 
@@ -220,15 +224,21 @@ static ssize_t pread_nowait(int fd, uint8_t *p, size_t n, uint64_t pos) {
 
 static ssize_t posix_pread(struct io_file *file, void *p, size_t n, uint64_t pos, unsigned flags) {
         struct posix_file *f = file_of(file);
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(f->fd, flags & IO_READ_NOWAIT ? FD_USE_READ_NOWAIT : FD_USE_READ);
         uint64_t begin;
 
+        if (loan.fd < 0)
+                return loan.fd;
         if (flags & IO_READ_NOWAIT)
-                return f->is_direct ? -EAGAIN : pread_nowait(f->fd, p, n, pos);
+                return f->is_direct ? -EAGAIN : pread_nowait(loan.fd, p, n, pos);
         if (!f->is_direct)
-                return fd_pread_full(f->fd, p, n, pos);
+                return fd_pread_full(loan.fd, p, n, pos);
 
-        if (f->direct_fd >= 0) {
-                ssize_t k = pread_direct(f->direct_fd, p, n, pos);
+        if (f->direct_fd) {
+                _cleanup_(fd_loan_done) struct fd_loan direct =
+                        cached_fd_borrow(f->direct_fd, FD_USE_READ);
+                ssize_t k = direct.fd < 0 ? direct.fd : pread_direct(direct.fd, p, n, pos);
 
                 if (k != -EINVAL) /* some file systems refuse O_DIRECT only here */
                         return k;
@@ -236,18 +246,23 @@ static ssize_t posix_pread(struct io_file *file, void *p, size_t n, uint64_t pos
 
         /* Pages that are not wholly inside are not dropped. */
         begin = pos - pos % DIRECT_ALIGN_BYTES;
-        (void) posix_fadvise(f->fd,
+        (void) posix_fadvise(loan.fd,
                              (off_t) begin,
                              (off_t) ALIGN_TO(pos - begin + n, DIRECT_ALIGN_BYTES),
                              POSIX_FADV_DONTNEED);
-        return fd_pread_full(f->fd, p, n, pos);
+        return fd_pread_full(loan.fd, p, n, pos);
 }
 
 /* What is long is written in pieces, and the disk is at the first while the next is copied: who writes
  * syncs it at once, and would find the disk idle. A hint alone: errors are for the sync to tell. */
 static ssize_t posix_pwrite(struct io_file *file, const void *p, size_t n, uint64_t pos) {
-        const int fd = file_of(file)->fd;
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_WRITE);
+        const int fd = loan.fd;
         const size_t piece = WRITE_PIECE_BYTES - pos % PAGE_BYTES;
+
+        if (fd < 0)
+                return fd;
 
         for (;;) {
                 ssize_t k = pwrite(fd, p, MIN(n, piece), (off_t) pos);
@@ -262,24 +277,43 @@ static ssize_t posix_pwrite(struct io_file *file, const void *p, size_t n, uint6
 }
 
 static int posix_fdatasync(struct io_file *file) {
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_READ);
+
+        if (loan.fd < 0)
+                return loan.fd;
         /* Never tried again, not even after EINTR: after a failure nothing is known (C4). */
-        return fdatasync(file_of(file)->fd) < 0 ? -errno : 0;
+        if (fdatasync(loan.fd) < 0)
+                return -errno;
+
+        fd_loan_synced(&loan);
+        return 0;
 }
 
 static int posix_truncate(struct io_file *file, uint64_t size) {
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_WRITE);
+
+        if (loan.fd < 0)
+                return loan.fd;
         if (size > INT64_MAX)
                 return -EFBIG;
 
-        return ftruncate(file_of(file)->fd, (off_t) size) < 0 ? -errno : 0;
+        return ftruncate(loan.fd, (off_t) size) < 0 ? -errno : 0;
 }
 
 /* fallocate(2): ranges of extents that are marked as unwritten. */
 static int posix_allocate(struct io_file *file, uint64_t from_pos, uint64_t to_pos) {
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_WRITE);
+
+        if (loan.fd < 0)
+                return loan.fd;
         if (to_pos > INT64_MAX)
                 return -EFBIG;
 
         for (;;) {
-                if (fallocate(file_of(file)->fd,
+                if (fallocate(loan.fd,
                               FALLOC_FL_ZERO_RANGE,
                               (off_t) from_pos,
                               (off_t) (to_pos - from_pos)) == 0)
@@ -290,9 +324,13 @@ static int posix_allocate(struct io_file *file, uint64_t from_pos, uint64_t to_p
 }
 
 static int posix_size(struct io_file *file, uint64_t *ret) {
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_READ);
         struct stat st;
 
-        if (fstat(file_of(file)->fd, &st) < 0)
+        if (loan.fd < 0)
+                return loan.fd;
+        if (fstat(loan.fd, &st) < 0)
                 return -errno;
 
         *ret = (uint64_t) st.st_size;
@@ -300,7 +338,12 @@ static int posix_size(struct io_file *file, uint64_t *ret) {
 }
 
 static int posix_lock(struct io_file *file) {
-        if (flock(file_of(file)->fd, LOCK_EX | LOCK_NB) < 0)
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_LOCK);
+
+        if (loan.fd < 0)
+                return loan.fd;
+        if (flock(loan.fd, LOCK_EX | LOCK_NB) < 0)
                 return errno == EWOULDBLOCK ? -EBUSY : -errno;
 
         return 0;
@@ -321,9 +364,7 @@ static int posix_stat(struct io *io, const char *path, struct io_stat *ret) {
 }
 
 static int posix_rename(struct io *io, const char *from, const char *to) {
-        int root_fd = base_of(io)->root_fd;
-
-        return renameat(root_fd, from, root_fd, to) < 0 ? -errno : 0;
+        return fd_cache_rename(base_of(io)->fds, base_of(io)->root_fd, from, to);
 }
 
 static int posix_link(struct io *io, const char *from, const char *to) {
@@ -333,7 +374,7 @@ static int posix_link(struct io *io, const char *from, const char *to) {
 }
 
 static int posix_unlink(struct io *io, const char *path) {
-        return unlinkat(base_of(io)->root_fd, path, 0) < 0 ? -errno : 0;
+        return fd_cache_unlink(base_of(io)->fds, base_of(io)->root_fd, path);
 }
 
 static int posix_mkdir(struct io *io, const char *path) {
@@ -369,9 +410,10 @@ static int posix_list(struct io *io, const char *path, char ***ret_names, size_t
         _cleanup_(close_folder) DIR *d = NULL;
         int fd;
 
-        fd = openat(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (fd < 0)
-                return -errno;
+                return fd;
 
         d = fdopendir(fd); /* takes fd */
         if (!d) {
@@ -416,9 +458,10 @@ static int posix_list(struct io *io, const char *path, char ***ret_names, size_t
 static int posix_sync_dir(struct io *io, const char *path) {
         _cleanup_(fd_closep) int fd = -EBADF;
 
-        fd = openat(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (fd < 0)
-                return -errno;
+                return fd;
 
         return fsync(fd) < 0 ? -errno : 0;
 }
@@ -427,9 +470,10 @@ static int posix_space(struct io *io, const char *path, uint64_t *ret_free, uint
         _cleanup_(fd_closep) int fd = -EBADF;
         struct statvfs st;
 
-        fd = openat(base_of(io)->root_fd, path, O_PATH | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_PATH | O_CLOEXEC);
         if (fd < 0)
-                return -errno;
+                return fd;
         if (fstatvfs(fd, &st) < 0)
                 return -errno;
 
@@ -439,20 +483,25 @@ static int posix_space(struct io *io, const char *path, uint64_t *ret_free, uint
 }
 
 static uint32_t posix_sector_size(struct io_file *file) {
-        return storage_sector_size(file_of(file)->fd);
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_READ);
+
+        return loan.fd < 0 ? IO_SECTOR_BYTES_MAX : storage_sector_size(loan.fd);
 }
 
 static int posix_disable_cow(struct io *io, const char *path) {
         _cleanup_(fd_closep) int fd = -EBADF;
 
-        fd = openat(base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        return fd < 0 ? -errno : storage_disable_cow(fd);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        return fd < 0 ? fd : storage_disable_cow(fd);
 }
 
 static const char *posix_cow_name(struct io *io, const char *path) {
         _cleanup_(fd_closep) int fd = -EBADF;
 
-        fd = openat(base_of(io)->root_fd, path, O_RDONLY | O_CLOEXEC);
+        fd = fd_cache_open_briefly(
+                base_of(io)->fds, base_of(io)->root_fd, path, O_RDONLY | O_CLOEXEC);
         return fd < 0 ? NULL : storage_cow_name(fd);
 }
 
@@ -524,6 +573,10 @@ static const struct io_ops base_ops = {
         .timer_cancel = posix_timer_cancel,
 };
 
+struct fd_cache *io_base_fd_cache(struct io *io) {
+        return base_of(io)->fds;
+}
+
 int io_base_init(struct io_base *b, const char *root) {
         int fd = AT_FDCWD;
 
@@ -533,6 +586,12 @@ int io_base_init(struct io_base *b, const char *root) {
                 fd = open(root, O_PATH | O_DIRECTORY | O_CLOEXEC);
                 if (fd < 0)
                         return -errno;
+        }
+
+        b->fds = fd_cache_new();
+        if (!b->fds) {
+                fd_close(fd);
+                return -ENOMEM;
         }
 
         b->ops = base_ops;
@@ -545,6 +604,7 @@ int io_base_init(struct io_base *b, const char *root) {
 
 void io_base_done(struct io_base *b) {
         heap_done(&b->timers);
+        b->fds = fd_cache_free(b->fds);
         if (b->root_fd >= 0)
                 b->root_fd = fd_close(b->root_fd);
 }

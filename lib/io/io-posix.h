@@ -22,11 +22,14 @@
 
 #include "io/io.h"
 
+struct fd_cache;
+
 /* Clock, random numbers, files and timers of a real system; implementations embed it. */
 struct io_base {
         struct io io;
-        struct io_ops ops;  /* io.ops points here: jobs and streams are the implementation's */
-        int root_fd;        /* where relative paths begin; AT_FDCWD: the working folder */
+        struct io_ops ops; /* io.ops points here: jobs and streams are the implementation's */
+        int root_fd;       /* where relative paths begin; AT_FDCWD: the working folder */
+        struct fd_cache *fds;
         struct heap timers; /* by deadline */
         /* when timers last fired; no deadline is earlier, so that none is overtaken for ever */
         usec_t pass_usec;
@@ -34,9 +37,11 @@ struct io_base {
 
 /* @root may be NULL: the working folder. Sets all operations but jobs and streams; those are the
  *         caller's to set.
- * Return: 0; -ENOENT, -ENOTDIR … @root cannot be used. */
+ * Return: 0; -ENOMEM; -ENOENT, -ENOTDIR … @root cannot be used. */
 int io_base_init(struct io_base *b, const char *root);
 void io_base_done(struct io_base *b);
+/* @io must be embedded in a struct io_base. */
+struct fd_cache *io_base_fd_cache(struct io *io);
 
 /* The operation itself, for an implementation that has to do more than that. */
 int io_base_timer_set(struct io *io, struct io_timer *t, usec_t deadline_usec);

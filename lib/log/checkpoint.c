@@ -22,6 +22,7 @@
 #define CHECKPOINT_DIGITS 20u
 #define CHECKPOINTS_KEPT 2u
 #define LOOKS_MAX 100u
+#define VERSION_WITH_STORE 2u
 
 struct checkpoint_header {
         uint32_t body_crc;
@@ -30,12 +31,13 @@ struct checkpoint_header {
         uint64_t term;
         int64_t append_time_ms;
         uint64_t body_bytes;
+        bool may_have_store;
 };
 
 static void header_encode(const struct checkpoint_header *h,
                           uint8_t p[static CHECKPOINT_HEADER_BYTES]) {
         le32_store(p + 4, CHECKPOINT_MAGIC);
-        le32_store(p + 8, LOG_FORMAT_VERSION);
+        le32_store(p + 8, h->may_have_store ? VERSION_WITH_STORE : LOG_FORMAT_VERSION);
         le32_store(p + 12, h->body_crc);
         le64_store(p + 16, h->shard);
         le64_store(p + 24, h->index);
@@ -52,9 +54,9 @@ static int header_decode(const uint8_t p[static CHECKPOINT_HEADER_BYTES],
         if (le32_load(p) != crc32c(0, p + 4, CHECKPOINT_HEADER_BYTES - 4) ||
             le32_load(p + 4) != CHECKPOINT_MAGIC)
                 return -EBADMSG;
-        if (le32_load(p + 8) > LOG_FORMAT_VERSION)
+        if (le32_load(p + 8) > VERSION_WITH_STORE)
                 return -EPROTONOSUPPORT;
-        if (le32_load(p + 8) != LOG_FORMAT_VERSION || le64_load(p + 56) != 0)
+        if (le32_load(p + 8) == 0 || le64_load(p + 56) != 0)
                 return -EBADMSG;
 
         *ret = (struct checkpoint_header){
@@ -221,6 +223,7 @@ int checkpoint_write(struct io *io, const char *dir, uint64_t shard, const struc
                         .term = c->term,
                         .append_time_ms = c->append_time_ms,
                         .body_bytes = c->body_bytes,
+                        .may_have_store = c->may_have_store,
                 },
                 p);
         r = io_pwrite(file, p, sizeof(p), 0);

@@ -12,11 +12,17 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "batch/batch-format.h"
 
 #define ENTRY_ALIGN_BYTES 8u
 /* How much a resync may spend on checksums of what looks like an entry and is none, in lengths of
  * what it searches: so that bytes made for it cannot make it quadratic. */
 #define RESYNC_FACTOR 8u
+/* An entry is read in parts only if that saves this much, and this much more for each further read. */
+#define PARTS_SAVING_BYTES 4096u
+#define PART_SAVING_BYTES 256u
+/* With more slices than this the system calls dominate, and each must save PARTS_SAVING_BYTES. */
+#define PARTS_FEW 256u
 
 void segment_cursor_init(struct segment_cursor *c,
                          const struct segment *s,
@@ -196,6 +202,70 @@ static int cursor_entry_header(struct segment_cursor *c,
         return 0;
 }
 
+static int read_part(struct segment_cursor *c, struct buf *b, uint64_t pos, size_t at, size_t n) {
+        const ssize_t k = io_pread(c->segment->file, b->data + at, n, pos + at, c->read_flags);
+
+        c->n_bytes_read += k > 0 ? (uint64_t) k : 0;
+        return k < 0 && k != -EIO ? (int) k : k == (ssize_t) n;
+}
+
+/* Reads only the parts of an entry that its checksum covers, and the batches of c->partition_id, to
+ * their places in a new c->buf. Return: 1; 0 read all of it instead; errors as cursor_view(). */
+static int
+cursor_read_parts(struct segment_cursor *c, uint64_t pos, size_t length, unsigned n_slices) {
+        const size_t n_front = ENTRY_HEADER_BYTES + (size_t) n_slices * SLICE_HEADER_BYTES;
+        const size_t n_saving_min =
+                MAX(length / 2,
+                    PARTS_SAVING_BYTES + (size_t) n_slices * (n_slices > PARTS_FEW
+                                                                      ? PARTS_SAVING_BYTES
+                                                                      : PART_SAVING_BYTES));
+        _cleanup_(buf_unrefp) struct buf *b = NULL;
+        size_t at = n_front, n_others = 0;
+        const uint8_t *front;
+        int r;
+
+        if (!c->is_selective || c->stays || n_slices == 0 || length < n_saving_min ||
+            pos + length <= c->buf_pos + c->buf_bytes || c->careful_pos > 0 || c->unreadable_to > 0)
+                return 0;
+        r = cursor_view(c, pos, n_front, &front);
+        if (r < 0)
+                return r;
+        for (const uint8_t *h = front + ENTRY_HEADER_BYTES; h < front + n_front;
+             h += SLICE_HEADER_BYTES) {
+                const size_t n = le32_load(h + 32);
+
+                if (n < BATCH_HEADER_BYTES || n > length - at)
+                        return 0; /* I3 */
+                at += n;
+                n_others += le64_load(h) == c->partition_id ? 0 : n;
+        }
+        if (n_others < n_saving_min)
+                return 0;
+
+        b = buf_new(length);
+        if (!b)
+                return -ENOMEM;
+        memcpy(b->data, front, n_front);
+        at = n_front;
+        for (const uint8_t *h = front + ENTRY_HEADER_BYTES; h < front + n_front;
+             h += SLICE_HEADER_BYTES) {
+                const size_t n = le32_load(h + 32);
+
+                r = read_part(
+                        c, b, pos, at, le64_load(h) == c->partition_id ? n : BATCH_CHECKED_FROM);
+                if (r <= 0)
+                        return r;
+                at += n;
+        }
+
+        /* The buffer has holes, so it must not serve as the window. */
+        buf_unref(c->buf);
+        c->buf = TAKE_PTR(b);
+        c->buf_pos = UINT64_MAX;
+        c->buf_bytes = 0;
+        return 1;
+}
+
 /* The entry there. */
 static int cursor_entry(struct segment_cursor *c,
                         uint64_t pos,
@@ -213,7 +283,11 @@ static int cursor_entry(struct segment_cursor *c,
         if (!grow(c->slices, c->n_slices_allocated, MAX(n_slices, 1u)))
                 return -ENOMEM;
 
-        r = cursor_view(c, pos, length, &p);
+        r = cursor_read_parts(c, pos, length, n_slices);
+        if (r > 0)
+                p = c->buf->data;
+        else if (r == 0)
+                r = cursor_view(c, pos, length, &p);
         if (r < 0)
                 return r;
         r = entry_decode(p,

@@ -50,7 +50,10 @@ struct segment_cursor {
                 /* where set: the first read, and one that goes elsewhere, take so much, and one
                  * that goes on where the one before ended, twice as much as that */
                 read_bytes_min;
-        unsigned read_flags;   /* enum io_read_flags */
+        unsigned read_flags; /* enum io_read_flags */
+        /* If is_selective, the batches of other partitions in a large entry may be left unread. */
+        bool is_selective;
+        uint64_t partition_id;
         bool stays;            /* -ENODATA instead of another read */
         uint64_t n_bytes_read; /* so far */
         uint64_t careful_pos;  /* a place that cannot be read lies before this */

@@ -595,6 +595,10 @@ struct datadir *datadir_free(struct datadir *d) {
         return mem_free(d);
 }
 
+void datadir_encode_node(const struct datadir *d, uint8_t *p) {
+        node_encode(&d->node, p);
+}
+
 const struct node_identity *datadir_identity(const struct datadir *d) {
         return &d->node.identity;
 }

@@ -77,6 +77,8 @@ int datadir_read(struct io *io, const char *path, struct datadir_info *ret);
 /* "PATH/shard-N"; returns new string. */
 char *datadir_path_of_shard(const char *path, uint64_t shard);
 
+/* Encodes one copy of the file "node" at @p, which has room for NODE_COPY_BYTES. */
+void datadir_encode_node(const struct datadir *d, uint8_t *p);
 const struct node_identity *datadir_identity(const struct datadir *d);
 const char *datadir_path(const struct datadir *d);
 /* Borrows; ascending. */

@@ -9,9 +9,12 @@
 #include "base/map.h"
 #include "log/index.h"
 #include "log/shard-log-internal.h"
+#include "log/store.h"
 
 struct log_ends {
         struct io *io;
+        struct store *store; /* shares */
+        uint64_t to_index;
         struct segment **segments; /* share */
         size_t n_segments;
         struct log_end *ends;
@@ -29,6 +32,8 @@ int shard_log_ends(struct shard_log *l, uint64_t to_index, struct log_ends **ret
         if (!e)
                 return -ENOMEM;
         e->io = l->io;
+        e->store = store_ref(l->store);
+        e->to_index = to_index;
         e->segments = new (struct segment *, MAX(l->n_segments, (size_t) 1));
         if (!e->segments)
                 return -ENOMEM;
@@ -47,6 +52,7 @@ struct log_ends *log_ends_free(struct log_ends *e) {
 
         for (size_t i = 0; i < e->n_segments; i++)
                 segment_unref(e->segments[i]);
+        store_unref(e->store);
         mem_free(e->segments);
         mem_free(e->ends);
         return mem_free(e);
@@ -96,6 +102,29 @@ static int take_segment(struct log_ends *e, const struct segment *s) {
         return r < 0 ? r : has_gap;
 }
 
+/* Begins the list with one end for each partition in the packs up to to_index. */
+static int take_packs(struct log_ends *e) {
+        const struct store *s = e->store;
+
+        if (!grow(e->ends, e->n_allocated, s->n_partitions))
+                return -ENOMEM;
+        for (size_t i = 0; i < s->n_partitions; i++)
+                e->ends[i] = (struct log_end){ .partition_id = s->partitions[i].id };
+
+        for (size_t i = 0; i < s->n_packs && s->packs[i]->info.last_index <= e->to_index; i++)
+                for (size_t k = 0; k < s->packs[i]->n_extents; k++) {
+                        const struct pack_extent *extent = s->packs[i]->extents + k;
+                        const struct store_partition *p = store_partition(s, extent->partition_id);
+
+                        if (p)
+                                e->ends[p - s->partitions].next_offset = extent->next_offset;
+                }
+        for (size_t i = 0; i < s->n_partitions; i++)
+                if (e->ends[i].next_offset > 0)
+                        e->ends[e->n_ends++] = e->ends[i];
+        return 0;
+}
+
 static int end_compare(const void *a, const void *b) {
         const struct log_end *x = a, *y = b;
         int r = CMP(x->partition_id, y->partition_id);
@@ -109,6 +138,10 @@ int log_ends_run(struct log_ends *e) {
         int r;
 
         assert(e);
+
+        r = take_packs(e);
+        if (r < 0)
+                return r;
 
         for (size_t i = 0; i < e->n_segments; i++) {
                 _cleanup_(index_file_closep) struct index_file *f = NULL;

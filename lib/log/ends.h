@@ -23,7 +23,7 @@ struct log_end {
 
 /**
  * shard_log_ends() - prepare to look
- * @to_index: of the segments that are closed, those that end at or before it
+ * @to_index: of the packs and the segments that are closed, those that end at or before it
  *
  * Return: 0; -ENOMEM.
  */

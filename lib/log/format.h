@@ -95,6 +95,68 @@
  *     …    …  per point, by partition and offset, 24 bytes: base offset 8, append time 8, position
  *     of its entry 8
  *
+ * Pack, file "ID.pack": batches | rows | extents | trailer (log/pack.h). Row, 96 bytes
+ *     0    4  checksum of the pack's id (8), the row's number (4) and bytes 4..95
+ *     4    4  checksum of the first 21 bytes of the batch, which include the batch's own checksum
+ *     8    8  partition id
+ *    16    8  base offset
+ *    24    8  last offset + 1
+ *    32    4  position of the batch
+ *    36    4  length of the batch; 0: a lost range
+ *    40    4  number of records
+ *    44    4  priority
+ *    48    8  index of the entry
+ *    56    8  its term
+ *    64    8  its append time
+ *    72    8  not before; 0: at once
+ *    80    8  expires at; 0: never
+ *    88    8  highest message timestamp in this row and the partition's earlier rows in this pack
+ *
+ * Extent, 80 bytes
+ *     0    8  partition id
+ *     8    8  first offset
+ *    16    8  last offset + 1
+ *    24    4  number of its first row
+ *    28    4  row count
+ *    32    4  total length of the batches
+ *    36    4  count of lost ranges
+ *    40    8  number of records
+ *    48    8  append time of the last batch
+ *    56    8  highest message timestamp
+ *    64    8  earliest expiry time; 2^63 - 1 stands for never
+ *    72    8  latest expiry time, likewise
+ *
+ * Trailer, 80 bytes
+ *     0    4  checksum of bytes 4..79
+ *     4    4  magic "DRPK"
+ *     8    4  format version, 1
+ *    12    4  checksum of the extents
+ *    16    8  shard
+ *    24    8  id of the pack: random, never 0
+ *    32    8  first index of its range of entries
+ *    40    8  last index
+ *    48    8  append time of the oldest batch
+ *    56    8  append time of the newest batch
+ *    64    4  total length of the batches, or the length of the segment
+ *    68    4  number of rows
+ *    72    4  number of extents
+ *    76    4  1: the batches are in the .seg file; otherwise 0
+ *
+ * Manifest, file "manifest": two copies, each padded with zeroes to a multiple of 4096 bytes
+ *     0    4  checksum of the rest of the copy, padding included
+ *     4    4  magic "DRMF"
+ *     8    4  format version, 1
+ *    12    4  zero
+ *    16    8  shard
+ *    24    8  sequence: higher in each new manifest
+ *    32    8  index of the last entry that was moved to the store
+ *    40    8  its append time
+ *    48    4  number of packs
+ *    52    4  number of partitions
+ *    56    …  per pack, sorted by index, 56 bytes: bytes 24..79 of its trailer
+ *     …    …  per partition, sorted by id, 24 bytes: partition id (8), end offset (8), offset up
+ *             to which this replica has compacted keys (8)
+ *
  * Hard state, file "hardstate": two copies, in the blocks at 0 and 4096, each 4096 bytes
  *     0    4  checksum of bytes 4..4095
  *     4    4  magic "DRHS"
@@ -128,7 +190,7 @@
  * Checkpoint, file "checkpoint-INDEX" (20 digits)
  *     0    4  checksum of bytes 4..63
  *     4    4  magic "DRCP"
- *     8    4  format version, 1
+ *     8    4  format version, 1; 2 if the shard may have a store
  *    12    4  checksum of the body
  *    16    8  shard
  *    24    8  index: the state after this entry

@@ -21,6 +21,8 @@
 
 #define INDEX_MAGIC UINT32_C(0x58495244) /* "DRIX" */
 #define INDEX_BLOCK_BYTES 8192u
+/* A search reads this much at a time. */
+#define INDEX_SEARCH_BYTES 1024u
 #define LOG_SUFFIX ".log"
 #define INDEX_SUFFIX ".idx"
 #define INDEX_SUFFIX_UNFINISHED ".idx.new"
@@ -179,6 +181,12 @@ int index_builder_add(struct index_builder *b, const struct entry *e, uint64_t p
                 partition_note(b, p, e, e->slices + i, pos);
         }
         return 0;
+}
+
+uint64_t index_builder_last_offset(const struct index_builder *b, uint64_t partition_id) {
+        const struct partition_points *p = partition_of(map_find(&b->partitions, &partition_id));
+
+        return p ? p->last_offset : 0;
 }
 
 /* Whether a point may still stand before what is looked for. */
@@ -469,7 +477,8 @@ bool index_file_is_verified(const struct index_file *f) {
 
 /* Borrows @n bytes (few) at @pos until the next call. Return: 0; -EBADMSG past the end; -EIO. */
 static int index_file_view(struct index_file *f, uint64_t pos, size_t n, const uint8_t **ret) {
-        uint64_t from = pos & ~(uint64_t) (INDEX_BLOCK_BYTES / 2 - 1);
+        const size_t n_read = n <= INDEX_SEARCH_BYTES / 2 ? INDEX_SEARCH_BYTES : INDEX_BLOCK_BYTES;
+        uint64_t from = pos & ~(uint64_t) (n_read / 2 - 1);
         ssize_t k;
 
         assert(n <= INDEX_BLOCK_BYTES / 2);
@@ -483,7 +492,7 @@ static int index_file_view(struct index_file *f, uint64_t pos, size_t n, const u
 
         if (pos < f->block_pos || pos + n > f->block_pos + f->block_bytes) {
                 f->block_bytes = 0;
-                k = io_pread(f->file, f->block, INDEX_BLOCK_BYTES, from, /* flags= */ 0);
+                k = io_pread(f->file, f->block, n_read, from, /* flags= */ 0);
                 if (k < 0)
                         return (int) k;
                 if (pos + n > from + (uint64_t) k)
@@ -695,7 +704,11 @@ int index_file_partition(struct index_file *f, uint32_t i, struct index_partitio
 
 /* Where a partition's points are: numbers @ret_first to @ret_first + @ret_n - 1. Return: 1; 0 it
  * has none; -EBADMSG; -EIO. */
-static int find_partition(struct index_file *f, uint64_t id, uint64_t *ret_first, uint32_t *ret_n) {
+static int find_partition(struct index_file *f,
+                          uint64_t id,
+                          uint64_t *ret_first,
+                          uint32_t *ret_n,
+                          uint64_t *ret_last_offset) {
         uint32_t low = 0, high = f->n_partitions;
         uint64_t low_id = 0, high_id = UINT64_MAX;
 
@@ -732,10 +745,21 @@ static int find_partition(struct index_file *f, uint64_t id, uint64_t *ret_first
                         return -EBADMSG; /* I3 */
                 *ret_first = first;
                 *ret_n = n;
+                *ret_last_offset = le64_load(p + 32);
                 return 1;
         }
 
         return 0;
+}
+
+int index_file_last_offset(struct index_file *f, uint64_t partition_id, uint64_t *ret) {
+        uint64_t first;
+        uint32_t n;
+        int r;
+
+        *ret = 0;
+        r = find_partition(f, partition_id, &first, &n, ret);
+        return MIN(r, 0);
 }
 
 static int read_point(struct index_file *f, uint64_t number, struct index_point *ret) {
@@ -766,7 +790,7 @@ int index_file_points(struct index_file *f,
                       struct index_point *ret_first,
                       bool *ret_more) {
         struct index_point first_point, point;
-        uint64_t first, low = 0, high, n;
+        uint64_t first, last_offset, low = 0, high, n;
         uint32_t n_points;
         int r;
 
@@ -774,7 +798,7 @@ int index_file_points(struct index_file *f,
         assert(n_max > 0);
         assert(ret);
 
-        r = find_partition(f, partition_id, &first, &n_points);
+        r = find_partition(f, partition_id, &first, &n_points, &last_offset);
         if (r <= 0)
                 return r;
         r = read_point(f, first, &first_point);

@@ -27,7 +27,7 @@ struct segment;
 
 #define INDEX_DISTANCE_BYTES (UINT64_C(16) << 10)
 /* A file up to this size is read whole, and its checksum verified, at each look. */
-#define INDEX_LOADED_BYTES_MAX (UINT64_C(64) << 10)
+#define INDEX_LOADED_BYTES_MAX (UINT64_C(2) << 10)
 
 struct index_point {
         uint64_t offset; /* base offset of the batch */
@@ -76,6 +76,8 @@ size_t index_builder_points(const struct index_builder *b,
                             uint64_t key,
                             size_t n_max,
                             const struct index_point **ret);
+/* Returns a bound for the partition's offsets in the segment; 0 if it has none. */
+uint64_t index_builder_last_offset(const struct index_builder *b, uint64_t partition_id);
 /* Takes back all at or behind @pos (a truncation). What the encoded file says of a partition's last
  * offset and time may be too high from then on, until the next add. */
 void index_builder_cut(struct index_builder *b, uint64_t pos);
@@ -152,6 +154,9 @@ uint32_t index_file_n_partitions(const struct index_file *f);
 /* Partition number @i of them, in the order of ids. To be trusted where the index is verified.
  * Return: 0; -EBADMSG rebuild it; -EIO. */
 int index_file_partition(struct index_file *f, uint32_t i, struct index_partition *ret);
+
+/* Like index_builder_last_offset(). Return: 0; -EBADMSG rebuild it; -EIO. */
+int index_file_last_offset(struct index_file *f, uint64_t partition_id, uint64_t *ret);
 
 /**
  * index_file_points() - the points of a partition from a key on

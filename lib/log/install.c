@@ -15,6 +15,7 @@
 #include "log/index.h"
 #include "log/recovery.h"
 #include "log/shard-log-internal.h"
+#include "log/store.h"
 
 #define REPLACES_NAME "replaces"
 #define JOINS_NAME "joins"
@@ -368,7 +369,7 @@ static int move_in(struct io *io, const char *dir, const char *incoming) {
 
                 if (!from || !to)
                         r = -ENOMEM;
-                else if (name_goes(names[i]))
+                else if (name_goes(names[i]) || store_name_is_valid(names[i]))
                         r = io_rename(io, from, to);
         }
         io_names_free(names, n);

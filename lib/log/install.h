@@ -24,6 +24,9 @@
  *     6. where what was received goes on behind the index of the intent, the log is cut there
  *     7. the intent is cleared; what is left under incoming/ goes
  *
+ * If incoming/ has a manifest, step 5 also moves it and its packs, and so replaces the store (log/store.h).
+ * The packs that it no longer lists are left for store_sweep(). Otherwise the store stays as it is.
+ *
  * Readers that hold files of before go on reading them.
  *
  * All of it blocks: for start-up and for jobs. Source: drmq-log(5), RECOVERY; thesis, 5.3.
@@ -35,6 +38,10 @@
 #include "log/reader.h"
 
 #define INCOMING_NAME "incoming"
+/* In incoming/: the sender's manifest, from which incoming_build_store() makes the receiver's. */
+#define SENT_MANIFEST_NAME "manifest.sent"
+
+struct store;
 
 /* What lies under incoming/. */
 struct incoming {
@@ -79,6 +86,23 @@ int incoming_scan(struct io *io,
                   uint64_t to_index,
                   enum entry_verify verify,
                   struct log_scan **ret);
+
+/* Reads a received pack, and adds its corrupt places to @n_corrupt. They are not an error: the sender may
+ * have no better copy, and each batch can be repaired by itself later. Return: 0; -ENOMEM, …. */
+int incoming_verify_pack(
+        struct io *io, const char *dir, uint64_t shard, uint64_t id, uint64_t *n_corrupt);
+/* The last entry up to which a receiver can keep its own store. */
+uint64_t install_keep_index(const struct store *own);
+/* For a log that is replaced: writes a manifest in incoming/ that lists the receiver's packs up to
+ * @keep_index, and the received ones after it. Does nothing if neither side has a store.
+ * @keep_index: 0, or install_keep_index(@own)
+ * @sent_bytes: the size of SENT_MANIFEST_NAME; 0 if the sender has no store
+ * Return: 0; -EXDEV keeping the packs could bring a deleted key back; -EBADMSG; -ENOSPC, -EIO, …. */
+int incoming_build_store(struct io *io,
+                         const char *dir,
+                         const struct store *own,
+                         uint64_t keep_index,
+                         uint64_t sent_bytes);
 
 /* Removes what was received. Return: 0 also where there is nothing. */
 int incoming_remove(struct io *io, const char *dir);

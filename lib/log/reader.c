@@ -9,7 +9,7 @@
  *      damage, also where the damage itself was not seen (an index that was made at a start leaves
  *      out what was bad then).
  *      What retention takes is no gap: nobody asks for it, a partition's first offset has risen.
- *      TODO: when a cleaner takes batches out of the middle, it has to leave word of the gaps.
+ *      The store (store-read.c) returns an empty batch for each range that the cleaner has removed.
  *  I3  Where offsets leave a gap, every index that was consulted has been verified whole before it
  *      is called damage.
  *  I4  Positions at or behind the end that a segment had when the fetch was made are never read.
@@ -20,6 +20,10 @@
  * (Where the points are not known yet: than the end of the last batch found. That is further, so
  * nothing is missed, and large batches that follow each other need no index.) At its end the next
  * point is looked up.
+ *
+ * A partition is "sparse" until its batches have lain close together for a while. A run then reads
+ * little at a time, and leaves a stretch as soon as the index shows that the next offset is elsewhere.
+ * This relies on an index that may be wrong, so a careful run does neither (I3).
  */
 #include "log/reader.h"
 
@@ -28,6 +32,7 @@
 #include "batch/batch.h"
 #include "log/cursor.h"
 #include "log/shard-log-internal.h"
+#include "log/store.h"
 
 /* Of one look into an index. As many batches, or this many times INDEX_DISTANCE_BYTES, come from
  * it. */
@@ -42,6 +47,12 @@
  * has something. */
 #define STEP_BYTES_MAX (UINT64_C(4) << 20)
 #define JOB_BYTES_MAX (UINT64_C(64) << 20)
+/* A partition is sparse until its batches span DENSE_BYTES_MIN without a gap of GAP_BYTES. */
+#define GAP_BYTES 4096u
+#define DENSE_BYTES_MIN 8192u
+/* While it is sparse: the first read at a position, and the reads that follow it. */
+#define READ_SMALL_FIRST_BYTES 2048u
+#define READ_SMALL_BYTES 4096u
 #define GATHER_BYTES_MIN (32u * 1024u)
 
 /* Of the functions below: what they found contradicts an index that has not been verified. */
@@ -60,6 +71,7 @@ struct held_segment {
         bool is_probed;
         bool has_partition;
         struct index_point first;
+        uint64_t last_offset; /* of the partition here; valid while a run has its points */
 };
 
 struct log_read {
@@ -73,6 +85,8 @@ struct log_read {
         struct log_position hint;
         struct held_segment *segments;
         size_t n_segments;
+        struct store *store; /* shares; NULL unless the key may be there */
+        struct store_result stored;
 
         /* A run. */
         bool may_block;
@@ -84,7 +98,8 @@ struct log_read {
         uint64_t stretch_end;
         uint64_t n_bytes_before; /* read with cursors before this one */
         size_t hit_bytes;        /* entries with something for us, of what the cursor read */
-        bool has_points;         /* of this segment */
+        uint64_t batch_end_pos, dense_bytes; /* as in struct log_position */
+        bool has_points;                     /* of this segment */
         bool has_more_points;
         struct index_point *points; /* borrows: looked_up or known ones */
         size_t n_points;
@@ -148,6 +163,7 @@ static int hold_known(struct log_read *r, struct shard_log *l, struct held_segme
         if (h->segment == l->segments[l->n_segments - 1] && !h->segment->is_closed) {
                 n = index_builder_points(
                         l->builder, r->partition_id, r->what, r->key, POINTS_MAX + 1, &points);
+                h->last_offset = index_builder_last_offset(l->builder, r->partition_id);
                 return hold_points(h, points, n);
         }
 
@@ -159,6 +175,7 @@ static int hold_known(struct log_read *r, struct shard_log *l, struct held_segme
                                                  r->key,
                                                  POINTS_MAX + 1,
                                                  &points);
+                        h->last_offset = index_builder_last_offset(j->builder, r->partition_id);
                         return hold_points(h, points, n);
                 }
 
@@ -228,7 +245,12 @@ static int log_read_new(struct shard_log *l,
         r->max_bytes = max_bytes;
         r->begun_usec = io_now(l->io);
 
-        k = hold_segments(r, l, hint);
+        if (what == INDEX_KEY_OFFSET
+                    ? key < store_next_offset(l->store, partition_id)
+                    : l->store->n_packs > 0 && (int64_t) key <= l->store->last_time_ms)
+                r->store = store_ref(l->store);
+
+        k = r->store && what == INDEX_KEY_OFFSET ? 0 : hold_segments(r, l, hint);
         if (k < 0)
                 return k;
 
@@ -288,6 +310,8 @@ struct log_read *log_read_free(struct log_read *r) {
                 mem_free(r->segments[i].known);
                 index_builder_free(r->segments[i].built);
         }
+        store_result_done(&r->stored);
+        store_unref(r->store);
         mem_free(r->segments);
         mem_free(r->slices);
         mem_free(r->looked_up);
@@ -354,10 +378,12 @@ static int look_up(struct log_read *r,
                 k = index_file_open(r->io, h->segment, r->is_careful, &f);
                 if (k >= 0) {
                         r->n_unverified += !index_file_is_verified(f);
+                        k = index_file_last_offset(f, r->partition_id, &h->last_offset);
+                }
+                if (k >= 0)
                         k = index_file_points(
                                 f, r->partition_id, r->what, key, n_max, ret, ret_first, ret_more);
-                }
-                if (k >= 0 || k == -ENOMEM)
+                if (k >= 0 || k == -ENOMEM || k == -EMFILE || k == -ENFILE)
                         return k;
 
                 k = build_index(r, h);
@@ -365,6 +391,7 @@ static int look_up(struct log_read *r,
                         return k;
         }
 
+        h->last_offset = index_builder_last_offset(h->built, r->partition_id);
         n = index_builder_points(h->built, r->partition_id, r->what, key, n_max + 1, &built);
         if (n == 0)
                 return 0;
@@ -380,7 +407,11 @@ static int look_up(struct log_read *r,
 static int find_points(struct log_read *r, uint64_t key) {
         struct held_segment *h = r->segments + r->segment_i;
         struct index_point first;
+        size_t n_max = POINTS_MAX;
         int n;
+
+        if (r->what == INDEX_KEY_OFFSET && !r->is_careful && r->limit_offset > key)
+                n_max = (size_t) MIN(r->limit_offset - key, (uint64_t) POINTS_MAX - 2) + 2;
 
         r->point_i = 0;
         if (h->is_known) {
@@ -403,7 +434,7 @@ static int find_points(struct log_read *r, uint64_t key) {
                         return -ENOMEM;
         }
         r->has_more_points = false;
-        n = look_up(r, h, key, POINTS_MAX, r->looked_up, &first, &r->has_more_points);
+        n = look_up(r, h, key, n_max, r->looked_up, &first, &r->has_more_points);
         if (n < 0)
                 return n;
         r->points = r->looked_up;
@@ -554,6 +585,8 @@ static void note_position(struct log_read *r, uint64_t pos) {
                 .generation = s->header.generation,
                 .pos = pos,
                 .offset = r->next_offset,
+                .batch_end_pos = r->batch_end_pos,
+                .dense_bytes = r->dense_bytes,
         };
 }
 
@@ -619,19 +652,34 @@ static int verify_batch(const struct entry_slice *s, struct batch_view *ret) {
                (uint64_t) ret->base_offset == s->base_offset && batch_verify(ret) >= 0;
 }
 
+/* The distance from the end of the partition's last batch to @pos. */
+static uint64_t gap_bytes(const struct log_read *r, uint64_t pos) {
+        return pos - MIN(pos, r->batch_end_pos);
+}
+
+static void note_batch(struct log_read *r, uint64_t end_pos, uint64_t n_bytes) {
+        const uint64_t gap = gap_bytes(r, end_pos - n_bytes);
+
+        r->dense_bytes = (gap < GAP_BYTES ? r->dense_bytes + gap : 0) + n_bytes;
+        r->batch_end_pos = end_pos;
+}
+
 /* Looks for our slices in the entry at @pos. Return: as take_batch(). */
 static int take_entry(struct log_read *r, const struct entry *e, uint64_t pos) {
         bool is_ours = false;
         size_t n_slices_before = r->n_slices, n_slices;
+        uint64_t end_pos = pos + entry_front_size(e);
         int k;
 
         for (unsigned i = 0; i < e->n_slices; i++) {
                 const struct entry_slice *s = e->slices + i;
                 struct batch_view view;
 
+                end_pos += s->batch_bytes;
                 if (s->partition_id != r->partition_id)
                         continue;
                 is_ours = true;
+                note_batch(r, end_pos, s->batch_bytes);
 
                 if (!verify_batch(s, &view)) {
                         note_damage(r, pos, e->index);
@@ -678,6 +726,7 @@ static void begin_segment(struct log_read *r, size_t i, uint64_t pos) {
         r->segment_i = i;
         r->stretch_end = pos + INDEX_DISTANCE_BYTES;
         r->hit_bytes = 0;
+        r->batch_end_pos = pos;
         r->has_points = false;
         r->has_more_points = false;
         r->n_points = r->point_i = 0;
@@ -725,6 +774,48 @@ static int next_stretch(struct log_read *r) {
                 if (k < 0)
                         return k;
         }
+}
+
+static bool is_sparse(const struct log_read *r) {
+        return !r->is_careful && !r->is_damaged &&
+               (r->dense_bytes < DENSE_BYTES_MIN || gap_bytes(r, r->cursor.pos) >= GAP_BYTES);
+}
+
+/* Moves the cursor to the last point at or before the next offset, or ends the stretch if that offset
+ * is not in the segment. Return: 0; errors as look_up(). */
+static int skip_ahead(struct log_read *r) {
+        const struct held_segment *h = r->segments + r->segment_i;
+        struct segment_cursor *c = &r->cursor;
+
+        if (!r->has_points) {
+                int k;
+
+                /* An index file needs a job, so first see whether the next batch is adjacent. */
+                if (!h->is_known && !r->may_block &&
+                    gap_bytes(r, c->pos) < READ_SMALL_FIRST_BYTES / 2)
+                        return 0;
+                k = find_points(r, r->next_offset);
+                if (k < 0)
+                        return k;
+        }
+
+        if (r->n_points == 0 || r->next_offset > h->last_offset) {
+                r->n_unverified++;
+                r->stretch_end = c->pos;
+                r->point_i = r->n_points;
+                r->has_more_points = false;
+        }
+        for (; r->point_i < r->n_points && r->points[r->point_i].offset <= r->next_offset;
+             r->point_i++) {
+                const uint64_t pos = r->points[r->point_i].pos;
+
+                if (pos > c->pos) {
+                        r->n_unverified++;
+                        segment_cursor_seek(c, pos);
+                }
+                r->stretch_end = MAX(r->stretch_end, pos + INDEX_DISTANCE_BYTES);
+        }
+        return 0;
 }
 
 /* How long a message is likely to be, by those that were found. */
@@ -782,7 +873,13 @@ static int walk(struct log_read *r) {
         uint64_t pos;
         int k;
 
-        c->read_bytes = read_bytes(r);
+        c->is_selective = is_sparse(r);
+        c->partition_id = r->partition_id;
+        c->read_bytes_min = c->is_selective ? READ_SMALL_FIRST_BYTES : 0;
+        c->read_bytes = c->is_selective ? READ_SMALL_BYTES : read_bytes(r);
+        if (!r->is_careful) /* a short burst is no reason to read far ahead */
+                c->read_bytes = (size_t) MIN((uint64_t) c->read_bytes,
+                                             MAX(8 * r->dense_bytes, (uint64_t) READ_SMALL_BYTES));
         /* Half of what was asked for is enough where more would cost another read. */
         c->stays = r->n_slices > 0 && r->n_gathered_bytes >= r->max_bytes / 2;
         k = segment_cursor_next(c, ENTRY_VERIFY_HEADER, &e, &pos);
@@ -818,12 +915,18 @@ static uint64_t n_bytes_read(const struct log_read *r) {
         return r->n_bytes_before + r->cursor.n_bytes_read;
 }
 
+static bool is_in_stretch(const struct log_read *r) {
+        return r->cursor.pos < r->stretch_end && r->cursor.pos < r->cursor.end_pos;
+}
+
 /* One stretch after the other, to the end. Return: 0; errors as take_batch(). */
 static int run_stretches(struct log_read *r) {
         for (;;) {
-                int k;
+                int k = is_in_stretch(r) && is_sparse(r) ? skip_ahead(r) : 0;
 
-                if (r->cursor.pos < r->stretch_end && r->cursor.pos < r->cursor.end_pos)
+                if (k < 0)
+                        return k;
+                if (is_in_stretch(r))
                         k = walk(r);
                 else {
                         k = next_stretch(r);
@@ -890,6 +993,7 @@ static int run_once(struct log_read *r) {
         r->n_unverified = 0;
         r->n_bytes_before = r->cursor.n_bytes_read = 0;
         r->is_damaged = false;
+        r->dense_bytes = 0;
         r->next_good_offset = 0;
         r->next_offset = r->what == INDEX_KEY_OFFSET ? r->key : 0;
         if (r->n_segments == 0)
@@ -898,6 +1002,8 @@ static int run_once(struct log_read *r) {
         if (r->hint.pos > 0 && !r->is_careful) {
                 r->n_unverified++;
                 begin_segment(r, 0, r->hint.pos);
+                r->batch_end_pos = r->hint.batch_end_pos;
+                r->dense_bytes = r->hint.dense_bytes;
         } else {
                 k = find_segment(r, &i);
                 if (k < 0)
@@ -927,6 +1033,32 @@ static int run_once(struct log_read *r) {
         return -EBADMSG;
 }
 
+static int run_store(struct log_read *r) {
+        const int k = store_read(r->io,
+                                 r->store,
+                                 &(struct store_query){
+                                         .partition_id = r->partition_id,
+                                         .what = r->what == INDEX_KEY_OFFSET ? PACK_KEY_OFFSET
+                                                                             : PACK_KEY_APPEND_TIME,
+                                         .key = r->key,
+                                         .limit_offset = r->limit_offset,
+                                         .max_bytes = r->max_bytes,
+                                 },
+                                 &r->stored);
+
+        if (k > 0) {
+                const struct log_read_slice *last = r->stored.slices + r->stored.n_slices - 1;
+                const struct batch_header *h = (const struct batch_header *) last->batch.data;
+
+                r->position.offset = last->base_offset + be32_get(h->last_offset_delta) + 1;
+        }
+        if (k == -EBADMSG) {
+                r->damage_index = r->stored.bad_pack->info.first_index;
+                r->next_good_offset = r->stored.next_good_offset;
+        }
+        return k;
+}
+
 int log_read_run(struct log_read *r, bool may_block) {
         int k;
 
@@ -934,6 +1066,10 @@ int log_read_run(struct log_read *r, bool may_block) {
 
         if (r->what == INDEX_KEY_OFFSET && r->key >= r->limit_offset)
                 return 0;
+
+        k = !r->store ? 0 : may_block ? run_store(r) : -EAGAIN;
+        if (k != 0)
+                return k;
 
         r->may_block = may_block;
         r->is_careful = r->what == INDEX_KEY_TIME;
@@ -957,13 +1093,13 @@ const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *r
         assert(r);
         assert(ret_n);
 
-        *ret_n = r->n_slices;
-        return r->slices;
+        *ret_n = r->stored.n_slices > 0 ? r->stored.n_slices : r->n_slices;
+        return r->stored.n_slices > 0 ? r->stored.slices : r->slices;
 }
 
 void log_read_position(const struct log_read *r, struct log_position *ret) {
         assert(r);
-        assert(r->n_slices > 0);
+        assert(r->n_slices > 0 || r->stored.n_slices > 0);
         assert(ret);
 
         *ret = r->position;
@@ -980,6 +1116,10 @@ void log_read_damage(const struct log_read *r,
         *ret_next_good_offset = r->next_good_offset;
 }
 
+struct pack *log_read_bad_pack(const struct log_read *r) {
+        return r->stored.bad_pack;
+}
+
 usec_t log_read_begun_usec(const struct log_read *r) {
         assert(r);
 
@@ -989,11 +1129,13 @@ usec_t log_read_begun_usec(const struct log_read *r) {
 size_t log_read_bytes(const struct log_read *r) {
         assert(r);
 
-        return r->n_held_bytes + r->n_slices_allocated * sizeof(struct log_read_slice);
+        return r->n_held_bytes + r->stored.n_held_bytes +
+               (r->n_slices_allocated + r->stored.n_slices_allocated) *
+                       sizeof(struct log_read_slice);
 }
 
 uint64_t log_read_bytes_read(const struct log_read *r) {
         assert(r);
 
-        return n_bytes_read(r);
+        return n_bytes_read(r) + r->stored.n_bytes_read;
 }

@@ -23,6 +23,9 @@
  *
  * Where an index is missing or bad, a fetch that may block builds it anew from the segment and goes
  * on.
+ *
+ * A fetch of messages that have moved to the store (log/store.h) reads them there, always in a job. It
+ * ends where the store ends, and returns an empty batch for each range that the cleaner has removed.
  */
 
 #include "base/buf.h"
@@ -30,6 +33,7 @@
 #include "io/io.h"
 #include "log/entry.h"
 
+struct pack;
 struct shard_log;
 
 /* Where a reader stands: a hint that saves the search; all zero: none. A hint that does not fit
@@ -39,6 +43,9 @@ struct log_position {
         uint64_t generation;
         uint64_t pos;
         uint64_t offset; /* the offset that comes next there */
+        /* Where the partition's previous batch ended, and for how many bytes before that its batches
+         * lay close together. The next read uses them to decide how far to read ahead. */
+        uint64_t batch_end_pos, dense_bytes;
 };
 
 struct log_read;
@@ -102,6 +109,8 @@ void log_read_position(const struct log_read *r, struct log_position *ret);
  * damage, the first behind it), and the first offset behind the damage that is good (0: there is
  * none yet). */
 void log_read_damage(const struct log_read *r, uint64_t *ret_index, uint64_t *ret_next_good_offset);
+/* After -EBADMSG: the pack with the corruption, or NULL if it is in the Raft log. Borrows from @r. */
+struct pack *log_read_bad_pack(const struct log_read *r);
 /* When it was made: what has gone bad, or was put back, since then it may not have seen. */
 usec_t log_read_begun_usec(const struct log_read *r);
 /* Bytes of memory that its slices hold: at most about twice what was asked for, and one batch. */

@@ -22,6 +22,7 @@
 #include "base/messages.h"
 #include "log/checkpoint.h"
 #include "log/entry.h"
+#include "log/store.h"
 #include "log/window.h"
 
 /* So many files before the newest one are asked how they were reported. */
@@ -702,6 +703,7 @@ struct recovered *recovered_free(struct recovered *r) {
         mem_free(r->segments);
         index_builder_free(r->builder);
         io_file_unref(r->hardstate_file);
+        store_unref(r->store);
         return mem_free(r);
 }
 

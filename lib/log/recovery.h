@@ -78,6 +78,7 @@ struct recovered {
         /* Of a start (shard_log_recover()). */
         struct io_file *hardstate_file;
         struct hardstate hardstate;
+        struct store *store; /* also after an installation; else NULL */
 };
 
 /**

@@ -12,6 +12,7 @@
 #include "log/intent.h"
 #include "log/recovery.h"
 #include "log/shard-log-internal.h"
+#include "log/store.h"
 
 static int run_save(struct io_job *job) {
         struct hardstate_job *j = CONTAINER_OF(job, struct hardstate_job, job);
@@ -167,7 +168,8 @@ static int run_install(struct io_job *job) {
         if (r < 0)
                 return r;
 
-        return recovery_run(job->io, j->dir, j->shard, /* tracer= */ NULL, &j->recovered);
+        r = recovery_run(job->io, j->dir, j->shard, /* tracer= */ NULL, &j->recovered);
+        return r < 0 ? r : store_open(job->io, j->dir, j->shard, &j->recovered->store);
 }
 
 static int run_intent(struct io_job *job) {
@@ -208,6 +210,8 @@ int shard_log_adopt(struct shard_log *l, struct recovered *found, size_t n_kept)
         if (r < 0)
                 return r;
 
+        if (found->store)
+                shard_log_set_store(l, found->store);
         index_builder_free(l->builder);
         io_file_unref(l->next_file);
         l->builder = TAKE_PTR(found->builder);

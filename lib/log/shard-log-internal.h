@@ -180,6 +180,7 @@ struct shard_log {
         size_t n_segments;
         size_t n_segments_allocated;
         struct index_builder *builder; /* of the newest segment, up to its end_pos */
+        struct store *store;           /* never NULL */
         uint64_t first_index;
         uint64_t written_index; /* what readers see, and on_synced() told */
         uint64_t written_term;

@@ -14,6 +14,7 @@
 #include "log/reader.h"
 #include "log/recovery.h"
 #include "log/shard-log-internal.h"
+#include "log/store.h"
 
 void shard_log_fail(struct shard_log *l, int error, const char *what) {
         if (l->has_failed)
@@ -114,6 +115,7 @@ int shard_log_recover(struct io *io,
                       const struct tracer *tracer,
                       struct recovered **ret) {
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        _cleanup_(recovered_freep) struct recovered *found = NULL;
         struct recovery_report report = {};
         struct hardstate hardstate;
         int r;
@@ -125,10 +127,15 @@ int shard_log_recover(struct io *io,
         r = open_hardstate(io, dir, shard, tracer, &file, &hardstate, &report);
         if (r < 0)
                 return r;
-        r = recovery_run(io, dir, shard, tracer, ret);
+        r = recovery_run(io, dir, shard, tracer, &found);
+        if (r >= 0)
+                r = store_open(io, dir, shard, &found->store);
+        if (r >= 0 && found->store->sequence > 0)
+                r = store_sweep(io, dir, found->store, NULL, 0);
         if (r < 0)
                 return r;
 
+        *ret = TAKE_PTR(found);
         (*ret)->hardstate_file = TAKE_PTR(file);
         (*ret)->hardstate = hardstate;
         (*ret)->report.hardstate_repaired = report.hardstate_repaired;
@@ -213,6 +220,7 @@ struct shard_log *shard_log_free(struct shard_log *l) {
         for (size_t i = 0; i < l->n_segments; i++)
                 segment_unref(l->segments[i]);
         mem_free(l->segments);
+        store_unref(l->store);
         index_builder_free(l->builder);
         io_file_unref(l->next_file);
         io_file_unref(l->hardstate_file);
@@ -429,6 +437,20 @@ void shard_log_segment(const struct shard_log *l, size_t i, struct shard_log_seg
         };
 }
 
+bool shard_log_is_dropping(const struct shard_log *l) {
+        return l->drop_index != 0 || io_job_is_pending(&l->drop.job);
+}
+
+struct store *shard_log_store(const struct shard_log *l) {
+        return l->store;
+}
+
+void shard_log_set_store(struct shard_log *l, struct store *s) {
+        store_ref(s);
+        store_unref(l->store);
+        l->store = s;
+}
+
 void shard_log_stats(const struct shard_log *l, struct shard_log_stats *ret) {
         assert(l);
         assert(ret);
@@ -443,6 +465,8 @@ void shard_log_stats(const struct shard_log *l, struct shard_log_stats *ret) {
         ret->reserve_bytes = zero_reserve(l);
         ret->sync_interval_usec = l->config.sync_usec;
         ret->unsynced_bytes = l->unsynced_bytes;
+        ret->n_packs = l->store->n_packs;
+        ret->n_bytes = ret->store_bytes = store_bytes(l->store);
         for (size_t i = 0; i < l->n_segments; i++)
                 ret->n_bytes += file_bytes(l->segments[i]);
 }

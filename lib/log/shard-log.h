@@ -35,6 +35,7 @@
 struct shard_log;
 struct segment;
 struct recovered;
+struct store;
 
 #define SEGMENT_BYTES_MIN (UINT64_C(1) << 20)
 #define SEGMENT_BYTES_DEFAULT (UINT64_C(64) << 20)
@@ -342,12 +343,22 @@ void shard_log_segment(const struct shard_log *l, size_t i, struct shard_log_seg
  */
 int shard_log_drop(struct shard_log *l, uint64_t to_index);
 
+/* Whether a drop has been requested and is not finished. */
+bool shard_log_is_dropping(const struct shard_log *l);
+
+/* The current version of the store (log/store.h), which may be empty. Borrows until the next event. */
+struct store *shard_log_store(const struct shard_log *l);
+/* Publishes a version that store_save() has written. Shares @s. */
+void shard_log_set_store(struct shard_log *l, struct store *s);
+
 /* For status and metrics. */
 struct shard_log_stats {
         uint64_t n_segments;
-        uint64_t n_bytes;  /* of all files, as long as they are */
-        uint64_t n_groups; /* group writes since the start */
-        uint64_t n_syncs;  /* of group writes */
+        uint64_t n_bytes; /* of all files, as long as they are */
+        uint64_t n_packs;
+        uint64_t store_bytes; /* the part of n_bytes that is in packs */
+        uint64_t n_groups;    /* group writes since the start */
+        uint64_t n_syncs;     /* of group writes */
         uint64_t n_group_entries;
         uint64_t bytes_since_open; /* of group writes, padding included */
         usec_t last_sync_usec;

@@ -285,3 +285,12 @@ struct io *io_loop_io(struct io_loop *l) {
 usec_t io_loop_deadline(const struct io_loop *l) {
         return l->is_late_armed ? 0 : l->wake_usec; /* I2 */
 }
+
+void io_loop_traffic(const struct io_loop *l, uint64_t *ret_received, uint64_t *ret_sent) {
+        assert(l);
+        assert(ret_received);
+        assert(ret_sent);
+
+        *ret_received = l->received_bytes;
+        *ret_sent = l->sent_bytes;
+}

@@ -43,3 +43,5 @@ struct io *io_loop_io(struct io_loop *l);
 /* When the loop has something to do though no descriptor of the event loop becomes readable: 0 at
  * once; USEC_INFINITY never. For who waits for the event loop's descriptor by other means. */
 usec_t io_loop_deadline(const struct io_loop *l);
+/* Returns the bytes that all streams of this loop have received and sent since it was created. */
+void io_loop_traffic(const struct io_loop *l, uint64_t *ret_received, uint64_t *ret_sent);

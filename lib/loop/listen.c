@@ -16,6 +16,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/parse.h"
+#include "io/fd-cache.h"
 #include "loop/loop.h"
 #include "loop/stream.h"
 
@@ -46,7 +47,7 @@ static bool is_exhausted(int error) {
         return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM;
 }
 
-/* Whether a descriptor is one of the last: files need some, too, and a log that gets none ends. */
+/* Whether a descriptor is one of the last: files need some, too. */
 static bool is_kept_back(int fd) {
         struct rlimit limit;
 
@@ -75,6 +76,11 @@ static int on_connection(_unused_ sd_event_source *source,
         struct listener *l = userdata;
 
         loop_note_event(l->loop, &l->round);
+
+        if (!fd_cache_refill_spares(l->loop->base.fds)) {
+                pause_accepting(l);
+                return 0;
+        }
 
         for (unsigned i = 0; i < ACCEPTS_AT_ONCE; i++) {
                 _cleanup_(fd_closep) int fd = -EBADF;

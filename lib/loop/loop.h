@@ -41,6 +41,8 @@ struct io_loop {
         struct list streams;                      /* all of them */
         struct list broken;  /* connections that failed, and whose handler may have to be told */
         struct list lookups; /* all of them (stream.c) */
+
+        uint64_t received_bytes, sent_bytes; /* on all streams, including closed ones */
 };
 
 static inline struct io_loop *loop_of(struct io *io) {

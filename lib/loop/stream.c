@@ -643,8 +643,10 @@ ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
         for (;;) {
                 ssize_t k = recv(s->fd, p, n, MSG_DONTWAIT);
 
-                if (k >= 0)
+                if (k >= 0) {
+                        s->loop->received_bytes += (uint64_t) k;
                         return k;
+                }
                 if (errno == EINTR)
                         continue;
                 if (errno != EAGAIN)
@@ -668,8 +670,10 @@ ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t 
         for (;;) {
                 ssize_t k = sendmsg(s->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
 
-                if (k >= 0)
+                if (k >= 0) {
+                        s->loop->sent_bytes += (uint64_t) k;
                         return k;
+                }
                 if (errno != EINTR)
                         return -errno; /* not kept: what the peer said before may still be read */
         }

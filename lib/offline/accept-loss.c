@@ -19,7 +19,8 @@
 #include "log/recovery.h"
 #include "log/segment.h"
 #include "log/shard-log.h"
-#include "offline/filler.h"
+#include "batch/filler.h"
+#include "offline/store-walk.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
 #include "state/state.h"
@@ -111,6 +112,7 @@ static int recover(struct io *io,
 static int load_checkpoint(struct io *io, const struct work *w, struct state **ret) {
         _cleanup_(checkpoint_done) struct checkpoint c = {};
         _cleanup_(state_freep) struct state *s = NULL;
+        _cleanup_(store_unrefp) struct store *store = NULL;
         int r;
 
         r = state_new(&s);
@@ -122,6 +124,10 @@ static int load_checkpoint(struct io *io, const struct work *w, struct state **r
                 s->term = c.term;
                 s->time_ms = c.append_time_ms;
         }
+        if (r >= 0)
+                r = store_open_rescuing(io, w->dir, w->shard.number, &store);
+        if (r >= 0 && s->index < store->last_index)
+                r = store_restore_partitions(store, s);
         if (r < 0)
                 return r;
 
@@ -564,6 +570,7 @@ static int write_checkpoint(struct io *io, const struct work *w, const struct st
                                         .append_time_ms = s->time_ms,
                                         .body = body.data,
                                         .body_bytes = body.size,
+                                        .may_have_store = s->policies.is_enabled,
                                 });
 }
 

@@ -14,6 +14,7 @@
 #include "log/cursor.h"
 #include "log/index.h"
 #include "log/segment.h"
+#include "log/store.h"
 #include "state/state.h"
 
 /* A file that is listed and not there is looked for again so often. */
@@ -333,6 +334,7 @@ static int list_files(struct offline_log *l) {
 int offline_log_start(struct io *io, const char *dir, uint64_t shard, uint64_t *ret_index) {
         _cleanup_(checkpoint_done) struct checkpoint c = {};
         _cleanup_(state_freep) struct state *s = NULL;
+        _cleanup_(store_unrefp) struct store *store = NULL;
         int r = -ENOENT;
 
         assert(io);
@@ -351,7 +353,11 @@ int offline_log_start(struct io *io, const char *dir, uint64_t shard, uint64_t *
                         return r;
         }
 
-        *ret_index = s ? s->log_start_index + 1 : 1;
+        r = store_open_manifest(io, dir, shard, &store);
+        if (r < 0)
+                return r;
+
+        *ret_index = MAX(s ? s->log_start_index : 0, store->last_index) + 1;
         return 0;
 }
 

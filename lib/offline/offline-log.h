@@ -33,7 +33,8 @@
 
 struct offline_log;
 
-/* The first entry that a shard's log has to have, by its newest checkpoint: all before it were to go.
+/* The first entry that a shard's log has to have, by its newest checkpoint and its manifest: all before
+ * it were to go, or are in the store (offline/store-walk.h).
  * Where the node runs, list the files first. Return: 0; -ENOMEM, … of the system. */
 int offline_log_start(struct io *io, const char *dir, uint64_t shard, uint64_t *ret_index);
 

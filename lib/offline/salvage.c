@@ -17,9 +17,10 @@
 #include "log/checkpoint.h"
 #include "log/datadir.h"
 #include "log/shard-log.h"
-#include "offline/filler.h"
+#include "batch/filler.h"
 #include "offline/offline-log.h"
 #include "offline/recover.h"
+#include "offline/store-walk.h"
 #include "offline/walk.h"
 #include "state/state.h"
 
@@ -184,6 +185,7 @@ static int writer_log_finish(struct writer_log *l) {
                                      .append_time_ms = l->state->time_ms,
                                      .body = w.data,
                                      .body_bytes = w.size,
+                                     .may_have_store = l->state->policies.is_enabled && l->number > 0,
                              });
         return r < 0 ? r : l->error;
 }
@@ -197,7 +199,9 @@ struct course {
         uint64_t number;
         struct walk *walk;
         uint64_t next_index;
+        uint64_t copied_index; /* the last entry whose batches have been copied */
         struct state *start; /* of the newest checkpoint: says what was to go */
+        const struct state *messages; /* at the end of the log; NULL: not known yet */
 };
 
 static void course_done(struct course *c) {
@@ -285,12 +289,18 @@ static void course_miss(const struct course *c, uint64_t partition_id, uint64_t 
         struct salvage *s = c->salvage;
 
         from = p ? MAX(from, p->first_offset) : from; /* the others were to go */
-        if (from >= to)
-                return;
-        s->sums.n_lost_offsets += to - from;
-        s->sums.n_lost_places++;
-        if (s->events->on_lost)
-                s->events->on_lost(s->userdata, partition_id, from, to - 1);
+        p = c->messages->policies.is_enabled ? state_partition(c->messages, partition_id) : NULL;
+
+        while ((from = p ? partition_next_live(p, from) : from) < to) {
+                const struct offset_range *dead = p ? partition_dead_from(p, from) : NULL;
+                const uint64_t end = dead ? MIN(dead->first, to) : to;
+
+                s->sums.n_lost_offsets += end - from;
+                s->sums.n_lost_places++;
+                if (s->events->on_lost)
+                        s->events->on_lost(s->userdata, partition_id, from, end - 1);
+                from = end;
+        }
 }
 
 /* Whether a daemon was writing what looked damaged, and has done so (I2). */
@@ -339,9 +349,30 @@ static int course_end(struct course *c, uint64_t last) {
 
 /* ---- Topics ---- */
 
+/* If no checkpoint covers the store, only the store knows some of the partitions. */
+static int add_stored_partitions(const struct course *c, const struct state *topics, struct state *state) {
+        _cleanup_(store_unrefp) struct store *store = NULL;
+        size_t n = 0;
+        int r;
+
+        r = store_open_rescuing(c->salvage->io, c->dir, c->number, &store);
+        if (r < 0 || state->index >= store->last_index)
+                return MIN(r, 0);
+
+        for (size_t i = 0; i < store->n_partitions; i++) {
+                const uint64_t id = store->partitions[i].id;
+
+                /* Shard 0 may still know that the topic was deleted. */
+                if (!topics || id >= topics->next_partition_id || state_topic_partition(topics, id))
+                        store->partitions[n++] = store->partitions[i];
+        }
+        store->n_partitions = n;
+        return store_restore_partitions(store, state);
+}
+
 /* What a shard's log says at its end, as far as it is good. What is lost of shard 0 is counted; of the
  * others when their messages are read. */
-static int load_state(struct salvage *s, uint64_t number, struct state **ret) {
+static int load_state(struct salvage *s, uint64_t number, const struct state *topics, struct state **ret) {
         _cleanup_(course_done) struct course c = {};
         _cleanup_(state_freep) struct state *state = NULL;
         struct entry e;
@@ -356,6 +387,9 @@ static int load_state(struct salvage *s, uint64_t number, struct state **ret) {
                 return r;
 
         state = TAKE_PTR(c.start);
+        r = add_stored_partitions(&c, topics, state);
+        if (r < 0)
+                return r;
         while ((r = walk_next(c.walk, &e)) > 0) {
                 r = number == 0 ? course_go_to(&c, e.index) : 0;
                 if (r < 0)
@@ -409,6 +443,25 @@ static int append_shards(struct writer_log *l, const struct state *topics) {
         return append_admin(l, &w, /* time_ms= */ 0);
 }
 
+/* The new logs may have operations that need the old cluster's feature level. */
+static int append_feature_level(struct writer_log *l, const struct state *topics) {
+        struct byte_writer w = {};
+
+        if (topics->cluster.feature_level < FEATURE_LEVEL_POLICIES)
+                return 0;
+        cluster_write_feature_level(&w, topics->cluster.feature_level);
+        return append_admin(l, &w, /* time_ms= */ 0);
+}
+
+static int append_settings(struct writer_log *l, const struct topic *t) {
+        struct byte_writer w = {};
+
+        if (policy_equal(&t->policy.policy, &(struct policy){}))
+                return 0;
+        policy_write_topic(&w, t->name, &t->policy.policy);
+        return append_admin(l, &w, t->created_ms);
+}
+
 /* A topic is created with its first run of ids, and extended with the others. */
 static int append_topic(struct salvage *s, struct writer_log *l, const struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions;) {
@@ -432,7 +485,7 @@ static int append_topic(struct salvage *s, struct writer_log *l, const struct to
                         return r;
         }
         s->sums.n_topics++;
-        return 0;
+        return append_settings(l, t);
 }
 
 /* Partitions that have messages, but no topic, get one. */
@@ -479,6 +532,8 @@ static int salvage_topics(struct salvage *s,
                 sorted[n++] = CONTAINER_OF(node, struct topic, by_name);
         qsort(sorted, n, sizeof(sorted[0]), compare_topics);
         r = append_shards(&l, topics);
+        if (r >= 0)
+                r = append_feature_level(&l, topics);
         for (size_t i = 0; i < n && r >= 0; i++)
                 r = append_topic(s, &l, sorted[i]);
         for (size_t i = 0; i < n_messages && r >= 0; i++)
@@ -521,6 +576,13 @@ static int append_filler(struct writer_log *l,
         return 0;
 }
 
+/* Whether all offsets from @first up to @end are deleted. */
+static bool is_deleted(const struct state *messages, uint64_t id, uint64_t first, uint64_t end) {
+        const struct partition *p = state_partition(messages, id);
+
+        return !p || (messages->policies.is_enabled && partition_next_live(p, first) >= end);
+}
+
 /* What is good of a produce entry. */
 static int salvage_entry(struct salvage *s,
                          const struct course *c,
@@ -547,6 +609,8 @@ static int salvage_entry(struct salvage *s,
                         s->sums.n_lost_places++;
                         continue;
                 }
+                if (is_deleted(messages, slice->partition_id, slice->base_offset, (uint64_t) batch_next_offset(&v)))
+                        continue;
                 if (slice->base_offset > next) {
                         course_miss(c, slice->partition_id, next, slice->base_offset);
                         r = append_filler(l, slice->partition_id, next, slice->base_offset, e);
@@ -568,6 +632,178 @@ static int salvage_entry(struct salvage *s,
         if (s->events->on_progress && !s->events->on_progress(s->userdata, s->sums.n_bytes))
                 return -ECANCELED;
         return 0;
+}
+
+/* ---- The store ---- */
+
+static bool wants_row(void *userdata, const struct pack_row *row) {
+        const struct state *messages = ((const struct course *) userdata)->messages;
+
+        return !is_deleted(messages, row->partition_id, row->base_offset, row->next_offset) &&
+               (row->expires_at_ms <= 0 || row->expires_at_ms > messages->policies.expiry_horizon_ms);
+}
+
+static uint64_t written_offset(const struct writer_log *l, uint64_t id) {
+        const struct partition *p = state_partition(l->state, id);
+
+        return p ? p->next_offset : 0;
+}
+
+/* Fills a partition up to @offset. What the store lacks was removed, unless a pack is unreadable. */
+static int pass_to(const struct course *c, struct writer_log *l, const struct store *store, uint64_t id, uint64_t offset) {
+        const uint64_t next = written_offset(l, id);
+        struct store_loss loss;
+
+        for (uint64_t from = next; store_find_loss(store, id, from, offset, &loss); from = loss.end)
+                course_miss(c, id, loss.first, loss.end);
+        return append_filler(l, id, next, offset, &(struct entry){});
+}
+
+static int salvage_item(struct course *c, struct writer_log *l, const struct store *store, const struct store_item *item) {
+        const struct pack_row *row = &item->row;
+        struct entry_slice slice;
+        struct entry e;
+        uint64_t next;
+        int r;
+
+        r = pass_to(c, l, store, row->partition_id, row->base_offset);
+        if (r < 0)
+                return r;
+        if (item->batch) {
+                e = store_item_entry(item, &slice);
+                return salvage_entry(c->salvage, c, l, &e, c->messages);
+        }
+
+        next = written_offset(l, row->partition_id);
+        c->salvage->sums.n_lost_batches += row->n_bytes > 0;
+        course_miss(c, row->partition_id, next, row->next_offset);
+        return append_filler(l, row->partition_id, next, row->next_offset, &(struct entry){});
+}
+
+/* Copies what the store has after c->copied_index. */
+static int salvage_store(struct course *c, struct writer_log *l) {
+        _cleanup_(store_walk_freep) struct store_walk *walk = NULL;
+        const struct store *store;
+        struct store_item item;
+        int r;
+
+        r = store_walk_new(c->salvage->io,
+                           &(struct store_walk_config){
+                                   .dir = c->dir,
+                                   .shard = c->number,
+                                   .from_index = c->copied_index + 1,
+                                   .to_index = UINT64_MAX,
+                                   .is_rescuing = true,
+                                   .wants = wants_row,
+                                   .userdata = c,
+                           },
+                           &walk);
+        while (r >= 0 && (r = store_walk_next(walk, &item)) > 0)
+                r = salvage_item(c, l, store_walk_store(walk), &item);
+        if (r < 0)
+                return r;
+
+        store = store_walk_store(walk);
+        if (store->last_index > c->copied_index)
+                for (size_t i = 0; i < store->n_partitions && r >= 0; i++) {
+                        const struct store_partition *p = store->partitions + i;
+
+                        if (p->id != PARTITION_OUTCOMES && state_partition(c->messages, p->id))
+                                r = pass_to(c, l, store, p->id, p->next_offset);
+                }
+
+        c->copied_index = MAX(c->copied_index, store->last_index);
+        c->next_index = MAX(c->next_index, store->last_index + 1);
+        /* Without the manifest, only the offsets show whether something is missing before the log. */
+        if (store->is_lost)
+                c->next_index = MAX(c->next_index, walk_first_index(c->walk));
+        return r;
+}
+
+/* ---- Deletions ---- */
+
+static int append_operations(struct writer_log *l, struct byte_writer *w) {
+        int r = byte_writer_result(w);
+
+        if (r >= 0)
+                r = writer_log_append(l,
+                                      &(struct entry){
+                                              .kind = ENTRY_GROUP,
+                                              .body = w->data,
+                                              .body_bytes = (uint32_t) w->size,
+                                      });
+        byte_writer_done(w);
+        return r;
+}
+
+static int compare_lengths(const void *a, const void *b) {
+        const struct offset_range *x = a, *y = b;
+
+        return x->end - x->first != y->end - y->first ? CMP(x->end - x->first, y->end - y->first) : CMP(x->first, y->first);
+}
+
+/* Only what was acknowledged can become a dead range, so a temporary committed offset acknowledges all of
+ * the partition. This must precede the real groups. Short ranges go first, because the minimum length grows
+ * with their number. */
+static int append_dead_ranges(struct writer_log *l, const struct partition *p) {
+        static const char group[] = "salvage";
+        _cleanup_(mem_freep) struct offset_range *ranges = new (struct offset_range, p->policy.n_dead);
+        struct byte_writer w = {};
+        int r;
+
+        if (!ranges)
+                return -ENOMEM;
+        memcpy(ranges, p->policy.dead, p->policy.n_dead * sizeof(*ranges));
+        qsort(ranges, p->policy.n_dead, sizeof(*ranges), compare_lengths);
+
+        byte_writer_string(&w, group);
+        byte_writer_uleb(&w, p->id);
+        byte_writer_uleb(&w, p->next_offset);
+        r = append_operations(l, &w);
+        if (r < 0)
+                return r;
+
+        policy_write_partition(&w, p->id, &(struct policy){ .values[POLICY_CLEANUP] = CLEANUP_ACKED });
+        policy_write_acked(&w, p->id, ranges, p->policy.n_dead);
+        r = append_admin(l, &w, /* time_ms= */ 0);
+        if (r < 0)
+                return r;
+
+        group_write_change(&w, GROUP_CHANGE_DELETE, group, p->id, 0);
+        return append_operations(l, &w);
+}
+
+/* Logs the settings and the deletions again, because a batch may be only partly deleted. */
+static int append_deletions(struct writer_log *l, const struct state *messages) {
+        struct byte_writer w = {};
+
+        if (!messages->policies.is_enabled)
+                return 0;
+
+        MAP_FOREACH(&messages->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                int r;
+
+                if (p->id == PARTITION_OUTCOMES)
+                        continue;
+                r = p->policy.n_dead > 0 ? append_dead_ranges(l, p) : 0;
+                if (r < 0)
+                        return r;
+
+                policy_write_partition(&w, p->id, &p->policy.policy);
+                if (p->policy.purge_offset > 0)
+                        policy_write_purge(&w, p->id, p->policy.purge_offset);
+                if (p->first_offset > p->policy.purge_offset)
+                        policy_write_trim(&w, p->id, p->first_offset, /* n_bytes= */ 0);
+                r = append_admin(l, &w, /* time_ms= */ 0);
+                if (r < 0)
+                        return r;
+        }
+
+        if (messages->policies.expiry_horizon_ms <= 0)
+                return 0;
+        policy_write_expire(&w, messages->policies.expiry_horizon_ms);
+        return append_admin(l, &w, /* time_ms= */ 0);
 }
 
 /* What groups have committed, all at once. */
@@ -601,20 +837,6 @@ static int append_positions(struct writer_log *l, const struct state *messages) 
 /* ---- Consumer groups: their history is told anew, by a member that stands in for all ---- */
 
 #define STAND_IN UINT64_C(1)
-
-static int append_operations(struct writer_log *l, struct byte_writer *w) {
-        int r = byte_writer_result(w);
-
-        if (r >= 0)
-                r = writer_log_append(l,
-                                      &(struct entry){
-                                              .kind = ENTRY_GROUP,
-                                              .body = w->data,
-                                              .body_bytes = (uint32_t) w->size,
-                                      });
-        byte_writer_done(w);
-        return r;
-}
 
 /* What the lease has, as far as @was got: done again, or for later, at @due_ms. */
 static void tell_lease(struct byte_writer *w,
@@ -718,14 +940,23 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         if (r < 0)
                 return r;
 
-        while ((r = walk_next(c.walk, &e)) > 0) {
+        c.messages = messages;
+        r = salvage_store(&c, &l);
+        while (r >= 0 && (r = walk_next(c.walk, &e)) > 0) {
+                /* A running daemon may have moved the missing entries to the store (I2). */
+                r = e.index > c.next_index ? salvage_store(&c, &l) : 0;
+                if (r < 0 || e.index <= c.copied_index)
+                        continue;
                 r = course_go_to(&c, e.index);
+                c.copied_index = e.index;
                 c.next_index = e.index + 1;
                 if (r >= 0 && e.kind == ENTRY_PRODUCE)
                         r = salvage_entry(s, &c, &l, &e, messages);
                 if (r < 0)
                         return r;
         }
+        if (r >= 0 && c.next_index <= MAX(messages->index, walk_last_index(c.walk)))
+                r = salvage_store(&c, &l);
         if (r >= 0)
                 r = course_end(&c, MAX(messages->index, walk_last_index(c.walk)));
         if (r < 0)
@@ -746,7 +977,9 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 if (r < 0)
                         return r;
         }
-        r = append_positions(&l, messages);
+        r = append_deletions(&l, messages);
+        if (r >= 0)
+                r = append_positions(&l, messages);
         if (r >= 0)
                 r = salvage_groups(&l, messages);
         return r < 0 ? r : writer_log_finish(&l);
@@ -763,10 +996,10 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
 
         for (size_t i = 0; i < info->n_shards && r >= 0; i++)
                 if (info->shards[i] == 0)
-                        r = load_state(s, 0, &topics);
+                        r = load_state(s, 0, /* topics= */ NULL, &topics);
                 else {
                         numbers[n] = info->shards[i];
-                        r = load_state(s, info->shards[i], &messages[n]);
+                        r = load_state(s, info->shards[i], topics, &messages[n]);
                         n += r >= 0;
                 }
         if (r >= 0 && !topics) {

@@ -11,6 +11,9 @@
  * the node keeps its id and is a new cluster, alone, for it is not what the old one was. Shards that it had
  * no replica of begin anew, empty (recover.h).
  *
+ * The batches of packs go back into the new log, and topic settings are kept. What the shard's state says is
+ * deleted stays deleted. If the manifest is lost, packs are found by their trailers.
+ *
  * It is built in a staging directory and published when all of it is synced (staging.h).
  */
 

@@ -26,6 +26,7 @@
 #include "log/recovery.h"
 #include "log/segment.h"
 #include "offline/offline-log.h"
+#include "offline/store-walk.h"
 #include "state/state.h"
 
 #define WINDOW_BYTES (UINT32_C(1) << 20)
@@ -993,6 +994,118 @@ static int verify_segment(struct shard_verify *s, uint64_t first_index, bool is_
         return r;
 }
 
+/* ---- The store ---- */
+
+struct pack_check {
+        struct shard_verify *shard;
+        const struct pack *pack;
+        bool is_listed; /* the manifest was found to list it after something was wrong */
+};
+
+/* A running daemon may have replaced the pack. Return: 0 it has not; -ESTALE; other errors. */
+static int check_listed(struct pack_check *c) {
+        const struct shard_verify *s = c->shard;
+        int r;
+
+        r = c->is_listed ? 1 : store_still_lists(s->v->io, s->dir, s->number, c->pack);
+        c->is_listed = r > 0;
+        return r == 0 ? -ESTALE : MIN(r, 0);
+}
+
+static int on_bad_row(void *userdata, const struct pack_row *row) {
+        struct pack_check *c = userdata;
+        int r;
+
+        r = check_listed(c);
+        if (r < 0)
+                return r;
+        tell(c->shard->v,
+             (struct verify_finding){
+                     .is_damage = true,
+                     .path = row->n_bytes > 0 ? c->pack->data_path : c->pack->path,
+                     .pos = row->pos,
+                     .shard = c->shard->number,
+                     .partition_id = row->partition_id,
+                     .first_offset = row->base_offset,
+                     .last_offset = row->next_offset - 1,
+                     .what = row->n_bytes > 0
+                                     ? "the batch is corrupt"
+                                     : "the rows are corrupt, or record that the messages were lost",
+             });
+        return 0;
+}
+
+static int verify_pack(struct shard_verify *s, const struct pack *p) {
+        _cleanup_(pack_cursor_done) struct pack_cursor cursor = { .io = s->v->io,
+                                                                  .pack = p,
+                                                                  .ahead_bytes = WINDOW_BYTES };
+        struct pack_check check = { .shard = s, .pack = p };
+        struct pack_place place = {};
+        int r;
+
+        if (p->health != PACK_INTACT) {
+                struct verify_finding f = {
+                        .is_damage = true,
+                        .shard = s->number,
+                        .first_index = p->info.first_index,
+                        .last_index = p->info.last_index,
+                };
+
+                f.what = pack_describe_damage(s->v->io, p, &f.path);
+                tell(s->v, f);
+        }
+
+        do {
+                const uint64_t n_before = cursor.n_bytes_read;
+
+                r = pack_verify(&cursor, &place, (uint64_t) 4 * WINDOW_BYTES, on_bad_row, &check);
+                if (r >= 0 && count_bytes(s->v, cursor.n_bytes_read - n_before) < 0)
+                        return -ECANCELED;
+        } while (r > 0);
+        if (r < 0)
+                return r == -ESTALE ? 0 : r;
+
+        s->v->sums.n_files += p->info.has_segment ? 2 : 1;
+        for (size_t i = 0; i < p->n_extents; i++)
+                if (p->extents[i].partition_id != PARTITION_OUTCOMES) {
+                        s->v->sums.n_batches += p->extents[i].n_rows - p->extents[i].n_lost;
+                        s->v->sums.n_messages += p->extents[i].n_records;
+                }
+        return 0;
+}
+
+static int verify_store(struct shard_verify *s, const struct store *store) {
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" STORE_MANIFEST_NAME, s->dir);
+        int r = 0;
+
+        if (!path)
+                return -ENOMEM;
+        if (store->is_lost)
+                tell_file(s->v,
+                          path,
+                          0,
+                          "the manifest is missing or corrupt, so the packs cannot be read");
+        else if (store->has_bad_copy)
+                tell_file(s->v, path, 0, "one copy is corrupt; the other is intact");
+        s->v->sums.n_files += store->sequence > 0;
+
+        for (size_t i = 0; i < store->n_packs && r >= 0; i++)
+                r = verify_pack(s, store->packs[i]);
+        return r;
+}
+
+/* The offsets in the Raft log must continue where those in the store end. */
+static int follow_store(struct shard_verify *s, const struct store *store) {
+        for (size_t i = 0; i < store->n_partitions; i++) {
+                const struct store_partition *p = store->partitions + i;
+                struct followed *f;
+
+                if (p->id != PARTITION_OUTCOMES && follow(s, p->id, p->next_offset, &f) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
 /* ---- A shard ---- */
 
 /* All checkpoints, oldest first; those that are bad are told. */
@@ -1095,7 +1208,7 @@ static int skip_dropped(struct shard_verify *s) {
         return 0;
 }
 
-static int verify_segments(struct shard_verify *s) {
+static int verify_segments(struct shard_verify *s, const struct store *store) {
         _cleanup_(mem_freep) uint64_t *indices = NULL;
         uint64_t start_index;
         size_t n;
@@ -1112,13 +1225,16 @@ static int verify_segments(struct shard_verify *s) {
         r = offline_log_start(s->v->io, s->dir, s->number, &start_index);
         if (r < 0)
                 return r;
-        if (indices[0] > start_index)
+        if (indices[0] > start_index && !store->is_lost)
                 tell_entries(s, true, 0, start_index, indices[0] - 1, "a segment file is missing");
         r = begin_state(s, indices[0]);
         if (r < 0)
                 return r;
         s->next_index = indices[0];
         s->begins_late = indices[0] > 1;
+        if (indices[0] == store->last_index + 1 && start_index == indices[0] &&
+            follow_store(s, store) < 0)
+                return -ENOMEM;
         s->durable_index = MAX(s->checkpoint_index, indices[n - 1] - 1);
         for (size_t i = 0; i < n; i++) {
                 if (indices[i] > s->next_index)
@@ -1149,6 +1265,7 @@ static int verify_segments(struct shard_verify *s) {
 
 static int verify_shard(struct verify *v, uint64_t number) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(v->path, number);
+        _cleanup_(store_unrefp) struct store *store = NULL;
         struct shard_verify s = { .v = v, .number = number, .dir = dir };
         struct io_stat st;
         int r;
@@ -1171,7 +1288,11 @@ static int verify_shard(struct verify *v, uint64_t number) {
         if (r >= 0)
                 r = load_checkpoints(&s);
         if (r >= 0)
-                r = verify_segments(&s);
+                r = store_open_unlocked(v->io, dir, number, &store);
+        if (r >= 0)
+                r = verify_segments(&s, store);
+        if (r >= 0)
+                r = verify_store(&s, store);
 
         forget_followed(&s);
         for (size_t i = 0; i < s.n_checkpoints; i++)

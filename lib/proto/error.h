@@ -48,7 +48,11 @@
         X(35, UNKNOWN_GROUP, ENOENT, false, "there is no such group")                              \
         X(36, UNKNOWN_MEMBER, ESRCH, false, "the group has no such member")                        \
         X(37, STALE_LEASE, ESTALE, false, "the lease has ended; another member may have it")       \
-        X(38, OTHER_MODE, EBUSY, false, "standalone and group consumers cannot be mixed")
+        X(38, OTHER_MODE, EBUSY, false, "standalone and group consumers cannot be mixed")          \
+        X(39, KEY_REUSED, EEXIST, false, "the idempotency key was used for other messages")        \
+        X(40, DELAY_TOO_LONG, EINVAL, false, "the delay exceeds the topic's retention")            \
+        X(41, KEY_REQUIRED, EINVAL, false, "a compacted topic requires a key")                     \
+        X(42, COMPACTED, EINVAL, false, "a compacted topic allows no delay or TTL")
 
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,

@@ -410,6 +410,25 @@ int frame_queue_bytes(struct frame_queue *q, const void *p, size_t n) {
         return 0;
 }
 
+int frame_queue_slices(struct frame_queue *q, const struct slice *slices, size_t n) {
+        struct queue_item *i;
+
+        assert(q);
+        assert(n > 0);
+
+        i = item_new(/* n_bytes= */ 0, n);
+        if (!i)
+                return -ENOMEM;
+
+        i->at = 1;
+        for (size_t k = 0; k < n; k++) {
+                i->slices[k] = slice_ref(slices[k]);
+                q->n_bytes += slices[k].size;
+        }
+        list_append(&q->items, &i->in_queue);
+        return 0;
+}
+
 int frame_queue_push(struct frame_queue *q,
                      uint16_t type,
                      uint16_t flags,

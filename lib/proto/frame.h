@@ -95,6 +95,18 @@ enum frame_type {
         FRAME_ENTRY_READ = 50,    /* between nodes */
         FRAME_SHARD_CHANGE = 51,  /* of the cluster */
         FRAME_APPEND_PART = 52,   /* between nodes */
+        FRAME_PRODUCE_ONCE = 53,
+        FRAME_GROUP_HOLD = 54,
+        /* ordered groups */
+        FRAME_ORDERED_MEMBER = 55,
+        FRAME_ORDERED_GROUPS = 56,
+        FRAME_ORDERED_OFFSETS = 57,
+        FRAME_ORDERED_COMMIT = 58,
+        /* topic settings */
+        FRAME_PURGE = 59,
+        FRAME_CLEAN = 60,
+        FRAME_SCRUB = 61,
+        FRAME_RANGE_READ = 62, /* between nodes */
         _FRAME_TYPE_MAX,
 };
 
@@ -195,6 +207,9 @@ void frame_queue_init(struct frame_queue *q);
 void frame_queue_done(struct frame_queue *q);
 /* Plain bytes (the greeting). Return: 0; -ENOMEM. */
 int frame_queue_bytes(struct frame_queue *q, const void *p, size_t n);
+/* Queues a message of another protocol. It shares the slices, none of which may be empty. Return: 0;
+ * -ENOMEM. */
+int frame_queue_slices(struct frame_queue *q, const struct slice *slices, size_t n);
 
 /**
  * frame_queue_push() - put one frame at the end

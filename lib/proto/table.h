@@ -19,6 +19,9 @@ struct produce_slice {
 };
 static_assert(sizeof(struct produce_slice) == 32, "layout");
 
+/* The longest idempotency key. */
+#define PRODUCE_KEY_BYTES_MAX 255u
+
 struct produce_result {
         le64_t partition_id;
         le64_t base_offset; /* of the batch's first message, where error is 0 */
@@ -81,11 +84,14 @@ static_assert(sizeof(struct group_want) == 24, "layout");
 enum catch_up_kind {
         CATCH_UP_SEGMENT = 1,
         CATCH_UP_CHECKPOINT = 2,
+        CATCH_UP_PACK_SEGMENT = 3,
+        CATCH_UP_PACK = 4,
+        CATCH_UP_MANIFEST = 5,
 };
 
 /* A file that a replica is sent. */
 struct catch_up_file {
-        le64_t index; /* first index of a segment, index of a checkpoint */
+        le64_t index; /* first index of a segment, index of a checkpoint, id of a pack */
         le64_t n_bytes;
         le64_t identity; /* another one for any other bytes */
         uint8_t kind;    /* enum catch_up_kind */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
@@ -99,6 +100,10 @@ static bool parse_path(const char *p, const char *end, struct manifest_file *ret
             !take_text(&p, end, "/"))
                 return false;
 
+        if (take_text(&p, end, "manifest")) {
+                ret->kind = MANIFEST_STORE;
+                return p == end;
+        }
         if (take_text(&p, end, "checkpoint-")) {
                 ret->kind = MANIFEST_CHECKPOINT;
                 return take_index(&p, end, &ret->index) && p == end;
@@ -109,6 +114,10 @@ static bool parse_path(const char *p, const char *end, struct manifest_file *ret
                 ret->kind = MANIFEST_SEGMENT;
         else if (take_text(&p, end, ".idx"))
                 ret->kind = MANIFEST_INDEX;
+        else if (take_text(&p, end, ".pack"))
+                ret->kind = MANIFEST_PACK;
+        else if (take_text(&p, end, ".seg"))
+                ret->kind = MANIFEST_PACK_SEGMENT;
         else
                 return false;
         return p == end;
@@ -123,6 +132,52 @@ const struct manifest_shard *manifest_find_shard(const struct manifest *m, uint6
         return NULL;
 }
 
+static int compare_path(const void *key, const void *file) {
+        return strcmp(key, ((const struct manifest_file *) file)->path);
+}
+
+const struct manifest_file *manifest_find_file(const struct manifest *m,
+                                               uint64_t shard,
+                                               enum manifest_kind kind,
+                                               uint64_t index) {
+        static const char *const suffixes[] = {
+                [MANIFEST_SEGMENT] = ".log",      [MANIFEST_INDEX] = ".idx",
+                [MANIFEST_CHECKPOINT] = "",       [MANIFEST_PACK] = ".pack",
+                [MANIFEST_PACK_SEGMENT] = ".seg",
+        };
+        char path[80];
+
+        if (m->n_files == 0)
+                return NULL;
+        if (kind == MANIFEST_STORE)
+                (void) snprintf(path, sizeof(path), "shard-%" PRIu64 "/manifest", shard);
+        else
+                (void) snprintf(path,
+                                sizeof(path),
+                                "shard-%" PRIu64 "/%s%020" PRIu64 "%s",
+                                shard,
+                                kind == MANIFEST_CHECKPOINT ? "checkpoint-" : "",
+                                index,
+                                suffixes[kind]);
+        return bsearch(path, m->files, m->n_files, sizeof(*m->files), compare_path);
+}
+
+/* The lowest version that can describe @m, so that older releases read whatever they can restore. */
+static unsigned needed_version(const struct manifest *m) {
+        for (size_t i = 0; i < m->n_files; i++)
+                if (m->files[i].kind >= MANIFEST_PACK)
+                        return 2;
+        return 1;
+}
+
+static bool fits_version(const struct manifest *m, uint64_t version) {
+        for (const struct manifest_shard *s = m->shards; s && s < m->shards + m->n_shards; s++)
+                if (s->last_index < s->first_index &&
+                    !manifest_find_file(m, s->shard, MANIFEST_STORE, 0))
+                        return false;
+        return version == needed_version(m);
+}
+
 int manifest_compare_shards(uint64_t a, uint64_t b) {
         char x[32], y[32];
 
@@ -134,7 +189,8 @@ int manifest_compare_shards(uint64_t a, uint64_t b) {
 int manifest_add_shard(struct manifest *m, const struct manifest_shard *s) {
         if (m->n_shards >= MANIFEST_SHARDS_MAX ||
             (m->n_shards > 0 && m->shards[m->n_shards - 1].shard >= s->shard) ||
-            s->first_index == 0 || s->last_index < s->first_index ||
+            s->first_index == 0 || s->last_index == 0 || s->last_index < s->first_index - 1 ||
+            (s->last_index < s->first_index && s->checkpoint_index != s->last_index) ||
             s->checkpoint_index > s->last_index)
                 return -EBADMSG;
         if (!grow(m->shards, m->n_shards_allocated, m->n_shards + 1))
@@ -356,7 +412,7 @@ static int parse_text(struct lines *l, const char *text, struct manifest *m) {
                 else if (take_text(&p, end, "file "))
                         r = parse_file(m, p, end);
                 else if (take_text(&p, end, "end "))
-                        return l->p == l->end
+                        return l->p == l->end && fits_version(m, version)
                                        ? parse_end(
                                                  m, p, end, crc32c(0, text, (size_t) (line - text)))
                                        : -EBADMSG;
@@ -430,7 +486,7 @@ int manifest_format(const struct manifest *m, struct byte_writer *w) {
         assert(w);
 
         begin = w->size;
-        put_line(w, "drmq-snapshot %u\nname %s\n", MANIFEST_VERSION, m->name);
+        put_line(w, "drmq-snapshot %u\nname %s\n", needed_version(m), m->name);
         put_line(w, "created %" PRId64 "\nnode %" PRIu64 " ", m->created_ms, m->node_id);
         put_word(w, m->node_name);
         put_line(w, "\ncluster %s\n", format_id128(id, m->cluster_id));

@@ -27,12 +27,16 @@
  * without leading zeroes. Paths are "shard-N/" and the name of a segment, index or checkpoint file,
  * of a shard that is listed; they ascend, so that none is there twice. So a path that was parsed is
  * safe to make below a folder of one's own.
+ *
+ * The version is 2 if and only if a shard has a store (log/store.h), whose files are then listed too.
+ * Such a shard may have no segment. Its first index is then its last index plus one, and it has a
+ * checkpoint at its last index.
  */
 
 #include "base/bytes.h"
 #include "base/macro.h"
 
-#define MANIFEST_VERSION 1u
+#define MANIFEST_VERSION 2u
 #define MANIFEST_NAME "manifest"
 #define MANIFEST_CONTENTS_NAME "drmq-snapshot"
 #define MANIFEST_BYTES_MAX (UINT32_C(64) << 20)
@@ -44,6 +48,9 @@ enum manifest_kind {
         MANIFEST_SEGMENT,
         MANIFEST_INDEX,
         MANIFEST_CHECKPOINT,
+        MANIFEST_PACK,         /* ID.pack */
+        MANIFEST_PACK_SEGMENT, /* ID.seg */
+        MANIFEST_STORE,        /* the shard's own manifest, which lists its packs */
 };
 
 struct manifest_shard {
@@ -61,7 +68,7 @@ struct manifest_file {
         /* What the path says. */
         enum manifest_kind kind;
         uint64_t shard;
-        uint64_t index; /* first index of a segment, index of a checkpoint */
+        uint64_t index; /* first index of a segment, index of a checkpoint, id of a pack */
 };
 
 struct manifest {
@@ -111,5 +118,10 @@ int manifest_add_file(struct manifest *m, const char *path, uint64_t n_bytes);
 int manifest_compare_shards(uint64_t a, uint64_t b);
 /* NULL: none of that number. */
 const struct manifest_shard *manifest_find_shard(const struct manifest *m, uint64_t shard);
+/* Returns NULL if there is no such file. @index is ignored for MANIFEST_STORE. */
+const struct manifest_file *manifest_find_file(const struct manifest *m,
+                                               uint64_t shard,
+                                               enum manifest_kind kind,
+                                               uint64_t index);
 /* Whether two speak of the same snapshot, but for checksums. */
 bool manifest_is_same(const struct manifest *a, const struct manifest *b);

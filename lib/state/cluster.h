@@ -37,7 +37,7 @@
 #define FEATURE_LEVEL_ZEROES 2u
 /* What every cluster can do from its birth on. */
 #define FEATURE_LEVEL_MIN 1u
-#define FEATURE_LEVEL_MAX 5u
+#define FEATURE_LEVEL_MAX 6u
 /* Consumer groups are logged. */
 #define FEATURE_LEVEL_GROUPS 2u
 /* Settings of the cluster are logged. */
@@ -46,6 +46,16 @@
 #define FEATURE_LEVEL_CALLS 4u
 /* Long appends travel in parts. */
 #define FEATURE_LEVEL_PARTS 5u
+/* The idempotency keys of produce requests are logged. */
+#define FEATURE_LEVEL_KEYS 6u
+/* A shard keeps its delayed messages in one index for all groups (state/delays.h). */
+#define FEATURE_LEVEL_DELAYS 6u
+/* Leases can be held without a member. */
+#define FEATURE_LEVEL_HOLDS 6u
+/* Ordered groups are logged. */
+#define FEATURE_LEVEL_ORDERED 6u
+/* From this one on, the scrubber saves its progress in the data directory. */
+#define FEATURE_LEVEL_SCRUB 6u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -172,15 +172,8 @@ static int decode_waiting(struct group *g, struct byte_reader *b) {
         return b->failed ? -EBADMSG : 0;
 }
 
-/* I1, I2: nothing is forgotten, and only who has room has a turn. */
+/* I2: only a member with room has a turn. I1 needs the delay index, so state_decode() checks it. */
 static bool group_is_sound(struct group *g) {
-        uint64_t n = g->n_leased;
-
-        for (unsigned i = 0; i < _WAITING_STATE_MAX; i++)
-                n += g->n_waiting[i];
-        if (g->next_offset > g->first_offset &&
-            n != group_n_held(g, g->first_offset, g->next_offset - 1))
-                return false;
         LIST_FOREACH(&g->turns, m, struct member, in_turns)
                 if (m->n_leased >= m->window)
                         return false;
@@ -255,4 +248,52 @@ int groups_decode(struct state *s, struct byte_reader *b) {
                         return r;
         }
         return b->failed ? -EBADMSG : 0;
+}
+
+/* Returns the number of held leases, and writes them unless @w is NULL. */
+static uint64_t holds_walk(const struct groups *gs, struct byte_writer *w) {
+        uint64_t n_held = 0;
+
+        MAP_FOREACH(&gs->by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                MAP_FOREACH(&g->leases, k) {
+                        const struct lease *l = CONTAINER_OF(k, struct lease, by_offset);
+
+                        if (l->until_ms == 0)
+                                continue;
+                        n_held++;
+                        if (!w)
+                                continue;
+                        byte_writer_uleb(w, g->id);
+                        byte_writer_uleb(w, l->first);
+                        byte_writer_le64(w, (uint64_t) l->until_ms);
+                }
+        }
+        return n_held;
+}
+
+bool holds_are_used(const struct state *s) {
+        return holds_walk(&s->groups, /* w= */ NULL) > 0;
+}
+
+void holds_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, holds_walk(&s->groups, /* w= */ NULL));
+        (void) holds_walk(&s->groups, w);
+}
+
+int holds_decode(struct state *s, struct byte_reader *b) {
+        const uint64_t n = byte_reader_uleb(b);
+
+        for (uint64_t i = 0; i < n; i++) {
+                const struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
+                const uint64_t offset = byte_reader_uleb(b);
+                const int64_t until_ms = (int64_t) byte_reader_le64(b);
+                struct lease *l = g ? group_lease(g, offset) : NULL;
+
+                if (b->failed || !l || l->first != l->last || l->until_ms != 0 || until_ms <= 0)
+                        return -EBADMSG;
+                l->until_ms = until_ms;
+        }
+        return 0;
 }

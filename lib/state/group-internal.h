@@ -11,6 +11,8 @@
 /* Adds one to @gs; the name is copied. Return: 0; -EBADMSG that name or id is there already; -ENOMEM. */
 int group_new(
         struct groups *gs, struct partition *p, const char *name, uint64_t id, struct group **ret);
+/* The group is served when the entry ends. */
+void group_touch(struct groups *gs, struct group *g);
 /* How many of @first..@last are not done. */
 uint64_t group_n_held(struct group *g, uint64_t first, uint64_t last);
 /* Without a name, a window and a turn. Return: 0; -ENOMEM. */

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
+#include "state/position-metadata.h"
 #include "state/state.h"
 
 struct name_key {
@@ -65,6 +66,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->vacant);
         list_init(&gs->tripped);
         list_init(&gs->trimmed);
+        delays_init(&gs->delays);
         failures_init(&gs->failures);
 }
 
@@ -75,6 +77,22 @@ struct group *groups_find(const struct groups *gs, uint64_t partition_id, const 
         struct map_node *n = map_find(&gs->by_name, &key);
 
         return n ? CONTAINER_OF(n, struct group, by_name) : NULL;
+}
+
+static struct group *group_if_of(struct map_node *n, const struct partition *p) {
+        struct group *g = n ? CONTAINER_OF(n, struct group, by_name) : NULL;
+
+        return g && g->partition == p ? g : NULL;
+}
+
+struct group *groups_first_of(const struct groups *gs, const struct partition *p) {
+        struct name_key key = { .partition_id = p->id, .name = "" };
+
+        return group_if_of(map_find_ge(&gs->by_name, &key), p);
+}
+
+struct group *group_next_of(const struct group *g) {
+        return group_if_of(map_next(&g->by_name), g->partition);
 }
 
 struct group *groups_find_id(const struct groups *gs, uint64_t id) {
@@ -131,6 +149,14 @@ int64_t group_due_ms(const struct group *g) {
         return w ? w->due_ms : INT64_MAX;
 }
 
+int64_t groups_due_ms(const struct groups *gs) {
+        return MIN(gs->due_ms, gs->delays.due_ms);
+}
+
+uint64_t groups_n_delayed(const struct groups *gs) {
+        return gs->delays.n_pending + gs->n_deferred;
+}
+
 uint64_t group_n_held(struct group *g, uint64_t first, uint64_t last) {
         return last - first + 1 - offsets_count(&g->done, first, last);
 }
@@ -153,7 +179,7 @@ bool group_holds(
 
 /* ---- Members ---- */
 
-static void group_touch(struct groups *gs, struct group *g) {
+void group_touch(struct groups *gs, struct group *g) {
         if (list_is_empty(&g->touched))
                 list_append(&gs->touched, &g->touched);
 }
@@ -320,12 +346,26 @@ static int lease_cut(struct lease *l, uint64_t first, uint64_t last) {
 
 /* ---- What waits ---- */
 
+/* Updates the counts that limits.delayed and limits.failed apply to. @n wraps around to subtract. */
+static void waiting_count(struct group *g, const struct waiting *w, uint64_t n) {
+        struct groups *gs = g->groups;
+
+        if (w->n_failures > 0) {
+                gs->n_failing -= g->n_failed > 0;
+                g->n_failed += n;
+                gs->n_failed += n;
+                gs->n_failing += g->n_failed > 0;
+        } else if (w->state == WAITING_DELAYED)
+                gs->n_deferred += n;
+}
+
 void waiting_link(struct group *g, struct waiting *w) {
         const struct due_key key = { .due_ms = w->due_ms, .offset = w->first };
 
         (void) map_insert(&g->waiting, &w->first, &w->by_offset, NULL); /* I1 */
         (void) map_insert(&g->waiting_by_state[w->state], &key, &w->in_state, NULL);
         g->n_waiting[w->state] += w->n_held;
+        waiting_count(g, w, w->n_held);
         if (w->state == WAITING_DELAYED)
                 g->groups->due_ms = MIN(g->groups->due_ms, w->due_ms);
         if (w->state == WAITING_DYING && list_is_empty(&g->dying))
@@ -336,6 +376,7 @@ static void waiting_unlink(struct group *g, struct waiting *w) {
         map_remove(&g->waiting, &w->by_offset);
         map_remove(&g->waiting_by_state[w->state], &w->in_state);
         g->n_waiting[w->state] -= w->n_held;
+        waiting_count(g, w, -w->n_held);
         if (g->n_waiting[WAITING_DYING] == 0)
                 list_remove(&g->dying);
 }
@@ -418,6 +459,7 @@ static void group_clear(struct group *g) {
                 mem_free(w);
         }
         offsets_done(&g->done);
+        offsets_done(&g->due);
         g->n_leased = 0;
 }
 
@@ -459,6 +501,7 @@ int group_new(
                 .backoff_max_ms = GROUP_BACKOFF_MAX_MS_DEFAULT,
         };
         offsets_init(&g->done);
+        offsets_init(&g->due);
         map_init(&g->leases, lease_compare);
         map_init(&g->waiting, waiting_compare);
         for (unsigned i = 0; i < _WAITING_STATE_MAX; i++)
@@ -488,6 +531,7 @@ void groups_done(struct groups *gs) {
 
         MAP_FOREACH(&gs->by_id, n)
                 group_free(gs, CONTAINER_OF(n, struct group, by_id));
+        delays_done(&gs->delays);
         failures_clear(&gs->failures);
         gs->results = mem_free(gs->results);
         gs->n_allocated = gs->n_results = 0;
@@ -596,6 +640,7 @@ static void fate_of(const struct group *g,
                                                                      g, q->first, ret->n_failures));
                 break;
         case OUTCOME_ABANDON:
+        case OUTCOME_LAPSE:
                 ret->n_failures++;
                 ret->state = ret->n_failures >= g->settings.tries ? WAITING_DYING : WAITING_READY;
                 break;
@@ -689,7 +734,8 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
                 n_held = group_n_held(g, q.first, q.last);
                 if (n_held == 0)
                         continue;
-                if (!l || (l->delivery != q.delivery && !BUG(STALE_TOKEN))) {
+                if (!l || (l->delivery != q.delivery && !BUG(STALE_TOKEN)) ||
+                    (q.outcome == OUTCOME_LAPSE && (l->until_ms == 0 || l->until_ms > time_ms))) {
                         is_stale = true;
                         continue;
                 }
@@ -735,7 +781,7 @@ static int group_leave(struct group *g, struct member *m, enum group_leave how, 
         }
         while (r >= 0 && (l = list_first(&m->leases, struct lease, of_member))) {
                 struct group_settle q = {
-                        .outcome = OUTCOME_RELEASE,
+                        .outcome = how == LEAVE_UNSEEN ? OUTCOME_RECALL : OUTCOME_RELEASE,
                         .first = l->first,
                         .last = l->last,
                 };
@@ -852,7 +898,7 @@ static int apply_leave(struct state *s, struct byte_reader *b) {
         struct member *m = g ? group_find_member(g, id) : NULL;
         int r;
 
-        if (b->failed || how > LEAVE_DEPARTED)
+        if (b->failed || how > LEAVE_UNSEEN)
                 return -EBADMSG;
         if (!m)
                 return groups_tell(&s->groups, GROUP_UNKNOWN);
@@ -902,6 +948,79 @@ static int apply_settle(struct state *s, struct byte_reader *b) {
         return groups_tell(&s->groups, result);
 }
 
+void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member) {
+        write_op(w, GROUP_OP_HOLD);
+        byte_writer_uleb(w, q->group_id);
+        byte_writer_uleb(w, q->n_resets);
+        byte_writer_uleb(w, q->first);
+        byte_writer_uleb(w, q->delivery);
+        byte_writer_uleb(w, q->delay_ms);
+        byte_writer_le64(w, member);
+}
+
+/* Finds or creates the departed member that keeps the held leases of @m. Members choose ids of 63 bits, so
+ * the highest bit is free to mark it. */
+static int member_get_holder(const struct member *m, struct member **ret) {
+        const uint64_t id = m->id | UINT64_C(1) << 63;
+
+        *ret = group_find_member(m->group, id);
+        if (*ret)
+                return 0;
+        if (member_new(m->group, id, ret) < 0)
+                return -ENOMEM;
+        (*ret)->has_departed = true;
+        (*ret)->name = mem_strdup(m->name);
+        return (*ret)->name ? 0 : -ENOMEM;
+}
+
+/* Moves one message of @l into a new, held lease. The leader then sets its deadline as for any new lease. */
+static int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
+        const uint32_t delivery = l->delivery, n_failures = l->n_failures;
+        struct member *m = l->member, *holder;
+        struct group *g = m->group;
+
+        if (member_get_holder(m, &holder) < 0 || lease_cut(l, offset, offset) < 0 ||
+            lease_new(holder, offset, offset, 1, delivery, n_failures, NULL) < 0)
+                return -ENOMEM;
+        group_lease(g, offset)->until_ms = until_ms;
+        m->n_leased--;
+        holder->n_leased++;
+        list_remove(&holder->vacant);
+        if (list_is_empty(&holder->assigned))
+                list_append(&g->groups->assigned, &holder->assigned);
+        member_check_turn(m);
+        member_check_turn(holder);
+        group_touch(g->groups, g);
+        return 0;
+}
+
+static int apply_hold(struct state *s, struct byte_reader *b) {
+        struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
+        const uint32_t n_resets = (uint32_t) byte_reader_uleb(b);
+        const uint64_t offset = byte_reader_uleb(b);
+        const uint32_t delivery = (uint32_t) byte_reader_uleb(b);
+        const uint64_t lease_ms = byte_reader_uleb(b), member = byte_reader_le64(b);
+        struct lease *l;
+        int r;
+
+        if (b->failed || lease_ms == 0 || lease_ms > (uint64_t) GROUP_LEASE_MS_MAX)
+                return -EBADMSG;
+        if (!g)
+                return groups_tell(&s->groups, GROUP_UNKNOWN);
+        l = group_holds(g, n_resets, offset, offset, delivery) ? group_lease(g, offset) : NULL;
+        if (!l || (l->until_ms == 0 && l->member->id != member))
+                return groups_tell(&s->groups, GROUP_STALE);
+
+        r = lease_hold(l, offset, MIN(s->time_ms, (int64_t) OFFSET_MAX) + (int64_t) lease_ms);
+        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
+}
+
+static int apply_key(struct state *s, struct byte_reader *b) {
+        const int r = keys_apply(s, b);
+
+        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
+}
+
 void group_write_pass(struct byte_writer *w,
                       const struct group *g,
                       uint64_t first,
@@ -944,6 +1063,7 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
         struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
         uint64_t n_resets = byte_reader_uleb(b), first = byte_reader_uleb(b);
         uint64_t n_more = byte_reader_uleb(b), due_ms = byte_reader_uleb(b);
+        struct offsets *pending = g ? delays_pending(&s->groups.delays, g->partition->id) : NULL;
         int r;
 
         if (b->failed || first > OFFSET_MAX || n_more > OFFSET_MAX || due_ms > OFFSET_MAX)
@@ -955,6 +1075,8 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
                 return groups_tell(&s->groups, GROUP_STALE);
         if (first + n_more < g->next_offset)
                 return groups_tell(&s->groups, GROUP_ALREADY);
+        if (pending && offsets_next(pending, g->next_offset) <= first + n_more)
+                return groups_tell(&s->groups, GROUP_STALE); /* I2 of delays.h */
 
         r = group_pass(g, first + n_more, (int64_t) due_ms, s->time_ms);
         if (r < 0)
@@ -977,6 +1099,10 @@ static void group_make_ready(struct group *g, int64_t time_ms) {
 
 void group_write_tick(struct byte_writer *w) {
         write_op(w, GROUP_OP_TICK);
+}
+
+void group_write_index_delays(struct byte_writer *w) {
+        write_op(w, GROUP_OP_INDEX_DELAYS);
 }
 
 static int apply_tick(struct state *s) {
@@ -1044,6 +1170,7 @@ static int apply_change(struct state *s, struct byte_reader *b) {
                 g->n_recent = g->n_recent_dead = 0;
                 break;
         case GROUP_CHANGE_DELETE:
+                policies_touch(s, g->partition);
                 group_free(&s->groups, g);
                 break;
         case GROUP_CHANGE_RESET:
@@ -1075,6 +1202,15 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return apply_change(s, b);
         case GROUP_OP_PASS:
                 return apply_pass(s, b);
+        case GROUP_OP_KEY:
+                return apply_key(s, b);
+        case GROUP_OP_HOLD:
+                return apply_hold(s, b);
+        case GROUP_OP_INDEX_DELAYS:
+                s->groups.delays.is_enabled = true;
+                return groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_METADATA:
+                return position_metadata_apply(s, b);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:
@@ -1137,6 +1273,8 @@ static int group_trim(struct group *g, uint64_t below) {
                         break;
                 r = waiting_cut(g, w, w->first, MIN(w->last, last));
         }
+        if (r >= 0)
+                r = offsets_remove(&g->due, 0, below - 1);
         g->next_offset = MAX(g->next_offset, below);
         g->first_offset = below;
         offsets_drop(&g->done, below);
@@ -1157,7 +1295,7 @@ int groups_on_first_offset(struct groups *gs, struct partition *p) {
                         return -ENOMEM;
                 group_touch(gs, g);
         }
-        return 0;
+        return delays_trim(&gs->delays, p->id, p->first_offset);
 }
 
 void groups_on_partition_gone(struct groups *gs, struct partition *p) {
@@ -1167,6 +1305,7 @@ void groups_on_partition_gone(struct groups *gs, struct partition *p) {
         while ((n = map_find_ge(&gs->by_name, &key)) &&
                CONTAINER_OF(n, struct group, by_name)->partition == p)
                 group_free(gs, CONTAINER_OF(n, struct group, by_name));
+        (void) delays_trim(&gs->delays, p->id, UINT64_MAX); /* removing all needs no memory */
 }
 
 void groups_on_leader(struct groups *gs) {
@@ -1185,14 +1324,44 @@ void groups_on_leader(struct groups *gs) {
 
 /* ---- Assignment ---- */
 
+/* A group that was created or reset below a dead range is done with that range when it gets there. */
+static int group_skip_dead(struct group *g) {
+        const uint64_t first = g->next_offset;
+
+        g->next_offset = partition_next_live(g->partition, first);
+        return g->next_offset > first ? group_finish(g, first, g->next_offset - 1) : 0;
+}
+
+/* Moves the group past the offsets that it must not lease now: dead ones, and pending ones. */
+static int group_skip(struct group *g, struct offsets *pending) {
+        for (;;) {
+                const int r = group_skip_dead(g);
+
+                if (r < 0 || !pending || !offsets_has(pending, g->next_offset))
+                        return r;
+                g->next_offset = offsets_next_gap(pending, g->next_offset);
+        }
+}
+
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
 static int group_serve(struct groups *gs, struct group *g, struct member *m) {
         const uint64_t room = m->window - m->n_leased;
         struct waiting *w = first_in_state(g, WAITING_READY);
+        struct offsets *pending = delays_pending(&gs->delays, g->partition->id);
+        const uint64_t due = offsets_next(&g->due, g->first_offset);
         uint64_t n, last;
         int r;
 
-        if (w) {
+        r = group_skip(g, pending);
+        if (r < 0)
+                return r;
+
+        if (due < (w ? w->first : UINT64_MAX)) {
+                n = MIN(room, offsets_next_gap(&g->due, due) - due);
+                r = lease_new(m, due, due + n - 1, n, /* delivery= */ 1, 0, NULL);
+                if (r >= 0)
+                        r = offsets_remove(&g->due, due, due + n - 1);
+        } else if (w) {
                 const uint64_t first = w->first;
 
                 n = MIN(room, w->n_held);
@@ -1202,10 +1371,16 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m) {
                         r = waiting_cut(g, w, first, last);
                 g->n_redelivered += n;
         } else if (g->next_offset < g->partition->next_offset) {
-                n = MIN(room, g->partition->next_offset - g->next_offset);
+                const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
+
+                n = MIN(room, (dead ? dead->first : g->partition->next_offset) - g->next_offset);
+                if (pending)
+                        n = MIN(n, offsets_next(pending, g->next_offset) - g->next_offset);
                 last = g->next_offset + n - 1;
                 r = lease_new(m, g->next_offset, last, n, /* delivery= */ 1, 0, NULL);
                 g->next_offset = last + 1;
+                if (r >= 0)
+                        r = group_skip(g, pending);
         } else
                 return 0;
         if (r < 0)
@@ -1228,6 +1403,9 @@ int groups_assign(struct groups *gs, int64_t time_ms) {
 
         while ((gone = list_first(&gs->vacant, struct member, vacant)))
                 member_free(gone);
+        r = delays_release(gs, time_ms);
+        if (r < 0)
+                return r;
         while ((g = list_pop(&gs->touched, struct group, touched))) {
                 struct member *m;
 

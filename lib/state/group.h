@@ -16,10 +16,14 @@
  * what is logged together with messages (an acknowledgement and what it led to; a dead letter) is judged
  * before, by the leader, since those cannot be taken back: group_holds(), group_is_dying().
  *
+ * A held lease has one message and a deadline of its own, which is logged. It belongs to a departed member, so
+ * it needs no connection, and anybody who has its token can settle or extend it.
+ *
  * Time is the entries' append time. Deadlines of leases, who is connected, and what of a lease was sent
  * are the leader's own notes: they stand here beside what they are about, and are in no checkpoint.
  *
- *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, or waiting.
+ *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, waiting,
+ *      or else pending or due (state/delays.h).
  *      What lies in the range of a lease or of something that waits, and is done, counts for neither:
  *      n_held is what is left. Below first_offset all is done, and no run begins.
  *  I2  A member is in `turns` if and only if its window has been open by a quarter since it was last
@@ -40,6 +44,9 @@
  *               deleted
  *     pass      group id, resets, first offset, number of offsets less one, due ms (0: expired)
  *     call      number (8 bytes) of what asked for some of the others, or for positions
+ *     key       an idempotency key (state/keys.h)
+ *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
+ *     index     nothing: delayed batches go into the delay index from now on (state/delays.h)
  * ENTRY_PRODUCE may hold the same operations, but positions, as the value of the one record of a batch of
  * partition id 0 (PARTITION_OUTCOMES).
  */
@@ -48,6 +55,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/time.h"
+#include "state/delays.h"
 #include "state/failures.h"
 #include "state/offsets.h"
 
@@ -76,6 +84,10 @@ enum group_op {
         GROUP_OP_CHANGE = 5,
         GROUP_OP_PASS = 6,
         GROUP_OP_CALL = 7,
+        GROUP_OP_KEY = 8,
+        GROUP_OP_HOLD = 9,
+        GROUP_OP_INDEX_DELAYS = 10,
+        GROUP_OP_METADATA = 11, /* state/position-metadata.h */
 };
 
 enum group_leave {
@@ -83,6 +95,7 @@ enum group_leave {
         LEAVE_CLEAN = 1, /* all that it has is given back */
         LEAVE_DEPARTED =
                 2, /* its leases stay until they end: others say what becomes of the messages */
+        LEAVE_UNSEEN = 3, /* like LEAVE_CLEAN, but its deliveries are not counted */
 };
 
 enum group_outcome {
@@ -97,6 +110,7 @@ enum group_outcome {
         OUTCOME_EXPIRE = 8, /* its time to live is over */
         OUTCOME_BURY = 9,   /* the dead-letter topic has it; of what is dying */
         OUTCOME_LOSE = 10,  /* nobody can read it any more; of what is dying */
+        OUTCOME_LAPSE = 11, /* like ABANDON, but only if the lease is held and its time is over */
         _OUTCOME_MAX,
 };
 
@@ -153,6 +167,7 @@ struct lease {
         uint64_t n_held; /* I1 */
         uint32_t delivery;
         uint32_t n_failures;
+        int64_t until_ms; /* the deadline of a held lease; otherwise 0 */
         /* The leader's notes. */
         struct map_node in_unsent;
         bool is_unsent; /* it is there */
@@ -207,10 +222,12 @@ struct group {
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
         struct offsets done;
+        struct offsets due; /* were in the delay index, and have not been leased yet */
         struct map leases;
         struct map waiting;
         struct map waiting_by_state[_WAITING_STATE_MAX];
         uint64_t n_waiting[_WAITING_STATE_MAX]; /* messages */
+        uint64_t n_failed;                      /* waiting messages with a failed attempt */
         uint64_t n_leased;
         struct map members;
         struct list turns;
@@ -236,13 +253,19 @@ struct groups {
         int64_t due_ms;   /* nothing that is delayed is due before; INT64_MAX: nothing is delayed */
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
-        struct failures failures; /* the leader's notes */
+        struct delays delays;
+        uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
+        uint64_t n_failed, n_failing; /* the sum of group.n_failed, and the groups that have any */
+        struct failures failures;     /* the leader's notes */
 };
 
 void groups_init(struct groups *gs);
 void groups_done(struct groups *gs);
 
 struct group *groups_find(const struct groups *gs, uint64_t partition_id, const char *name);
+/* These iterate over the groups of a partition, by name, and return NULL at the end. */
+struct group *groups_first_of(const struct groups *gs, const struct partition *p);
+struct group *group_next_of(const struct group *g);
 struct group *groups_find_id(const struct groups *gs, uint64_t id);
 struct member *group_find_member(const struct group *g, uint64_t id);
 /* The lease, or what waits, that has @offset in its range; NULL: none. */
@@ -252,6 +275,10 @@ struct waiting *group_waiting(const struct group *g, uint64_t offset);
 const char *group_why_paused(const struct group *g);
 /* The earliest time at which something that is delayed is due; INT64_MAX: nothing is. */
 int64_t group_due_ms(const struct group *g);
+/* No delayed message of the shard is due before this time. */
+int64_t groups_due_ms(const struct groups *gs);
+/* The number of messages that limits.delayed applies to. */
+uint64_t groups_n_delayed(const struct groups *gs);
 /* Whether @first..@last are all held under that delivery, none of them done. */
 bool group_holds(
         struct group *g, uint32_t n_resets, uint64_t first, uint64_t last, uint32_t delivery);
@@ -303,7 +330,10 @@ void group_write_pass(struct byte_writer *w,
                       uint64_t first,
                       uint64_t last,
                       int64_t due_ms);
+/* Holds message @q->first for @q->delay_ms from now on. It must be leased to @member, or already held. */
+void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member);
 void group_write_tick(struct byte_writer *w);
+void group_write_index_delays(struct byte_writer *w);
 void group_write_change(struct byte_writer *w,
                         enum group_change change,
                         const char *group,
@@ -339,3 +369,8 @@ int groups_assign(struct groups *gs, int64_t time_ms);
 void groups_encode(const struct groups *gs, struct byte_writer *w);
 /* Return: 0; -EBADMSG; -ENOMEM. */
 int groups_decode(struct state *s, struct byte_reader *b);
+/* The checkpoint section of held leases (state/sections.h): how many, and for each its group id, offset and
+ * deadline (8 bytes). */
+bool holds_are_used(const struct state *s);
+void holds_encode(const struct state *s, struct byte_writer *w);
+int holds_decode(struct state *s, struct byte_reader *b);

@@ -166,6 +166,71 @@ int offsets_add(struct offsets *o, uint64_t first, uint64_t last) {
         return r;
 }
 
+/* Returns the chunk that holds @offset, or else the next one. */
+static struct offsets_chunk *chunk_from(struct offsets *o, uint64_t offset) {
+        struct offsets_chunk *c = chunk_find(o, offset);
+
+        return c ? c : chunk_of(map_find_ge(&o->chunks, &offset));
+}
+
+/* Makes @at a boundary between chunks. The caller restores I2. */
+static int offsets_split(struct offsets *o, uint64_t at) {
+        struct offsets_chunk *c = chunk_find(o, at), *upper;
+
+        if (!c || c->base == at)
+                return 0;
+        upper = chunk_new(o, at, c->end);
+        if (!upper)
+                return -ENOMEM;
+        memset(upper->words, 0xff, sizeof(upper->words));
+        c->end = at;
+        return 0;
+}
+
+int offsets_remove(struct offsets *o, uint64_t first, uint64_t last) {
+        assert(first <= last);
+        assert(last <= (uint64_t) INT64_MAX);
+
+        /* Afterward, a chunk that loses only a part of its offsets is one CHUNK_OFFSETS long. */
+        if (offsets_split(o, base_of(first)) < 0 ||
+            offsets_split(o, base_of(first) + CHUNK_OFFSETS) < 0 ||
+            offsets_split(o, base_of(last)) < 0 ||
+            offsets_split(o, base_of(last) + CHUNK_OFFSETS) < 0)
+                return -ENOMEM;
+
+        for (struct offsets_chunk *c = chunk_from(o, first), *next; c && c->base <= last;
+             c = next) {
+                uint64_t rest = 0;
+
+                next = chunk_of(map_next(&c->by_base));
+                for (unsigned i = 0; i < CHUNK_WORDS; i++) {
+                        c->words[i] &= ~word_mask(c->base, i, first, last);
+                        rest |= c->words[i];
+                }
+                if (rest == 0)
+                        chunk_free(o, c);
+        }
+        return 0;
+}
+
+uint64_t offsets_count_common(struct offsets *a, struct offsets *b, uint64_t first, uint64_t last) {
+        uint64_t n = 0;
+
+        for (struct offsets_chunk *c = chunk_from(a, first); c && c->base <= last;
+             c = chunk_of(map_next(&c->by_base))) {
+                const struct offsets_chunk *d = chunk_find(b, c->base);
+
+                if (chunk_is_full(c))
+                        n += offsets_count(b, MAX(first, c->base), MIN(last, c->end - 1));
+                else
+                        for (unsigned i = 0; d && i < CHUNK_WORDS; i++)
+                                n += (uint64_t) __builtin_popcountll(
+                                        c->words[i] & d->words[i] &
+                                        word_mask(c->base, i, first, last));
+        }
+        return n;
+}
+
 bool offsets_has(struct offsets *o, uint64_t offset) {
         const struct offsets_chunk *c = chunk_find(o, offset);
 

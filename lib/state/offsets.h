@@ -22,9 +22,13 @@ void offsets_done(struct offsets *o);
 
 /* Puts @first..@last into it, which are below 2^63. Return: 0; -ENOMEM, a part of them may be in it. */
 int offsets_add(struct offsets *o, uint64_t first, uint64_t last);
+/* Takes @first..@last out of it. Return: 0; -ENOMEM, a part of them may remain. */
+int offsets_remove(struct offsets *o, uint64_t first, uint64_t last);
 bool offsets_has(struct offsets *o, uint64_t offset);
 /* How many of @first..@last are in it. */
 uint64_t offsets_count(struct offsets *o, uint64_t first, uint64_t last);
+/* How many of @first..@last are in both. */
+uint64_t offsets_count_common(struct offsets *a, struct offsets *b, uint64_t first, uint64_t last);
 /* The first from @offset on that is not in it. */
 uint64_t offsets_next_gap(struct offsets *o, uint64_t offset);
 /* The first from @offset on that is in it; UINT64_MAX: none. */

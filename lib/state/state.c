@@ -20,8 +20,11 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
+#include "state/position-metadata.h"
+#include "state/sections.h"
 
-#define STATE_VERSION 6u
+#define STATE_VERSION 7u
+#define STATE_VERSION_WITHOUT_SECTIONS 6u
 #define STATE_VERSION_WITHOUT_CALLS 5u
 #define STATE_VERSION_WITHOUT_SETTINGS 4u
 #define STATE_VERSION_WITHOUT_GROUPS 3u
@@ -80,6 +83,9 @@ int state_new(struct state **ret) {
         map_init(&s->positions, position_compare);
         list_init(&s->producers_by_age);
         groups_init(&s->groups);
+        ordered_init(&s->ordered);
+        keys_init(&s->keys);
+        policies_init(&s->policies);
 
         *ret = s;
         return 0;
@@ -93,6 +99,7 @@ static void topic_free(struct state *s, struct topic *t) {
                 mem_free(t->partitions[i]);
         }
         map_remove(&s->topics, &t->by_name);
+        list_remove(&t->policy.by_change);
         mem_free(t->partitions);
         mem_free(t->name);
         mem_free(t);
@@ -162,6 +169,7 @@ static int topic_new(struct state *s, const char *name, int64_t created_ms, stru
         }
 
         t->created_ms = created_ms;
+        list_init(&t->policy.by_change);
         if (map_insert(&s->topics, t->name, &t->by_name, NULL) < 0) {
                 mem_free(t->name);
                 mem_free(t);
@@ -214,6 +222,7 @@ void state_forget_producers(struct state *s) {
 
         while ((p = list_first(&s->producers_by_age, struct producer, by_age)))
                 producer_free(s, p);
+        keys_clear(&s->keys);
 }
 
 /* I4: where the log's time is about to jump, they go with it. */
@@ -285,7 +294,9 @@ void producer_window_add(struct producer_window *w,
 /* Positions */
 
 static void position_free(struct state *s, struct position *p) {
+        policies_touch(s, state_partition(s, p->partition_id));
         map_remove(&s->positions, &p->by_key);
+        position_metadata_clear(s, p);
         mem_free(p->group);
         mem_free(p);
 }
@@ -296,8 +307,10 @@ position_set(struct state *s, const char *group, uint64_t partition_id, uint64_t
         struct map_node *n = map_find(&s->positions, &key);
         struct position *p;
 
+        policies_touch(s, state_partition(s, partition_id));
         if (n) {
                 CONTAINER_OF(n, struct position, by_key)->offset = offset;
+                position_metadata_clear(s, CONTAINER_OF(n, struct position, by_key));
                 return 0;
         }
 
@@ -354,6 +367,7 @@ int state_get_partition(struct state *s, uint64_t id, struct partition **ret) {
                         return -ENOMEM;
                 p->id = id;
                 list_init(&p->hungry_groups);
+                list_init(&p->policy.touched);
                 /* not there: looked above */
                 (void) map_insert(&s->partitions, &id, &p->by_id, NULL);
         }
@@ -382,6 +396,7 @@ static void partition_drop(struct state *s, uint64_t id) {
         }
         if (p) {
                 groups_on_partition_gone(&s->groups, p);
+                policies_on_partition_gone(s, p);
                 map_remove(&s->partitions, &p->by_id);
                 mem_free(p);
         }
@@ -462,6 +477,16 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
         partition->n_bytes += slice->batch_bytes;
         partition->last_append_ms = e->append_time_ms;
         groups_on_messages(&s->groups, partition);
+        if (s->groups.delays.is_enabled && slice->not_before_ms > MAX(s->time_ms, INT64_C(0)) &&
+            delays_add(&s->groups.delays,
+                       partition,
+                       slice->base_offset,
+                       (uint32_t) v.last_offset_delta + 1,
+                       MIN(slice->not_before_ms, (int64_t) OFFSET_MAX)) < 0)
+                return -ENOMEM;
+        r = policies_on_batch(s, partition, slice);
+        if (r < 0)
+                return r;
 
         if (slice->partition_id == PARTITION_OUTCOMES)
                 return apply_outcomes(s, &v);
@@ -495,10 +520,9 @@ static int apply_log_start(struct state *s, struct byte_reader *b) {
                 if (b->failed)
                         return -EBADMSG;
                 p = state_partition(s, id); /* NULL: it was deleted since */
-                if (!p)
+                if (!p || policy_is_set(&p->policy.policy))
                         continue;
-                p->first_offset = MAX(p->first_offset, MIN(first_offset, p->next_offset)); /* I3 */
-                if (groups_on_first_offset(&s->groups, p) < 0)
+                if (partition_trim(s, p, first_offset, /* n_bytes= */ 0) < 0)
                         return -ENOMEM;
         }
 
@@ -522,6 +546,10 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
         }
         if (op == ADMIN_LOG_START)
                 return apply_log_start(s, b);
+        if (op == ADMIN_POLICY)
+                return policies_apply_op(s, b);
+        if (op == ADMIN_ORDERED)
+                return ordered_apply(s, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -570,6 +598,7 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                         if (!t)
                                 return -EBADMSG;
                 }
+                policies_on_topic(s, t, /* is_new= */ t->n_partitions == 0);
                 return topic_extend(
                         s, t, (uint32_t) n_partitions, id, op >= ADMIN_TOPIC_CREATE_ON ? b : NULL);
 
@@ -702,6 +731,9 @@ int state_apply(struct state *s, const struct entry *e) {
                 return r;
 
         state_expire_producers(s);
+        keys_expire(&s->keys, s->time_ms);
+        LIST_FOREACH(&s->groups.touched, g, struct group, touched)
+                policies_touch(s, g->partition);
         return groups_assign(&s->groups, s->time_ms);
 }
 
@@ -709,7 +741,8 @@ int state_apply(struct state *s, const struct entry *e) {
 
 /* The lowest that has all that there is. */
 static uint64_t version_of(const struct state *s) {
-        return s->n_calls > 0                    ? STATE_VERSION
+        return sections_are_used(s)              ? STATE_VERSION
+               : s->n_calls > 0                  ? STATE_VERSION_WITHOUT_SECTIONS
                : s->cluster.settings.n_nodes > 0 ? STATE_VERSION_WITHOUT_CALLS
                : s->groups.next_id > 1           ? STATE_VERSION_WITHOUT_SETTINGS
                                                  : STATE_VERSION_WITHOUT_GROUPS;
@@ -795,6 +828,8 @@ int state_encode(const struct state *s, struct byte_writer *w) {
                 cluster_encode_settings(&s->cluster, w);
         if (version > STATE_VERSION_WITHOUT_CALLS)
                 encode_calls(s, w);
+        if (version > STATE_VERSION_WITHOUT_SECTIONS)
+                return sections_encode(s, w);
 
         return w->failed ? -ENOMEM : 0;
 }
@@ -997,8 +1032,13 @@ int state_decode(struct state *s, const uint8_t *p, size_t n) {
                 r = cluster_decode_settings(&s->cluster, &b);
         if (r >= 0 && version >= 6)
                 r = decode_calls(s, &b);
+        if (r >= 0 && version >= 7)
+                r = sections_decode(s, &b);
         if (r < 0)
                 return r;
+        MAP_FOREACH(&s->groups.by_id, k)
+                if (!group_is_complete(CONTAINER_OF(k, struct group, by_id)))
+                        return -EBADMSG;
 
         return byte_reader_left(&b) > 0 || (version >= 3 && version != version_of(s)) ? -EBADMSG
                                                                                       : 0;
@@ -1087,11 +1127,15 @@ struct state *state_free(struct state *s) {
         MAP_FOREACH(&s->positions, n)
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         groups_done(&s->groups);
+        ordered_done(&s->ordered);
+        keys_clear(&s->keys);
         MAP_FOREACH(&s->partitions, n) {
+                policies_on_partition_gone(s, CONTAINER_OF(n, struct partition, by_id));
                 map_remove(&s->partitions, n);
                 mem_free(CONTAINER_OF(n, struct partition, by_id));
         }
 
+        policies_done(&s->policies);
         cluster_done(&s->cluster);
         mem_free(s->membership);
         return mem_free(s);

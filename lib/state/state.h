@@ -32,6 +32,7 @@
  * groups, also where there never was one of those: key, value. It is written where there are any. Version
  * 6 has calls behind settings, also where there are none of those: 8 bytes each, the oldest first. It is
  * written where there are any.
+ * Version 7 has tagged sections after the calls, which may then be empty (state/sections.h).
  * Version 2 has no membership, no feature level, no nodes and no shards: there are none; and no
  * partition's shard: it is 1. Version 1 has no log start index either: it is 0. Both are read for
  * ever, and no longer written.
@@ -55,6 +56,8 @@
  *                   feature level: level
  *                   setting: key, value (empty: it is not set any more)
  *                   call: number (8 bytes) of what asked for the operations before it
+ *                   policy: see state/policy.h
+ *                   ordered: see state/ordered.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -67,6 +70,9 @@
 #include "log/entry.h"
 #include "state/cluster.h"
 #include "state/group.h"
+#include "state/keys.h"
+#include "state/ordered.h"
+#include "state/policy.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
 #define PRODUCER_BATCHES 5u
@@ -97,6 +103,8 @@ enum admin_op {
         ADMIN_FEATURE_LEVEL = 12,
         ADMIN_SETTING = 13,
         ADMIN_CALL = 14,
+        ADMIN_POLICY = 15,
+        ADMIN_ORDERED = 16,
 };
 
 struct topic {
@@ -106,6 +114,7 @@ struct topic {
         struct topic_partition **partitions; /* by number */
         uint32_t n_partitions;
         size_t n_allocated;
+        struct topic_policy policy;
 };
 
 /* Shard 0's knowledge of a partition. */
@@ -128,6 +137,7 @@ struct partition {
         uint64_t n_producers;
         int64_t last_append_ms;
         struct list hungry_groups; /* group.hungry */
+        struct partition_policy policy;
 };
 
 /* The last batches of one producer in one partition, oldest first. */
@@ -156,6 +166,7 @@ struct position {
         uint64_t partition_id;
         char *group;
         uint64_t offset;
+        char *metadata; /* NULL: none; see state/position-metadata.h */
 };
 
 struct state {
@@ -182,8 +193,12 @@ struct state {
         struct map producers;
         struct list producers_by_age;
         struct map positions;
+        size_t position_metadata_bytes;
         size_t n_producers_max;
         struct groups groups;
+        struct ordered_groups ordered;
+        struct keys keys;
+        struct policies policies;
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
         uint64_t calls[CALLS_MAX];
@@ -217,7 +232,7 @@ void state_write_call(struct byte_writer *w, uint64_t call);
 /* For group.c, which reads the same from an ENTRY_GROUP. Return: 0; -EBADMSG. */
 int state_apply_call(struct state *s, struct byte_reader *b);
 
-/* As if none had sent anything yet. */
+/* As if none had sent anything yet. Idempotency keys are forgotten too. */
 void state_forget_producers(struct state *s);
 
 /* The state as bytes. Return: 0 or -ENOMEM. */

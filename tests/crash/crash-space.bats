@@ -208,3 +208,21 @@ n_log_bytes() {
         [ "$first" -gt $((KILLS * 500)) ]
         [ "$(n_log_bytes)" -le $(((4 + 4) * 1024 * 1024)) ]
 }
+
+@test "a full disk frees itself after a purge" {
+        daemon_options=(--set log.segment_size=4M --set log.reserve=16M)
+        daemon_start
+        for ((i = 0; i < 10; i++)); do
+                seq -f 'SECRET-%0500.0f' 6000 | drmq-send flood
+                seq $((i * 100 + 1)) $((i * 100 + 100)) | drmq-send "$topic"
+        done
+        fill $((20 << 20))
+        yes "$(seq -f 'SECRET-%0500.0f' 1)" | drmq-send flood --timeout 1s || true
+        until_status "^State.*degraded.*space"
+
+        drmqctl topics purge flood --yes
+        drmq-send "$topic" 1001 --timeout 60s
+        timeout 60 sh -c 'while grep -rqs SECRET- "$1"; do :; done' sh "$data"
+        [ "$(n_free)" -gt $((40 << 20)) ]
+        [ "$(check_suffix 1001)" -eq 1 ]
+}

@@ -136,8 +136,10 @@ static void read_sealed(const struct batch_view *v) {
         assert(sealed);
         be32_store(sealed + offsetof(struct batch_header, crc), crc);
         if (batch_view_init(sealed, v->size, &again) == 0 && batch_verify(&again) == 0) {
-                (void) batch_verify_produced(&again, BATCH_ALLOW_TRANSACTIONAL);
                 read_batch(&again);
+                if (batch_verify_produced(&again, BATCH_ALLOW_TRANSACTIONAL) == 0 &&
+                    batch_codec(&again) == CODEC_NONE && batch_verify_records(&again) == 0)
+                        assert(batch_verify(&again) == 0);
         }
 }
 

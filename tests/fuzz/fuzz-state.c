@@ -73,7 +73,9 @@ static void check_group(struct group *g) {
         assert(n_leased == g->n_leased);
         assert(n_waiting == g->n_waiting[WAITING_READY] + g->n_waiting[WAITING_DELAYED] +
                                     g->n_waiting[WAITING_DYING]);
-        assert(n_done + n_leased + n_waiting == g->next_offset - g->first_offset);
+        assert(n_done + n_leased + n_waiting + group_n_pending(g) + group_n_due(g) ==
+               g->next_offset - g->first_offset);
+        assert(group_is_complete(g));
         LIST_FOREACH(&g->turns, m, struct member, in_turns)
                 assert(m->n_leased < m->window);
 }

@@ -71,7 +71,7 @@ while (<STDIN>) {
                 my ($name, $help) = ($1, $2);
 
                 bad("$name has two HELP lines") if $helps{$name}++;
-                bad("$name is not a name of ours") unless $name =~ /^drmq_[a-z0-9_]+$/;
+                bad("$name is not a name of ours") unless $name =~ /^(drmq|process)_[a-z0-9_]+$/;
                 bad("a backslash in HELP that escapes nothing") if $help =~ s/\\[\\n]//gr =~ /\\/;
                 ($family, $type) = ($name, undef);
         } elsif (/^# TYPE (\S+) (counter|gauge|histogram)$/) {

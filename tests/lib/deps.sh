@@ -5,14 +5,23 @@
 #   build   what compiles the tree        check   what `make check` runs        more   fuzzing, lint, valgrind, crash tests
 #   systemd   what `make check-systemd` needs in addition to check
 #   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
+#   dashboard   what bundles the dashboard        browser   what lints it and tests it
+#   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
 set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
-        zlib1g-dev libjansson-dev libssl-dev libedit-dev)
+        zlib1g-dev libjansson-dev libssl-dev libedit-dev libmicrohttpd-dev libwslay-dev)
 check=(bats curl g++ iproute2 jq openssl perl procps systemd strace zstd)
-deb=(build-essential debhelper)
+dashboard=(esbuild node-react node-react-dom)
+browser=(chromium)
+# Node.js from elsewhere includes npm, and conflicts with Debian's.
+command -v npm >/dev/null || browser+=(npm)
+kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
+command -v npm >/dev/null || kafka+=(npm)
+interop=(default-jdk-headless golang-go golang-github-shopify-sarama-dev)
+deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
-more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
+more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
         nftables user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 systemd=(systemd-container dbus libnss-systemd sudo)
 
@@ -23,12 +32,16 @@ for arg in "$@"; do
         --only-check) only_check=1 ;;
         build) packages+=("${build[@]}") ;;
         check) packages+=("${check[@]}") ;;
+        dashboard) packages+=("${dashboard[@]}") ;;
+        browser) packages+=("${browser[@]}") ;;
+        kafka) packages+=("${kafka[@]}") ;;
+        interop) packages+=("${interop[@]}") ;;
         deb) packages+=("${deb[@]}") ;;
         package) packages+=("${package[@]}") ;;
         more) packages+=("${more[@]}") ;;
         systemd) packages+=("${systemd[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|deb|package|more|systemd..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|interop|systemd..." >&2
                 exit 2
                 ;;
         esac

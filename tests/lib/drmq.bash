@@ -158,5 +158,5 @@ metric_families() {
                 }'
 }
 metric_families_of_page() {
-        sed -n 's/^\.It Cm \(drmq_[a-z_]*\) Pq \(.*\)/\1 \2/p' "${BASH_SOURCE[0]%/*}/../../man/drmqd.8"
+        sed -n 's/^\.It Cm \(\(drmq\|process\)_[a-z_]*\) Pq \(.*\)/\1 \3/p' "${BASH_SOURCE[0]%/*}/../../man/drmqd.8"
 }

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# What `make run` shows: a node with its data under build/run, a real file piped through it, and how to go on. The node
-# stays up; the next `make run` replaces it and keeps the data; `make stop` (run-demo.sh --stop) ends it.
+# What `make run` shows: a node with its data under build/run, a real file piped through it, and a gateway. Both
+# stay up; the next `make run` replaces them and keeps the data; `make stop` (run-demo.sh --stop) ends them.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -13,25 +13,43 @@ file=README.md
 export DRMQ_BROKERS=unix:$socket
 
 # The pid in the file may be somebody else's by now: the program tells.
-running_pid() {
+running_pid() { # PROGRAM
         local pid
 
-        pid=$(cat "$run/drmqd.pid" 2>/dev/null) || return 1
-        [[ $(readlink "/proc/$pid/exe") == *"/bin/drmqd"* ]] || return 1
+        pid=$(cat "$run/$1.pid" 2>/dev/null) || return 1
+        [[ $(readlink "/proc/$pid/exe") == *"/bin/$1"* ]] || return 1
         echo "$pid"
 }
 
-stop() {
+stop_program() { # PROGRAM DESCRIPTION
         local pid
 
-        pid=$(running_pid) || return 0
+        pid=$(running_pid "$1") || return 0
         kill "$pid"
         timeout 60 tail -s 0.1 --pid="$pid" -f /dev/null || {
-                echo "The node (pid $pid) did not stop; see $run/drmqd.log" >&2
+                echo "The $2 (pid $pid) did not stop; see $run/$1.log" >&2
                 exit 1
         }
-        rm -f "$run/drmqd.pid"
-        echo "Stopped the node (pid $pid)."
+        rm -f "$run/$1.pid"
+        echo "Stopped the $2 (pid $pid)."
+}
+
+stop() {
+        stop_program drmq-gateway gateway
+        stop_program drmqd node
+}
+
+# Sets $url. Fails if the gateway exits, as it does if the port is taken.
+start_gateway() { # PORT
+        local log=$run/drmq-gateway.log deadline=$((SECONDS + 30)) pid
+
+        : >"$log"
+        setsid "$bin/drmq-gateway" --listen "127.0.0.1:$1" >>"$log" 2>&1 </dev/null &
+        pid=$!
+        echo "$pid" >"$run/drmq-gateway.pid"
+        until url=$(grep -om 1 'http://[0-9.:]*' "$log"); do
+                if [ ! -e "/proc/$pid" ] || [ "$SECONDS" -ge "$deadline" ]; then return 1; fi
+        done
 }
 
 if [ "${1:-}" = --stop ]; then
@@ -63,6 +81,12 @@ until "$bin/drmqctl" status --timeout 1s >/dev/null 2>&1; do
         fi
 done
 
+start_gateway 8080 || start_gateway 0 || {
+        echo "The gateway did not start. Its log is $run/drmq-gateway.log:" >&2
+        cat "$run/drmq-gateway.log" >&2
+        exit 1
+}
+
 n=$(grep -c '' "$file")
 echo "A node is running on 127.0.0.1:$port and unix:$socket (pid $pid). Its data is in $run/data."
 echo
@@ -82,5 +106,9 @@ Try it yourself:
     drmq-recv numbers -e | sha256sum
     drmqctl topics list
 
-"make stop" stops the node. "make run" restarts it with the same data.
+The dashboard and the HTTP API are at $url/
+    curl $url/topics/greetings/produce -d '{"value":"Hello, World!"}'
+    curl $url/topics/greetings/partitions/0/consume
+
+"make stop" stops the node and the gateway. "make run" restarts them with the same data.
 TXT

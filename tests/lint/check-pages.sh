@@ -34,7 +34,7 @@ declared() {
         declared >"$scratch/declared"
         [ "$(wc -l <"$scratch/declared")" -gt 50 ] || echo "drmq.h declares next to nothing?"
         sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\)\( ,\)*$/\1/p' man/drmq_*.3 |
-                grep -vxE 'drmq_(client|producer|consumer|member|message|admin)' | sort | diff "$scratch/declared" - |
+                grep -vxE 'drmq_(client|producer|consumer|member|message|operation|ordered|admin)' | sort | diff "$scratch/declared" - |
                 sed -n 's/^</not in any NAME:/p; s/^>/in a NAME, but not (once) in drmq.h:/p'
         sed -n 's/^\.Fo //p' man/drmq_*.3 | sort | diff "$scratch/declared" - |
                 sed -n 's/^</not in any SYNOPSIS:/p; s/^>/in a SYNOPSIS, but not (once) in drmq.h:/p'

@@ -37,6 +37,10 @@ setup() {
         [ ! -e "$source_dir/build/deb-work/drmq/build/planted" ]
 }
 
+@test "the dashboard is where the gateway looks for it" {
+        [ "$(cd drmq/usr/bin/../share/drmq/dashboard && echo *)" = 'icon.svg index main.css main.js' ]
+}
+
 @test "the tools and the library are hardened" {
         for file in drmq/usr/bin/* libdrmq0/usr/lib/*/libdrmq.so.0; do
                 readelf --wide --file-header --program-headers --dynamic --dyn-syms "$file" >elf

@@ -77,5 +77,5 @@ make_from_package_build() { # ARGUMENT...
         rm -f "$BATS_TEST_TMPDIR/bin/protoc-c"
         cd "$unpacked"
         PATH=$BATS_TEST_TMPDIR/bin make -s build/gen/proto/drmq.pb-c.c
-        diff -r build/gen build/deb-work/drmq/build/gen
+        diff -r build/gen/proto build/deb-work/drmq/build/gen/proto
 }

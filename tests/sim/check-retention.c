@@ -86,17 +86,19 @@ void sim_retention_on_ready(struct sim_retention *c, const struct broker *b, boo
 static void check_log(struct sim_retention *c, const struct shard *s) {
         const uint64_t from_index =
                 MAX(s->state->log_start_index + 1, shard_log_first_index(s->log));
+        const uint64_t gone_index =
+                MAX(s->state->log_start_index, shard_log_store(s->log)->last_index);
         struct log_scan *scan;
         struct entry e;
         int r;
 
-        if (shard_log_first_index(s->log) > s->state->log_start_index + 1)
+        if (shard_log_first_index(s->log) > gone_index + 1)
                 sim_violation(c->verdict,
                               "retention",
                               "the log begins at entry %" PRIu64
                               ", and only the entries up to %" PRIu64 " were to go",
                               shard_log_first_index(s->log),
-                              s->state->log_start_index);
+                              gone_index);
 
         if (shard_log_scan(s->log,
                            from_index,
@@ -109,7 +111,9 @@ static void check_log(struct sim_retention *c, const struct shard *s) {
                         const struct partition *p =
                                 state_partition(s->state, e.slices[i].partition_id);
 
-                        if (p && e.slices[i].base_offset < p->first_offset)
+                        /* Policies delete messages that are still in the log. */
+                        if (p && !s->state->policies.is_enabled &&
+                            e.slices[i].base_offset < p->first_offset)
                                 sim_violation(c->verdict,
                                               "retention",
                                               "entry %" PRIu64 " holds offset %" PRIu64

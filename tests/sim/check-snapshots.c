@@ -12,6 +12,7 @@
 #include "base/alloc.h"
 #include "log/checkpoint.h"
 #include "log/segment.h"
+#include "log/store.h"
 #include "offline/walk.h"
 #include "snapshot/manifest.h"
 #include "state/state.h"
@@ -98,6 +99,7 @@ static int shard_is_whole(struct io *io, const char *dir, const struct manifest_
         _cleanup_(checkpoint_done) struct checkpoint c = {};
         _cleanup_(state_freep) struct state *state = NULL;
         _cleanup_(walk_freep) struct walk *walk = NULL;
+        _cleanup_(store_unrefp) struct store *store = NULL;
         struct entry e;
         unsigned n_bad;
         int r;
@@ -114,13 +116,18 @@ static int shard_is_whole(struct io *io, const char *dir, const struct manifest_
                 state->term = c.term;
                 state->time_ms = c.append_time_ms;
         }
+        if (store_open(io, dir, s->shard, &store) < 0 || store->is_lost)
+                return 0;
+        for (size_t i = 0; i < store->n_packs; i++)
+                if (store->packs[i]->health == PACK_UNREADABLE)
+                        return 0;
         if (walk_new(io, dir, s->shard, state->index + 1, &walk) < 0)
                 return 0;
         while ((r = walk_next(walk, &e)) > 0)
                 if (e.index != state->index + 1 || state_apply(state, &e) < 0)
                         return 0;
         return r == 0 && state->index == s->last_index &&
-               s->first_index <= state->log_start_index + 1;
+               s->first_index <= MAX(state->log_start_index, store->last_index) + 1;
 }
 
 /* A segment may have zeroes behind its footer that are still to be cut off. */
@@ -132,6 +139,8 @@ static bool has_its_size(struct io *io, const char *dir, const struct manifest_f
         (void) snprintf(path, sizeof(path), "%s/%s", dir, f->path);
         if (io_stat(io, path, &st) < 0)
                 return false;
+        if (f->kind == MANIFEST_PACK_SEGMENT)
+                return st.size_bytes >= f->n_bytes;
         if (st.size_bytes == f->n_bytes || f->kind != MANIFEST_SEGMENT)
                 return st.size_bytes == f->n_bytes;
 

@@ -24,6 +24,12 @@
  *                   what brokers are to each other (check-cluster.h)
  *     leases, stale, kept, again, due, ends, half, forgotten
  *                   what groups make of messages (check-groups.h)
+ *     deleted, revived
+ *                   what topic settings and purges delete (keeper.h)
+ *     owners, fenced
+ *                   what the members of an ordered group are told (owners.h)
+ *     kafka         what a Kafka client is told besides messages (kafka.h)
+ *     once          a request with an idempotency key is appended once (keyed.h)
  *     durable       what was on disk, and named durable, is there after a start, as it was
  *     (check-disk.c)
  *     hardstate     nothing that was answered for is forgotten: each start has a higher term and

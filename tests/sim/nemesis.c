@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "tests/sim/rot.h"
 
 static const char *const act_names[_SIM_ACT_MAX] = {
         [SIM_ACT_KILL] = "kill",
@@ -248,6 +249,15 @@ static bool flip_log(struct sim_nemesis *n, struct sim_server *s) {
         /* Of several it is asked anew where it is damaged already: others may have gone since. */
         if ((n->n_servers > 1 || !s->may_find_damage) && !n->may_lose_copy(n->userdata, s))
                 return false;
+        path = n->n_servers > 1 && s->config.scrub_interval_usec > 0 &&
+                               random_chance(&n->random, 1, 2)
+                       ? sim_rot_flip(s, &n->random, ".pack")
+                       : NULL;
+        if (path) {
+                s->may_find_damage = true;
+                free(path);
+                return true;
+        }
         if (!sim_disk_check_pick(s->check,
                                  &n->random,
                                  shard,

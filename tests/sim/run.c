@@ -17,9 +17,14 @@
 #include "tests/sim/admin.h"
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
+#include "tests/sim/keyed.h"
+#include "tests/sim/keeper.h"
+#include "tests/sim/kafka.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
+#include "tests/sim/owners.h"
 #include "tests/sim/prober.h"
+#include "tests/sim/rot.h"
 #include "tests/sim/save.h"
 #include "tests/sim/workers.h"
 
@@ -54,10 +59,15 @@ struct run {
         struct sim_admin admin;
         uint64_t n_looks_before;
         struct sim_prober prober;
+        struct sim_kafka *kafka; /* NULL if there is none */
+        struct sim_keyed keyed;
+        struct sim_keeper *keeper; /* NULL if there is none */
+        struct sim_owners owners;  /* all is NULL if there are none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
         unsigned n_given_up;
+        struct sim_rot rot;
         struct sim_nemesis nemesis;
         bool loses_end; /* a power cut may take what was acknowledged last */
         bool rots;      /* bits flip in the logs of several brokers, of one at a time */
@@ -80,6 +90,10 @@ static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
              sizeof((uint64_t[]){ __VA_ARGS__ }) / sizeof(uint64_t))
 
 /* ---- What kind of run it is ---- */
+
+static bool scrubs(uint64_t seed) {
+        return seed % 4 == 2 || seed % 8 == 1;
+}
 
 static void set_up_servers(struct run *run, uint64_t seed) {
         struct random *r = &run->random;
@@ -116,6 +130,10 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every third seed, every other node has 4096-byte sectors. */
                 if (seed % 3 == 0 && i % 2 == 0)
                         sim_disk_set_large_sectors(s->disk, /* destroys= */ true);
+                /* With every fifth seed, senders run into these limits. */
+                if (seed % 5 == 0)
+                        s->config.delayed_max = s->config.failed_max = 50;
+                s->config.scrub_interval_usec = scrubs(seed) ? 8 * USEC_PER_SEC : 0;
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
@@ -316,7 +334,8 @@ static void note_repaired(struct run *run) {
         for (unsigned i = 0; i < run->n_servers; i++) {
                 struct sim_server *s = run->servers + i;
 
-                if (!s->may_find_damage || sim_disk_has_flipped(s->disk, ".log"))
+                if (!s->may_find_damage || sim_disk_has_flipped(s->disk, ".log") ||
+                    sim_disk_has_flipped(s->disk, ".pack"))
                         continue;
                 sim_trace(run->verdict->trace, "%s is whole again", s->name);
                 s->may_find_damage = false;
@@ -400,6 +419,11 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         set_up_history(run);
         set_up_operator(run);
         set_up_workers(run);
+        if (!run->clients.may_find_damage && !run->loses_end &&
+            run->clients.n_topics * run->servers[0].config.default_partitions > 1) {
+                run->owners.all = &run->clients;
+                random_init(&run->owners.random, ~o->seed);
+        }
 
         if (!run->clients.may_find_damage && !run->loses_end) {
                 (void) sim_cluster_check_new(
@@ -451,6 +475,10 @@ static void tear_down(struct run *run) {
         sim_auditor_kill(&run->auditor);
         sim_admin_kill(&run->admin);
         sim_prober_kill(&run->prober);
+        sim_keyed_kill(&run->keyed);
+        sim_owners_kill(&run->owners);
+        sim_keeper_free(run->keeper);
+        sim_kafka_free(run->kafka);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
@@ -556,6 +584,7 @@ static bool step(struct run *run, usec_t until) {
                 sim_cluster_check_look(run->check, sim_world_stepped(run->world));
         look_at_loss(run);
         look_at_workers(run);
+        sim_keyed_look(&run->keyed);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_settle(run->servers + i);
         if (run->has_nemesis)
@@ -637,6 +666,14 @@ static bool senders_are_done(struct run *run) {
                 if (!sim_sender_is_done(run->senders + i))
                         return false;
         return true;
+}
+
+static bool kafka_is_done(struct run *run) {
+        return sim_kafka_is_done(run->kafka);
+}
+
+static bool keyed_is_done(struct run *run) {
+        return sim_keyed_is_done(&run->keyed);
 }
 
 static bool operator_is_done(struct run *run) {
@@ -724,6 +761,25 @@ static bool look_at_groups(const struct run *run, bool is_told) {
 
 static bool groups_are_done(struct run *run) {
         return look_at_groups(run, /* is_told= */ false);
+}
+
+static bool owners_hold_all(struct run *run) {
+        const struct shard *metadata = leading_shard(run, 0);
+        size_t n = 0;
+
+        for (unsigned i = 0; metadata && i < run->clients.n_topics; i++) {
+                const struct topic *t;
+                char name[32];
+
+                sim_topic_name(name, i);
+                t = state_topic(metadata->state, name);
+                n += t ? t->n_partitions : 0;
+        }
+        return metadata && sim_owners_hold_all(&run->owners, n);
+}
+
+static bool keeper_is_done(struct run *run) {
+        return sim_keeper_is_done(run->keeper);
 }
 
 static bool auditor_is_done(struct run *run) {
@@ -845,6 +901,24 @@ static void stop_and_start(struct run *run) {
         }
 }
 
+static bool rot_is_healed(struct run *run) {
+        return sim_rot_is_healed(&run->rot);
+}
+
+/* Returns false if the run has ended. */
+static bool rot_and_heal(struct run *run) {
+        struct sim_server *s = run->servers + random_below(&run->random, run->n_servers);
+        bool is_healed;
+
+        if (!s->is_ready || run->clients.may_find_damage)
+                return true;
+
+        sim_rot_begin(&run->rot, s, &run->random, run->n_servers > 1 && may_lose_copy(run, s));
+        is_healed = run_until(run, rot_is_healed, "the scrubber has healed what no client reads");
+        sim_rot_done(&run->rot);
+        return is_healed;
+}
+
 /* Once more, when all is quiet. */
 static void end_servers(struct run *run) {
         const bool power_cut = random_chance(&run->random, 2, 3);
@@ -870,6 +944,17 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_admin_start(&run->admin);
         if (run->history)
                 sim_prober_start(&run->prober);
+        if (run->check && o->seed % 2 == 0) {
+                run->keyed = (struct sim_keyed){ .all = &run->clients, .servers = run->servers };
+                random_init(&run->keyed.random, o->seed);
+                sim_keyed_start(&run->keyed);
+        }
+        if (run->owners.all)
+                sim_owners_start(&run->owners);
+        if (run->check && o->seed % 2 == 0)
+                run->keeper = sim_keeper_start(&run->clients, o->seed);
+        if (run->check && o->seed % 2 == 1)
+                run->kafka = sim_kafka_start(&run->clients, o->seed);
         if (run->n_servers > 1)
                 sim_operator_start(&run->operator);
 
@@ -885,13 +970,35 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_shift_wall(run->servers + i, -run->servers[i].wall_shift_ms);
         sim_trace(run->verdict->trace, "no more faults");
+        if (run->keeper)
+                sim_keeper_calm(run->keeper);
+        if (run->owners.all) {
+                sim_owners_calm(&run->owners);
+                if (!run_until(run, owners_hold_all, "the ordered group shares its partitions"))
+                        return;
+                sim_owners_kill(&run->owners);
+        }
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
+        if (run->kafka) {
+                sim_kafka_stop(run->kafka);
+                if (!run_until(run, kafka_is_done, "the Kafka client has read its last message"))
+                        return;
+                run->kafka = sim_kafka_free(run->kafka);
+        }
+        sim_keyed_stop(&run->keyed);
+        if (!run_until(run, keyed_is_done, "a request with an idempotency key succeeds"))
+                return;
+        sim_keyed_kill(&run->keyed);
         for (unsigned i = 0; i < run->n_senders; i++)
                 sim_sender_stop(run->senders + i);
         if (!run_until(run, senders_are_done, "all that was sent has an outcome"))
                 return;
+        if (run->keeper &&
+            !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
+                return;
+        run->keeper = sim_keeper_free(run->keeper);
         /* What a member has not settled is its own as long as it lives. */
         for (unsigned i = 0; i < run->n_workers; i++) {
                 sim_worker_kill(run->workers + i);
@@ -930,6 +1037,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 return;
         if (run->check)
                 sim_cluster_check_judge(run->check);
+        if (!run->verdict->checker && scrubs(o->seed) && !rot_and_heal(run))
+                return;
         if (!run->verdict->checker)
                 stop_and_start(run);
         if (!run->verdict->checker && run->admin.snapshots && has_admin && run->servers[0].is_ready)

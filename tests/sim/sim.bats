@@ -98,8 +98,16 @@ found() {
         found one-hardstate hardstate
 }
 
+@test "planted: a revocation counts as received once it is sent" {
+        found release-early owners
+}
+
+@test "planted: a commit is accepted from a former owner" {
+        found stale-owner fenced
+}
+
 @test "planted: a checkpoint leaves producers out" {
-        found forget-producers twice agree
+        found forget-producers twice agree kafka
 }
 
 @test "planted: segments go before a checkpoint has all that they mean" {

@@ -44,6 +44,13 @@ checkpoint_version() {
         od -A n -t u1 -j 64 -N 1 "${files[-1]}" | tr -d ' '
 }
 
+# The last run failed, printed nothing, and blamed the format.
+rejects_format() {
+        [ "$status" -ne 0 ]
+        [ -z "$output" ]
+        says 'newer|Protocol not supported|feature level'
+}
+
 @test "a directory after a clean stop, with cluster settings" {
         write_with_release
         old drmqctl config set limits.requests 600
@@ -80,9 +87,53 @@ checkpoint_version() {
         done
 }
 
-# If a new format is added, the released tools must fail clearly here instead. They must never succeed with a part.
-@test "the released tools read a current directory completely" {
-        start_drmqd_as "$node"
+@test "a released directory is cleaned after the upgrade" {
+        write_with_release
+        seq -f 'SECRET-%0200.0f' 10000 | old drmq-send secret
+        stop_drmqd "$node"
+
+        start_drmqd_as "$node" --set log.segment_size=1M
+        wait_until is_at_level 6
+        drmqctl topics purge secret --yes
+        drmqctl clean --wait
+        [ "$(grep -rl SECRET- "$data" | wc -l)" -eq 0 ]
+        [ -n "$(find "$data" -name '*.pack')" ]
+        old contents | cmp - expected
+        stop_drmqd "$node"
+        opens_with_current
+}
+
+@test "the released tools fail clearly on packs, and write nothing" {
+        start_drmqd_as "$node" --set log.segment_size=1M
+        fill
+        contents >expected
+        group_states >states
+        drmqctl topics create purged --partitions 8
+        seq 100 | sed 's/$/:value/' | drmq-send purged -K :
+        drmqctl topics purge purged --yes
+        drmqctl clean --wait
+        [ -e "$data/shard-1/manifest" ]
+        drmq-snapshot create --to new.tar.zst
+        old run_timeout drmq-snapshot create --to old.tar.zst
+        rejects_format
+        stop_drmqd "$node"
+
+        for command in "drmqd --data-dir $data --port 0" "drmq-recv numbers -e --dir $data" \
+                "drmqctl log verify $data" "drmqctl log dump $data --shard 1" \
+                "drmqctl log salvage $data --to salvaged" "drmqctl log accept-loss $data --yes" \
+                "drmq-snapshot create --dir $data --to old.tar.zst" 'drmq-snapshot verify new.tar.zst' \
+                'drmq-snapshot restore new.tar.zst --data-dir restored'; do
+                echo "$command"
+                # shellcheck disable=SC2086 # a list of words
+                old run_timeout $command
+                rejects_format
+        done
+        [ -z "$(find . -name 'old.tar*' -o -name 'salvaged*' -o -name 'restored*')" ]
+        opens_with_current
+}
+
+@test "the released tools read a current directory at feature level 5 completely" {
+        start_drmqd_as "$node" --set cluster.feature_level=5
         fill
         contents >expected
         group_states >states
@@ -94,3 +145,24 @@ checkpoint_version() {
         drmq-snapshot restore old.tar.zst --data-dir "$data"
         opens_with_current
 }
+
+@test "the release runs on a directory that was kept at feature level 5, and refuses level 6" {
+        write_with_release
+        stop_drmqd "$node"
+        start_drmqd_as "$node" --set cluster.feature_level=5
+        drmq-send extra one
+        stop_drmqd "$node"
+        old start_drmqd_as "$node"
+        old contents | cmp - expected
+        [ "$(old drmq-recv extra -e)" = one ]
+        stop_drmqd "$node"
+
+        start_drmqd_as "$node"
+        wait_until is_at_level 6
+        stop_drmqd "$node"
+        run -78 old timeout 20 drmqd --data-dir "$data" --port 0
+        [[ $output == *'feature level 6'* ]]
+        opens_with_current
+}
+
+is_at_level() { drmqctl log dump "$data" --shard 0 --json | jq -r '.what[]?' | grep -qx "feature level $1"; }

@@ -14,6 +14,8 @@
  *  I5  What is linked is never written to again. A follower's log may be cut, or replaced, until all is
  *      linked, and begins at its end then: where the newest file is still the one that was closed, so
  *      are all before it, and checkpoints are of the same entries.
+ *  I6  A shard's store is referenced in the same event as its segments are listed, so the two fit together
+ *      and the cleaner unlinks none of its packs. A store that lacks a file is not backed up.
  */
 #include "drmqd/core/backup/snapshot.h"
 
@@ -27,6 +29,7 @@
 #include "drmqd/core/node/route.h"
 #include "log/checkpoint.h"
 #include "log/segment.h"
+#include "log/store.h"
 
 /* A temporary snapshot that nobody reads for so long belongs to nobody any more. */
 #define TEMPORARY_USEC (15 * USEC_PER_MINUTE)
@@ -103,19 +106,50 @@ static uint64_t shard_first_index(const struct broker *b, uint64_t shard) {
         return s ? shard_log_first_index(s->log) : UINT64_MAX;
 }
 
+/* Sets @is_shared for the files that the node's stores still use. */
+static void mark_stored(const struct broker *b, const struct manifest *m, bool *is_shared) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct store *store = shard_log_store(b->shards[i]->log);
+                const uint64_t shard = b->shards[i]->number;
+
+                for (size_t k = 0; k < store->n_packs; k++) {
+                        const struct pack_info *p = &store->packs[k]->info;
+                        const struct manifest_file *files[] = {
+                                manifest_find_file(m, shard, MANIFEST_PACK, p->id),
+                                manifest_find_file(m, shard, MANIFEST_PACK_SEGMENT, p->id),
+                                p->has_segment ? manifest_find_file(
+                                                         m, shard, MANIFEST_SEGMENT, p->first_index)
+                                               : NULL,
+                        };
+
+                        for (size_t n = 0; n < ELEMENTSOF(files); n++)
+                                if (files[n])
+                                        is_shared[files[n] - m->files] = true;
+                }
+        }
+}
+
 /* What the log no longer holds of it. @but: what is in there is counted already; NULL: nothing. */
 static uint64_t snapshot_pinned_bytes(const struct broker *b,
                                       const struct snapshot *snapshot,
                                       const struct list *but) {
+        _cleanup_(mem_freep) bool *is_shared = NULL;
         uint64_t n = 0;
 
         if (!snapshot->contents)
                 return 0;
+        is_shared = new0(bool, snapshot->contents->n_files + 1);
+        if (is_shared) /* without memory, the result is too high */
+                mark_stored(b, snapshot->contents, is_shared);
         for (size_t i = 0; i < snapshot->contents->n_files; i++) {
                 const struct manifest_file *f = snapshot->contents->files + i;
+                const bool is_pack = f->kind == MANIFEST_PACK || f->kind == MANIFEST_PACK_SEGMENT;
                 bool is_counted = false;
 
-                if (f->kind != MANIFEST_SEGMENT || f->index >= shard_first_index(b, f->shard))
+                if (f->kind == MANIFEST_SEGMENT ? f->index >= shard_first_index(b, f->shard)
+                                                : !is_pack)
+                        continue;
+                if (is_shared && is_shared[i])
                         continue;
                 if (but)
                         LIST_FOREACH((struct list *) but, other, struct snapshot, link) {
@@ -125,8 +159,10 @@ static uint64_t snapshot_pinned_bytes(const struct broker *b,
                                         break;
                                 s = other->contents ? manifest_find_shard(other->contents, f->shard)
                                                     : NULL;
-                                is_counted = is_counted || (s && f->index >= s->first_index &&
-                                                            f->index <= s->last_index);
+                                is_counted = is_counted || (s && manifest_find_file(other->contents,
+                                                                                    f->shard,
+                                                                                    f->kind,
+                                                                                    f->index));
                         }
                 if (!is_counted)
                         n += f->n_bytes;
@@ -176,7 +212,9 @@ struct linked_shard {
         char *dir;
         uint64_t term;
         struct linked_segment *segments; /* ascending */
-        size_t n_segments;
+        size_t n_segments;               /* may be 0 if there is a store */
+        uint64_t first_index, last_index;
+        struct store *store; /* I6; NULL: the shard has none */
 };
 
 struct snapshot_making {
@@ -212,6 +250,7 @@ static struct snapshot_making *making_free(struct snapshot_making *m) {
         for (size_t i = 0; i < m->n_shards; i++) {
                 mem_free(m->shards[i].dir);
                 mem_free(m->shards[i].segments);
+                store_unref(m->shards[i].store);
         }
         mem_free(m->shards);
         mem_free(m->root);
@@ -272,13 +311,29 @@ static int link_segments(struct snapshot_making *m, const struct linked_shard *s
         return 0;
 }
 
+/* Return: 0; -EUCLEAN a file is missing (I6). */
+static int
+link_store(struct snapshot_making *m, const struct linked_shard *shard, const char *to_dir) {
+        for (size_t i = 0; i < shard->store->n_packs; i++) {
+                const struct pack_info *p = &shard->store->packs[i]->info;
+                int r;
+
+                r = link_indexed(m, shard, p->id, PACK_SUFFIX);
+                if (r > 0 && p->has_segment)
+                        r = link_indexed(m, shard, p->id, PACK_SEGMENT_SUFFIX);
+                if (r <= 0)
+                        return r < 0 ? r : -EUCLEAN;
+        }
+        return store_save(m->io, to_dir, shard->store);
+}
+
 /* Checkpoints of what the segments hold; at least one where they do not begin with the first
  * entry. */
 static int link_checkpoints(struct snapshot_making *m,
                             const struct linked_shard *shard,
                             uint64_t *ret_newest) {
         static const char prefix[] = "checkpoint-";
-        const uint64_t last_index = shard->segments[shard->n_segments - 1].last_index;
+        const uint64_t last_index = shard->last_index;
         uint64_t newest = 0;
         char **names;
         size_t n;
@@ -306,7 +361,7 @@ static int link_checkpoints(struct snapshot_making *m,
         io_names_free(names, n);
         if (r < 0)
                 return r;
-        if (newest + 1 < shard->segments[0].first_index)
+        if (newest + 1 < shard->first_index)
                 return -ENODATA;
 
         *ret_newest = newest;
@@ -333,8 +388,13 @@ static int check_newest(const struct snapshot_making *m, const struct linked_sha
 /* What belongs to the snapshot of a file that was linked. */
 static uint64_t
 linked_bytes(const struct linked_shard *shard, const char *name, uint64_t size_bytes) {
-        uint64_t first_index;
+        uint64_t first_index, id;
 
+        if (shard->store && pack_name_parse(name, &id) && strstr(name, PACK_SEGMENT_SUFFIX))
+                for (size_t i = 0; i < shard->store->n_packs; i++)
+                        if (shard->store->packs[i]->info.id == id)
+                                return MIN(size_bytes,
+                                           (uint64_t) shard->store->packs[i]->info.data_bytes);
         if (!segment_name_parse(name, &first_index))
                 return size_bytes;
         for (size_t i = 0; i < shard->n_segments; i++)
@@ -442,12 +502,14 @@ static int making_run(struct io_job *job) {
                         r = link_segments(m, shard);
                 if (r >= 0)
                         r = link_checkpoints(m, shard, &s.checkpoint_index);
-                if (r >= 0)
+                if (r >= 0 && shard->n_segments > 0)
                         r = check_newest(m, shard);
+                if (r >= 0 && shard->store)
+                        r = link_store(m, shard, dir);
                 if (r < 0)
                         break;
-                s.first_index = shard->segments[0].first_index;
-                s.last_index = shard->segments[shard->n_segments - 1].last_index;
+                s.first_index = shard->first_index;
+                s.last_index = shard->last_index;
                 r = manifest_add_shard(m->contents, &s);
         }
         qsort(m->shards, m->n_shards, sizeof(m->shards[0]), compare_shards);
@@ -484,6 +546,11 @@ static void making_refuse(struct snapshot_making *m, int error) {
                         "another node. If no other node is left, stop this one and back up its "
                         "data directory as it is with --dir",
                         m->shards[m->n_left - 1].number);
+        else if (error == -EUCLEAN)
+                request_fail(r,
+                             DRMQ_ERROR_DAMAGED,
+                             "A pack or a manifest is missing or corrupt, so the snapshot would be "
+                             "incomplete; run drmqctl log verify for details");
         else if (error == -EBADMSG)
                 request_fail(r,
                              DRMQ_ERROR_DAMAGED,
@@ -523,8 +590,9 @@ static void making_trace_failure(const struct snapshot_making *m, int error) {
               FIELDS(FIELD_ERROR(error)),
               "Snapshot %s was not created: %s",
               m->contents->name,
-              error == -ESTALE ? "this node may be missing acknowledged data"
-                               : strerrordesc_np(-error));
+              error == -ESTALE    ? "this node may be missing acknowledged data"
+              : error == -EUCLEAN ? "a pack or a manifest is missing or corrupt"
+                                  : strerrordesc_np(-error));
 }
 
 /* Ends it; frees @m. */
@@ -567,6 +635,7 @@ static void making_done(struct io_job *job, int r) {
 /* Notes which closed segments a shard has now. */
 static int making_take_segments(struct snapshot_making *m, const struct shard *shard) {
         struct linked_shard *s = m->shards + m->n_left - 1;
+        struct store *store = shard_log_store(shard->log);
         size_t n = shard_log_n_segments(shard->log);
 
         assert(s->number == shard->number);
@@ -593,7 +662,24 @@ static int making_take_segments(struct snapshot_making *m, const struct shard *s
                                 .salt = g.salt,
                         };
         }
-        return s->n_segments > 0 ? 0 : -ENODATA;
+
+        if (store->is_lost)
+                return -EUCLEAN;
+        for (size_t i = 0; i < store->n_packs; i++)
+                if (store->packs[i]->health == PACK_UNREADABLE)
+                        return -EUCLEAN;
+        if (store->sequence > 0)
+                s->store = store_ref(store);
+
+        if (s->n_segments > 0) {
+                s->first_index = s->segments[0].first_index;
+                s->last_index = s->segments[s->n_segments - 1].last_index;
+                return 0;
+        }
+        /* A follower may have moved all of its entries to the store. */
+        s->last_index = shard_log_last_index(shard->log);
+        s->first_index = s->last_index + 1;
+        return s->store && s->last_index > 0 && store->last_index == s->last_index ? 0 : -ENODATA;
 }
 
 static bool is_being_made(const struct broker *b, uint64_t number) {

@@ -285,6 +285,8 @@ void conn_settle(struct conn *c) {
 
         if (!c->is_closing) {
                 conn_take_up_line(c);
+                if (c->protocol && c->protocol->resume)
+                        c->protocol->resume(c);
                 /* A limit may have been what stopped these. */
                 conn_take(c);
                 could_take = conn_may_take(c);
@@ -292,7 +294,7 @@ void conn_settle(struct conn *c) {
                         conn_write(c);
                 if (!could_take && conn_may_take(c))
                         conn_touch(c); /* it was the answers that were in the way */
-                if (c->protocol && c->protocol->settle)
+                if (!c->is_closing && c->protocol && c->protocol->settle)
                         c->protocol->settle(c);
         }
         if (c->is_closing) {
@@ -359,6 +361,8 @@ struct conn *conn_free(struct conn *c) {
                         r->on_gone(r);
         }
         assert(list_is_empty(&c->fetches)); /* on_gone() */
+        if (c->front && c->protocol->on_free)
+                c->protocol->on_free(c);
         b->conn_events->on_gone(&c->seats);
         b->metrics.n_ended[c->is_closing ? c->end : CONN_END_STOP]++;
 

@@ -47,11 +47,15 @@ struct conn_protocol {
         /* Consumes received bytes. Return: 1 call again; 0 more bytes are needed; a negative errno
          * closes the connection. */
         int (*next)(struct conn *c);
+        /* Optional. Called after conn_touch(), before the connection takes requests and writes. */
+        void (*resume)(struct conn *c);
         /* Optional. Called after the connection has written as much as it can. */
         void (*settle)(struct conn *c);
         /* Optional. The client has stopped sending. Return: whether the connection stays open until
          * settle() closes it. */
         bool (*keeps_open_at_eof)(const struct conn *c);
+        /* Optional. Releases what conn.front refers to, after the requests have gone. */
+        void (*on_free)(struct conn *c);
         /* The reason that is counted if next() fails, or if a finished connection closes. */
         enum conn_end end;
         /* Its requests are probes: see request.is_probe. */
@@ -97,8 +101,9 @@ struct conn {
         unsigned wanted;       /* stream events */
         const struct conn_protocol *protocol; /* NULL until the first bytes have arrived */
         void *front;                          /* state of the protocol; mem_free() */
-        bool is_finished; /* the last response is written; the client is expected to close */
-        bool has_ended;   /* an HTTP client sends no more; its answer is not out yet */
+        unsigned listener; /* which addresses the client is given: see node/listeners.h */
+        bool is_finished;  /* the last response is written; the client is expected to close */
+        bool has_ended;    /* an HTTP client sends no more; its answer is not out yet */
         bool is_greeted;
         enum conn_end end; /* why, where is_closing */
         bool is_closing;   /* freed once nothing of this connection is on the call stack */

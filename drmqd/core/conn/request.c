@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 
 void error_init(Drmq__Proto__Error *e,
@@ -19,7 +20,8 @@ void error_init(Drmq__Proto__Error *e,
         e->node_id = datadir_identity(b->datadir)->node_id;
 }
 
-void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t shard) {
+void error_set_leader(Drmq__Proto__Error *e, const struct request *r, uint64_t shard) {
+        const struct broker *b = r->broker;
         const struct shard *s = broker_find_shard(b, shard);
         const char *address;
 
@@ -30,7 +32,8 @@ void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t sh
         e->leader_node_id = broker_leader(b, shard, &address);
         e->leader_term = s && s->raft ? raft_term(s->raft) : 0;
         if (address && e->code == DRMQ_ERROR_NOT_LEADER)
-                e->leader = (char *) address;
+                e->leader =
+                        (char *) listeners_translate(b, r->conn ? r->conn->listener : 0, address);
 }
 
 bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r)) {
@@ -48,8 +51,7 @@ bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct req
         return true;
 }
 
-int request_new(
-        struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret) {
+int request_new_internal(struct conn *c, uint16_t type, request_send_t send, struct request **ret) {
         struct request *r;
 
         r = new0(struct request, 1);
@@ -62,6 +64,19 @@ int request_new(
         r->send = send;
         r->is_probe = c->protocol->is_monitoring;
         r->begun_usec = io_now(c->broker->io);
+        r->budget = &c->broker->small_requests;
+        list_append(&c->requests, &r->link);
+        c->n_requests++;
+        *ret = r;
+        return 0;
+}
+
+int request_new(
+        struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret) {
+        struct request *r;
+
+        if (request_new_internal(c, type, send, &r) < 0)
+                return -ENOMEM;
         if (f) {
                 r->correlation = f->correlation;
                 r->frame = *f;
@@ -73,7 +88,6 @@ int request_new(
                 r->charged_bytes = c->charged_bytes;
                 c->charged_bytes = 0;
         } else {
-                r->budget = &c->broker->small_requests;
                 if (f)
                         r->charged_bytes = FRAME_PRELUDE_BYTES + r->frame.header.size +
                                            r->frame.table.size + r->frame.body.size;
@@ -81,8 +95,6 @@ int request_new(
         }
 
         c->begun_usec = 0;
-        list_append(&c->requests, &r->link);
-        c->n_requests++;
         *ret = r;
         return 0;
 }
@@ -153,6 +165,7 @@ static void request_free(struct request *r) {
         if (r->on_free)
                 r->on_free(r);
         mem_free(r->batch_offsets);
+        mem_free(r->batch_results);
         frame_done(&r->frame);
         budget_release(r->budget, r->charged_bytes);
         mem_free(r);
@@ -243,7 +256,7 @@ __attribute__((format(printf, 4, 0))) static void request_fail_va(struct request
         (void) vsnprintf(text, sizeof(text), format, ap);
         error_init(&error, r->broker, code, text);
         if (shard)
-                error_set_leader(&error, r->broker, *shard);
+                error_set_leader(&error, r, *shard);
         if (!r->is_probe)
                 metrics_count_error(&r->broker->metrics, code);
         answer.error = &error;

@@ -61,6 +61,7 @@ struct request {
         void (*on_gone)(struct request *r);
         void *userdata;
         unsigned awaited;    /* enum awaited */
+        uint64_t term;       /* in which its shard was led before it waited; 0: not noted */
         bool is_put_off;     /* of conn.n_put_off */
         struct list in_line; /* conn.line */
 
@@ -68,6 +69,8 @@ struct request {
          * Other bytes may lie between the batches. NULL: they are adjacent and fill the body.
          * mem_free() */
         uint32_t *batch_offsets;
+        /* Produce only: for each row, what a job found in its batch (produce-open.h). mem_free() */
+        int *batch_results;
 
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and
@@ -92,6 +95,9 @@ struct held {
  * Return: 0; -ENOMEM. */
 int request_new(
         struct conn *c, uint16_t type, struct frame *f, request_send_t send, struct request **ret);
+/* Creates a request that a protocol issues itself on behalf of a client. The caller fills in the
+ * frame and calls request_recharge(). Return: 0; -ENOMEM. */
+int request_new_internal(struct conn *c, uint16_t type, request_send_t send, struct request **ret);
 /* Charges a response of @n_bytes to the connection. A send function calls it before it queues the
  * response. Return: 0; -ENOBUFS if too many responses are waiting to be read. */
 int request_charge_answer(struct request *r, size_t n_bytes);
@@ -140,7 +146,7 @@ void conn_take_up_line(struct conn *c);
  * up then, and can say who they are. */
 bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r));
 /* Says who leads a shard, where that is why something cannot be done here. */
-void error_set_leader(Drmq__Proto__Error *e, const struct broker *b, uint64_t shard);
+void error_set_leader(Drmq__Proto__Error *e, const struct request *r, uint64_t shard);
 
 /* await.c */
 enum awaited {

@@ -7,20 +7,29 @@
 #include "drmqd/core/cluster/birth.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/refill.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/clean.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 
 static void conn_dispatch(struct request *r) {
         static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
                 [FRAME_METADATA] = handle_metadata,
                 [FRAME_PRODUCE] = handle_produce,
+                [FRAME_PRODUCE_ONCE] = handle_produce,
                 [FRAME_FETCH] = handle_fetch,
                 [FRAME_OFFSETS] = handle_offsets,
                 [FRAME_TOPIC_CREATE] = handle_topic_create,
                 [FRAME_TOPIC_ALTER] = handle_topic_alter,
                 [FRAME_TOPIC_DELETE] = handle_topic_delete,
+                [FRAME_PURGE] = handle_purge,
+                [FRAME_CLEAN] = handle_clean,
+                [FRAME_SCRUB] = handle_scrub,
                 [FRAME_POSITION_COMMIT] = handle_position_commit,
                 [FRAME_POSITION_FETCH] = handle_position_fetch,
                 [FRAME_PARTITION] = handle_partition,
@@ -46,6 +55,11 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_GROUPS] = handle_groups,
                 [FRAME_GROUP_CHANGE] = handle_group_change,
                 [FRAME_GROUP_WHY] = handle_group_why,
+                [FRAME_ORDERED_MEMBER] = handle_ordered_member,
+                [FRAME_ORDERED_GROUPS] = handle_ordered_groups,
+                [FRAME_ORDERED_OFFSETS] = handle_ordered_offsets,
+                [FRAME_ORDERED_COMMIT] = handle_position_commit,
+                [FRAME_GROUP_HOLD] = handle_group_hold,
         };
 
         bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
@@ -70,7 +84,7 @@ static void conn_dispatch(struct request *r) {
                 return;
         }
         if (r->broker->stage == BROKER_STARTING && r->type != FRAME_STATUS &&
-            r->type != FRAME_NODES) {
+            r->type != FRAME_NODES && r->type != FRAME_SCRUB) {
                 const char *why = r->broker->birth ? birth_waits_for(r->broker->birth) : "";
 
                 request_fail(
@@ -85,12 +99,13 @@ static void conn_dispatch(struct request *r) {
                 return;
         }
         if (r->broker->stage != BROKER_SERVING && r->type != FRAME_STATUS &&
-            r->type != FRAME_METRICS && r->type != FRAME_NODES && r->type != FRAME_SHARDS) {
+            r->type != FRAME_METRICS && r->type != FRAME_NODES && r->type != FRAME_SHARDS &&
+            r->type != FRAME_SCRUB) {
                 /* Whoever leads from now on is told to who needs a leader. A node that was never born knows
                  * of nobody. */
                 if (r->broker->stage == BROKER_FAILED || r->broker->n_shards == 0 ||
-                    (r->type != FRAME_PRODUCE && r->type != FRAME_POSITION_COMMIT &&
-                     r->type != FRAME_FETCH))
+                    (r->type != FRAME_PRODUCE && r->type != FRAME_PRODUCE_ONCE &&
+                     r->type != FRAME_POSITION_COMMIT && r->type != FRAME_FETCH))
                         request_fail(r, DRMQ_ERROR_STOPPING, "The node is stopping");
                 else if (r->type == FRAME_FETCH || !broker_hold(r->broker, r, handlers[r->type]))
                         handlers[r->type](r); /* who may read elsewhere does not wait */
@@ -100,11 +115,19 @@ static void conn_dispatch(struct request *r) {
         handlers[r->type](r);
 }
 
+/* A request that the coordinator of a Kafka group forwards for its client. */
+static void peer_dispatch_group(struct request *r) {
+        r->broker->metrics.n_requests[r->type]--; /* conn_dispatch() counts it again */
+        conn_dispatch(r);
+}
+
 static void peer_dispatch(struct request *r) {
         static void (*const handlers[_FRAME_TYPE_MAX])(struct request *) = {
                 [FRAME_BIRTH] = handle_birth,
                 [FRAME_JOIN] = handle_join,
                 [FRAME_TOPIC_CREATE] = handle_topic_create,
+                [FRAME_TOPIC_ALTER] = handle_topic_alter,
+                [FRAME_TOPIC_DELETE] = handle_topic_delete,
                 [FRAME_SHARDS] = handle_shards,
                 [FRAME_TRANSFER_LEADER] = handle_preference,
                 [FRAME_CATCH_UP_OFFER] = handle_catch_up_offer,
@@ -112,6 +135,12 @@ static void peer_dispatch(struct request *r) {
                 [FRAME_CATCH_UP_READ] = handle_catch_up_read,
                 [FRAME_CATCH_UP_CLOSE] = handle_catch_up_close,
                 [FRAME_ENTRY_READ] = handle_entry_read,
+                [FRAME_RANGE_READ] = handle_range_read,
+                [FRAME_PARTITION] = handle_partition,
+                [FRAME_ORDERED_OFFSETS] = peer_dispatch_group,
+                [FRAME_ORDERED_COMMIT] = peer_dispatch_group,
+                [FRAME_GROUPS] = peer_dispatch_group,
+                [FRAME_GROUP_CHANGE] = peer_dispatch_group,
         };
         const bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
 

@@ -98,6 +98,9 @@ static int conn_http_answer(struct conn *c, const struct http_request *q) {
         c->broker->metrics.n_http_requests++;
         if (q->status != 0)
                 return conn_http_send_line(c, q->status, http_reason(q->status));
+        /* OPTIONS /health is answered like GET, because load balancers use it as a health check. */
+        if (q->method == HTTP_OPTIONS && (http_path_is(q, "/metrics") || http_path_is(q, "*")))
+                return conn_http_send(c, 200, "", 0);
         if (http_path_is(q, "/metrics"))
                 return conn_http_request(c, FRAME_METRICS);
         if (http_path_is(q, "/health"))

@@ -118,9 +118,10 @@ static unsigned parse_request_line(struct text line, struct http_request *q) {
         if (!take_until(&line, ' ', &method) || !is_token(method))
                 return 400;
 
-        q->method = text_is(method, "GET")    ? HTTP_GET
-                    : text_is(method, "HEAD") ? HTTP_HEAD
-                                              : HTTP_OTHER;
+        q->method = text_is(method, "GET")       ? HTTP_GET
+                    : text_is(method, "HEAD")    ? HTTP_HEAD
+                    : text_is(method, "OPTIONS") ? HTTP_OPTIONS
+                                                 : HTTP_OTHER;
         if (!take_until(&line, ' ', &target))
                 return 400;
         status = check_version(line);
@@ -214,13 +215,12 @@ size_t http_answer_head(char dest[static HTTP_ANSWER_HEAD_BYTES_MAX],
                      "Content-Type: %s\r\n"
                      "Content-Length: %zu\r\n"
                      "Cache-Control: no-store\r\n"
-                     "%s"
+                     "Allow: GET, HEAD, OPTIONS\r\n"
                      "Connection: close\r\n\r\n",
                      status,
                      http_reason(status),
                      content_type,
-                     n_body,
-                     status == 405 ? "Allow: GET, HEAD\r\n" : "");
+                     n_body);
         assert(n > 0 && (unsigned) n < HTTP_ANSWER_HEAD_BYTES_MAX);
         return (size_t) n;
 }

@@ -21,6 +21,7 @@
 enum http_method {
         HTTP_GET,
         HTTP_HEAD,
+        HTTP_OPTIONS,
         HTTP_OTHER,
 };
 

@@ -94,7 +94,7 @@ static int conn_request(struct conn *c, struct frame *f) {
 
         if (request_new(c, f->type, f, request_send, &r) < 0)
                 return -ENOMEM;
-        if (r->type == FRAME_PRODUCE)
+        if (r->type == FRAME_PRODUCE || r->type == FRAME_PRODUCE_ONCE)
                 frame_compact(&r->frame); /* its batches stay in memory for a while */
         request_dispatch(r);
         return 0;

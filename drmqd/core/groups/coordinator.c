@@ -24,6 +24,7 @@
 #define PUT_OFF_USEC (1 * USEC_PER_SEC)
 /* What had no room in the log is said again after this. */
 #define AGAIN_USEC USEC_PER_SEC
+#define HELD_MS_MIN INT64_C(1000)
 #define SEATS_CHECKED_MIN 16u
 
 /* An entry on its way, and who waits for it. */
@@ -46,6 +47,8 @@ struct coordinator {
         struct list seats;
         struct list flights;
         bool is_leading;
+        struct waiter index_waiter; /* for the entry that enables the delay index */
+        bool awaits_index;
         struct io_timer due;      /* something delayed is */
         struct io_timer deadline; /* a look at the leases */
         bool watches_deadlines;
@@ -204,6 +207,29 @@ static void coordinator_propose(struct coordinator *c) {
         list_move(&f->asks, &asks);
         list_append(&c->flights, &f->link);
         shard_propose(c->shard, p, shard_append_time_ms(c->shard), &f->waiter, flight_on_done);
+}
+
+static void on_index_enabled(struct waiter *w, _unused_ int error) {
+        CONTAINER_OF(w, struct coordinator, index_waiter)->awaits_index = false;
+}
+
+void coordinator_index_delays(struct coordinator *c) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct proposal *p;
+
+        if (c->awaits_index || c->shard->state->groups.delays.is_enabled ||
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_DELAYS)
+                return;
+
+        group_write_index_delays(&w);
+        p = proposal_new(ENTRY_GROUP, 0);
+        if (!p || proposal_take_body(p, &w) < 0) {
+                proposal_free(p);
+                return;
+        }
+        c->awaits_index = true;
+        shard_propose(
+                c->shard, p, shard_append_time_ms(c->shard), &c->index_waiter, on_index_enabled);
 }
 
 static void claims_clear(struct coordinator *c) {
@@ -418,10 +444,15 @@ void seats_forget_absent(struct list *seats, size_t n_partitions) {
 
 /* ---- Leases ---- */
 
-static usec_t lease_usec(const struct lease *l) {
+static usec_t lease_usec(struct coordinator *c, const struct lease *l) {
         const uint32_t lease_ms = l->member->group->settings.lease_ms;
         const struct seat *seat = member_seat(l->member);
 
+        /* The lower bound lets acknowledgements reach a new leader before it ends a held lease. */
+        if (l->until_ms > 0)
+                return (usec_t) MIN(MAX(l->until_ms - shard_append_time_ms(c->shard), HELD_MS_MIN),
+                                    (int64_t) GROUP_LEASE_MS_MAX) *
+                       USEC_PER_MSEC;
         return MAX(lease_ms, seat ? seat->lease_ms : 0) * USEC_PER_MSEC;
 }
 
@@ -436,7 +467,7 @@ static void coordinator_watch_deadlines(struct coordinator *c) {
 void coordinator_extend(struct coordinator *c, struct lease *l) {
         struct list *deadlines = &l->member->group->deadlines, *behind = deadlines;
 
-        l->deadline_usec = usec_add(io_now(c->broker->io), lease_usec(l));
+        l->deadline_usec = usec_add(io_now(c->broker->io), lease_usec(c, l));
         if (l->begun_usec == 0)
                 l->begun_usec = io_now(c->broker->io);
         list_remove(&l->by_deadline);
@@ -510,7 +541,9 @@ static bool coordinator_check_group(struct coordinator *c, struct group *g, usec
                l->deadline_usec <= now) {
                 /* A million may end together, and an entry has a limit. */
                 coordinator_begin_more(c);
-                if (lease_is_at_work(l))
+                if (l->until_ms > 0)
+                        write_outcome(c, l, OUTCOME_LAPSE, l->first, l->last);
+                else if (lease_is_at_work(l))
                         coordinator_expire(c, l);
                 else
                         coordinator_miss(c, l->member, now);
@@ -589,7 +622,7 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
         (void) t;
         if (!c->is_leading || c->shard->is_stopping)
                 return;
-        if (c->shard->state->groups.due_ms <= shard_append_time_ms(c->shard))
+        if (groups_due_ms(&c->shard->state->groups) <= shard_append_time_ms(c->shard))
                 group_write_tick(coordinator_write(c));
         else
                 coordinator_on_applied(c);
@@ -597,7 +630,7 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
 }
 
 static void coordinator_watch_due(struct coordinator *c) {
-        const int64_t due_ms = c->shard->state->groups.due_ms;
+        const int64_t due_ms = groups_due_ms(&c->shard->state->groups);
         const int64_t now_ms = shard_append_time_ms(c->shard);
         /* The wall clock may be set meanwhile. */
         const int64_t wait_ms =
@@ -690,8 +723,10 @@ void coordinator_on_leader(struct coordinator *c, bool is_leader) {
                 return;
         }
 
-        if (c->shard->state->groups.by_id.n_nodes == 0)
+        if (c->shard->state->groups.by_id.n_nodes == 0) {
+                coordinator_watch_due(c);
                 return;
+        }
         MAP_FOREACH(&c->shard->state->groups.by_id, n) {
                 const struct group *g = CONTAINER_OF(n, struct group, by_id);
 
@@ -711,6 +746,8 @@ struct coordinator *coordinator_free(struct coordinator *c) {
 
         c->is_leading = false;
         coordinator_forget(c);
+        if (c->awaits_index)
+                list_remove(&c->index_waiter.link);
         io_timer_cancel(c->broker->io, &c->due);
         io_timer_cancel(c->broker->io, &c->deadline);
         while ((f = list_first(&c->flights, struct flight, link))) {

@@ -109,3 +109,7 @@ void seats_on_conn_gone(struct list *seats);
 void seats_forget_absent(struct list *seats, size_t n_partitions);
 /* What was said of a lease counts from now on anew. */
 void coordinator_extend(struct coordinator *c, struct lease *l);
+
+/* Call it before a delayed batch is proposed. If the feature level allows it, it first proposes the entry
+ * that enables the delay index. If that fails, each group defers the batch on its own. */
+void coordinator_index_delays(struct coordinator *c);

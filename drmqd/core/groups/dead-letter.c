@@ -332,7 +332,7 @@ static int make_raw_letter(struct dead_letters *d, const struct group *g, struct
         return pack_letter(d, g, &record, ret);
 }
 
-/* What was read, as a batch of its own. Return: as pack_letter(). */
+/* What was read, as a batch of its own. Return: as pack_letter(); -ENODATA the message has been removed. */
 static int make_letter(struct dead_letters *d, const struct group *g, struct slice *ret) {
         struct record record;
         int r = -EBADMSG;
@@ -342,9 +342,9 @@ static int make_letter(struct dead_letters *d, const struct group *g, struct sli
                 if ((uint64_t) record.offset >= d->offset)
                         return (uint64_t) record.offset == d->offset
                                        ? pack_letter(d, g, &record, ret)
-                                       : -EBADMSG;
+                                       : -ENODATA;
         }
-        return r < 0 ? make_raw_letter(d, g, ret) : -EBADMSG;
+        return r < 0 ? make_raw_letter(d, g, ret) : -ENODATA;
 }
 
 /* ---- Reading ---- */
@@ -466,7 +466,7 @@ static void on_read(struct dead_letters *d, int r) {
                 r = make_letter(d, g, &batch);
         is_lost = r == -EBADMSG &&
                   broker_unreadable(d->broker, g->partition->id, d->read) == DRMQ_ERROR_DAMAGED;
-        if (is_lost) {
+        if (is_lost || r == -ENODATA) {
                 give_up(d); /* I2 */
                 return;
         }

@@ -25,14 +25,17 @@ static void log_removed(struct broker *b, const struct shard *s, const struct gr
                      FIELD_PARTITION(g->partition->id),
                      FIELD_GROUP(g->name)),
               "Group %s skipped %" PRIu64 " %s of %s/%" PRIu32 " (offsets %" PRIu64 " to %" PRIu64
-              "): removed by retention (log.max_bytes, log.max_age)",
+              "): removed by retention (%s)",
               g->name,
               g->removed.n,
               g->removed.n == 1 ? "message" : "messages",
               p->topic->name,
               p->number,
               g->removed.first,
-              g->removed.last);
+              g->removed.last,
+              g->removed.first < g->partition->policy.purge_offset ? "topics purge"
+              : policy_is_set(&g->partition->policy.policy)        ? "the topic's settings"
+                                                                   : "log.max_bytes, log.max_age");
 }
 
 static void keep_for_members(struct group *g) {

@@ -21,6 +21,8 @@
 #define POLL_USEC_MAX_DEFAULT (10 * USEC_PER_MINUTE)
 #define PARTITIONS_MAX_DEFAULT 1000000u
 #define POSITIONS_MAX_DEFAULT 1000000u
+#define DELAYED_MAX_DEFAULT 10000000u
+#define FAILED_MAX_DEFAULT 2000000u
 #define SNAPSHOTS_MAX_DEFAULT 16u
 #define CATCH_UP_RATE_DEFAULT (UINT64_C(200) << 20)
 #define IDLE_USEC_DEFAULT (30 * USEC_PER_SEC)
@@ -31,15 +33,27 @@
 /* A report of so many is one step of the event loop, and one frame. */
 #define METRICS_PARTITIONS_MAX 5000u
 
+#define BROKER_LISTENERS_MAX 8u
+
+/* See listeners.h. */
+struct broker_listener {
+        const char *name;
+        uint16_t port;       /* that its clients connect to on this node */
+        const char *address; /* that they are given for this node */
+};
+
 struct broker_config {
         const char *data_dir;
         const char *node_name;
         uint64_t node_id;      /* 0: whoever the directory says */
         const char *advertise; /* address that metadata gives out */
+        const struct broker_listener *listeners;
+        size_t n_listeners;
         const char *version;
-        uint64_t pid;        /* for status */
-        usec_t started_usec; /* io_now() when the process began: for status */
-        bool auto_create;    /* a topic is made when it is first sent to */
+        uint64_t pid;           /* for status */
+        usec_t started_usec;    /* io_now() when the process began: for status */
+        bool auto_create;       /* a topic is made when it is first sent to */
+        bool verify_compressed; /* check the records of compressed batches too */
         uint64_t default_partitions;
         uint64_t segment_bytes; /* of data shards */
         uint64_t checkpoint_bytes;
@@ -48,6 +62,12 @@ struct broker_config {
         /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
         uint64_t log_max_bytes;
         usec_t log_max_age_usec;
+        usec_t scrub_interval_usec;      /* 0: no scheduled passes */
+        uint64_t scrub_bytes_per_second; /* of a requested pass; 0: no limit */
+        usec_t clean_within_usec;        /* this and the next three: struct cleaner_config */
+        uint64_t compact_memory_bytes;
+        uint64_t clean_bytes_per_second;
+        uint64_t log_lag_bytes;
         /* half-received and unanswered requests of all connections */
         uint64_t request_budget_bytes;
         uint64_t fetch_budget_bytes;  /* answers to fetches that are being read or sent */
@@ -58,11 +78,12 @@ struct broker_config {
         uint64_t connections_max;
         uint64_t requests_per_connection;
         uint64_t connection_out_bytes;
-        uint64_t batch_bytes_max; /* a larger one is refused */
-        usec_t poll_usec_max;     /* a long poll is answered after so long */
-        uint64_t partitions_max;  /* of all topics: none are made past it */
-        uint64_t positions_max;   /* committed ones: no new ones are taken past it */
-        uint64_t snapshots_max;   /* that may be held at a time */
+        uint64_t batch_bytes_max;         /* a larger one is refused */
+        usec_t poll_usec_max;             /* a long poll is answered after so long */
+        uint64_t partitions_max;          /* of all topics: none are made past it */
+        uint64_t positions_max;           /* committed ones: no new ones are taken past it */
+        uint64_t delayed_max, failed_max; /* messages, per shard */
+        uint64_t snapshots_max;           /* that may be held at a time */
         /* half a frame, no greeting, or answers not taken for so long end a connection */
         usec_t idle_usec;
         uint64_t metrics_partitions; /* so many partitions have series of their own */
@@ -96,6 +117,10 @@ struct broker_usage {
         usec_t cpu_usec;  /* user and system */
         uint64_t n_files; /* descriptors in use */
         uint64_t n_files_max;
+        uint64_t n_file_waits;
+        uint64_t virtual_bytes;
+        usec_t start_time_usec;              /* since the Unix epoch */
+        uint64_t received_bytes, sent_bytes; /* on all connections */
 };
 
 enum broker_condition {

@@ -34,6 +34,7 @@ enum broker_stage {
 
 struct broker;
 struct recovered;
+struct scrubber;
 
 /* Operations that lower folders need from higher ones. broker.c fills in the table, and callers
  * use the functions of the same names in hooks.h. */
@@ -43,6 +44,10 @@ struct broker_hooks {
         void (*start_shards)(struct broker *b);
         int (*take_shard)(struct broker *b, uint64_t number, struct recovered *recovered);
         void (*drop_shard)(struct broker *b, struct shard *s);
+        bool (*on_bad_pack)(struct scrubber *x,
+                            const struct shard *s,
+                            uint64_t partition_id,
+                            const struct log_read *read);
         int (*make_topic)(struct broker *b,
                           const char *name,
                           uint32_t n_partitions,
@@ -60,12 +65,14 @@ struct broker {
 
         char *node_name;
         char *advertise;
+        struct listeners *listeners; /* NULL: all clients are given the same addresses */
         char *version;
         uint64_t pid;
         usec_t started_usec;
         usec_t ready_usec;
         usec_t idle_usec;
         bool auto_create;
+        bool verify_compressed;
         uint32_t default_partitions;
         uint64_t connections_max;
         uint64_t requests_per_connection;
@@ -74,6 +81,7 @@ struct broker {
         usec_t poll_usec_max;
         uint64_t partitions_max;
         uint64_t positions_max;
+        uint64_t delayed_max, failed_max;
         uint64_t snapshots_max;
         const struct broker_setting *settings;
         size_t n_settings;
@@ -111,7 +119,10 @@ struct broker {
         struct list waiting_jobs;    /* fetches that have their charge, and wait for a job */
         size_t waiting_job_bytes;    /* what they have charged */
         unsigned n_fetch_jobs;
-        struct list all_queries; /* offsets.c */
+        struct list all_queries;       /* offsets.c */
+        struct timestamps *timestamps; /* timestamps.c */
+        struct list openings;          /* produce-open.c */
+        uint64_t producer_counter;     /* producer-ids.c */
 
         struct metrics metrics;
         struct chronicle chronicle;
@@ -121,12 +132,17 @@ struct broker {
         struct io_timer lag_timer; /* for who watches */
         bool lag_timer_is_set;
         struct io_timer quorum_timer; /* quorum.c */
+        bool has_key_map;             /* cleaner_config.has_key_map */
         struct snapshots *snapshots;  /* snapshot.c */
         struct ships *ships;          /* ship.c */
         struct mender *mender;        /* mend.c */
-        struct peers *peers;          /* the other nodes */
-        bool was_below_reserve;       /* what they were told last of our disk, … */
-        size_t n_damaged_told;        /* … and how many replicas here were damaged then */
+        struct scrubber *scrubber;    /* scrub.c */
+        struct range_reads *range_reads;
+        struct ordered_coordinator *ordered;
+        struct classic_coordinator *classic; /* kafka/classic.h */
+        struct peers *peers;                 /* the other nodes */
+        bool was_below_reserve;              /* what they were told last of our disk, … */
+        size_t n_damaged_told;               /* … and how many replicas here were damaged then */
         bool has_peers;             /* they were named, so it takes connections before it serves */
         struct drive *drive;        /* brings about what shard 0 wants */
         uint64_t n_cluster_changes; /* up to which cluster_settle() has looked */

@@ -48,6 +48,15 @@ enum conn_end {
         _CONN_END_MAX,
 };
 
+/* Above the key of every Kafka API that is served. */
+#define METRICS_KAFKA_KEYS 96
+
+struct kafka_counters {
+        const char *api; /* NULL if it is not served */
+        uint64_t n_requests;
+        uint64_t n_errors; /* responses that contain an error code */
+};
+
 struct metrics {
         struct map partitions;
         uint32_t n_partitions_max;
@@ -64,6 +73,7 @@ struct metrics {
         uint64_t n_refused;
         uint64_t n_ended[_CONN_END_MAX];
         uint64_t n_http_requests;
+        struct kafka_counters kafka[METRICS_KAFKA_KEYS];
 };
 
 void metrics_init(struct metrics *m, uint32_t n_partitions_max);

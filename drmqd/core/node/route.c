@@ -100,7 +100,9 @@ broker_unreadable(const struct broker *b, uint64_t partition_id, const struct lo
                 log_read_damage(read, &index, &next_good_offset);
                 begun_usec = log_read_begun_usec(read);
         }
-        if (!shard_on_unreadable(s, index, begun_usec))
+        if (read && log_read_bad_pack(read)
+                    ? !b->hooks->on_bad_pack(b->scrubber, s, partition_id, read)
+                    : !shard_on_unreadable(s, index, begun_usec))
                 return DRMQ_ERROR_DAMAGED;
         return shard_is_leader(s) ? DRMQ_ERROR_BUSY : DRMQ_ERROR_NOT_LEADER;
 }

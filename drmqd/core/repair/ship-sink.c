@@ -4,16 +4,19 @@
 #include "drmqd/core/repair/ship-sink.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/messages.h"
 #include "drmqd/core/repair/ship-source.h"
 #include "log/checkpoint.h"
 #include "log/install.h"
 #include "log/segment.h"
 #include "log/shard-log.h"
+#include "log/store.h"
 #include "proto/message.h"
 #include "proto/table.h"
 #include "state/state.h"
@@ -26,6 +29,8 @@
 #define SEGMENT_FILE_BYTES_MAX                                                                     \
         (SEGMENT_BYTES_MAX + SEGMENT_HEADER_BYTES + GROUP_BYTES_MAX + LOG_SECTOR_BYTES +           \
          SEGMENT_FOOTER_BYTES)
+#define STORED_BYTES_MAX (UINT64_C(8) << 30)
+#define MANIFEST_BYTES_MAX (UINT64_C(1) << 30)
 #define CHECKPOINT_BYTES_MAX (UINT64_C(64) << 30)
 /* Jobs of a shard that is received run in a queue of their own: neither group writes nor zeroing
  * ahead wait for them. */
@@ -65,6 +70,9 @@ struct ship_sink {
         struct ship_received result;
         struct sink_file *files;
         size_t n_files;
+        const char **paths;  /* of the files, sorted */
+        uint64_t keep_index; /* our own store stays up to here */
+        uint64_t manifest_bytes, n_corrupt;
         uint64_t n_bytes, done_bytes;
 
         struct row *rows; /* of a sink before this one: those that may still count */
@@ -150,24 +158,13 @@ static int read_rows(struct ship_sink *s) {
         return 0;
 }
 
+static int path_compare(const void *a, const void *b) {
+        return strcmp(*(const char *const *) a, *(const char *const *) b);
+}
+
 static bool is_wanted(const struct ship_sink *s, const char *path) {
-        size_t from = 0, to = s->n_files;
-
-        if (streq(path, s->received_path))
-                return true;
-        while (from < to) { /* S2: they are in the order of their names */
-                const size_t i = from + (to - from) / 2;
-                const int order = strcmp(path, s->files[i].path);
-
-                if (order == 0)
-                        return true;
-                if (order < 0)
-                        to = i;
-                else
-                        from = i + 1;
-        }
-
-        return false;
+        return streq(path, s->received_path) ||
+               bsearch(&path, s->paths, s->n_files, sizeof(*s->paths), path_compare);
 }
 
 /* Makes incoming/, removes what does not belong to what is held, opens "received". */
@@ -333,6 +330,9 @@ static int end_file(struct ship_sink *s) {
                         s,
                         s->file_rows_pos,
                         incoming_verify_segment(s->io, s->config.dir, s->config.shard, f->index));
+        if (f->kind == CATCH_UP_PACK)
+                return incoming_verify_pack(
+                        s->io, s->config.dir, s->config.shard, f->index, &s->n_corrupt);
 
         return 0; /* incoming_look() reads it */
 }
@@ -434,6 +434,13 @@ static int finish(struct ship_sink *s) {
         if (state->index != s->result.last_index || state->term != s->result.last_term)
                 return -EBADMSG;
 
+        if (!s->result.joins && s->config.store) {
+                r = incoming_build_store(
+                        s->io, s->config.dir, s->config.store, s->keep_index, s->manifest_bytes);
+                if (r < 0)
+                        return r;
+        }
+
         s->result.state = TAKE_PTR(state);
         return 0;
 }
@@ -515,6 +522,15 @@ static void on_finished(struct ship_sink *s, int r) {
                 sink_fail(s, r, "the received files are not a valid log");
                 return;
         }
+        if (s->n_corrupt > 0)
+                trace(s->config.tracer,
+                      LOG_ERR,
+                      DRMQ_MESSAGE_CORRUPTION_FOUND,
+                      FIELDS(FIELD_SHARD(s->config.shard)),
+                      "The packs that the leader of shard %" PRIu64 " sent are corrupt in %" PRIu64
+                      " place(s)",
+                      s->config.shard,
+                      s->n_corrupt);
         s->has_ended = true;
         s->events->on_received(s->userdata, &s->result);
 }
@@ -666,9 +682,40 @@ static void sink_go_on(struct ship_sink *s) {
                 ask_chunk(s);
 }
 
+/* S4, for a file of the store. The manifest is the last of them. */
+static int take_stored(struct ship_sink *s, struct sink_file *f) {
+        if (!s->config.store || s->result.joins || s->manifest_bytes > 0 || f->index == 0 ||
+            f->n_bytes == 0 ||
+            f->n_bytes > (f->kind == CATCH_UP_MANIFEST ? MANIFEST_BYTES_MAX : STORED_BYTES_MAX))
+                return -EPROTO;
+
+        if (f->kind == CATCH_UP_MANIFEST) {
+                s->manifest_bytes = f->n_bytes;
+                f->path = mem_asprintf("%s/" SENT_MANIFEST_NAME, s->incoming);
+        } else
+                f->path =
+                        segment_path(s->incoming,
+                                     f->index,
+                                     f->kind == CATCH_UP_PACK ? PACK_SUFFIX : PACK_SEGMENT_SUFFIX);
+        s->n_bytes += f->n_bytes;
+        return f->path ? 0 : -ENOMEM;
+}
+
+static int sort_paths(struct ship_sink *s) {
+        s->paths = new (const char *, s->n_files);
+        if (!s->paths)
+                return -ENOMEM;
+
+        for (size_t i = 0; i < s->n_files; i++)
+                s->paths[i] = s->files[i].path;
+        qsort(s->paths, s->n_files, sizeof(*s->paths), path_compare);
+        return 0;
+}
+
 /* S4. Return: 0; -EPROTO; -ENOMEM. */
 static int take_files(struct ship_sink *s, const struct slice *table) {
         const size_t n = table->size / sizeof(struct catch_up_file);
+        size_t n_stored = 0;
 
         if (table->size % sizeof(struct catch_up_file) != 0 || n > SHIP_FILES_MAX)
                 return -EPROTO;
@@ -688,12 +735,21 @@ static int take_files(struct ship_sink *s, const struct slice *table) {
                         .kind = (enum catch_up_kind) row.kind,
                 };
                 s->n_files++;
+                if (i == n_stored && f->kind >= CATCH_UP_PACK_SEGMENT &&
+                    f->kind <= CATCH_UP_MANIFEST) {
+                        const int r = take_stored(s, f);
+
+                        if (r < 0)
+                                return r;
+                        n_stored++;
+                        continue;
+                }
                 if (f->index == 0 || f->index > s->result.last_index)
                         return -EPROTO;
                 if (f->kind == CATCH_UP_SEGMENT) {
                         if (f->n_bytes < SEGMENT_HEADER_BYTES + SEGMENT_FOOTER_BYTES ||
                             f->n_bytes > SEGMENT_FILE_BYTES_MAX ||
-                            (i > 0 && f->index <= s->files[i - 1].index))
+                            (i > n_stored && f->index <= s->files[i - 1].index))
                                 return -EPROTO;
                         f->path = segment_path(s->incoming, f->index, ".log");
                 } else {
@@ -708,12 +764,14 @@ static int take_files(struct ship_sink *s, const struct slice *table) {
                 s->n_bytes += f->n_bytes;
         }
 
-        if (n == 0)
+        if (n == n_stored || (n_stored > 0 && s->manifest_bytes == 0))
                 return -EPROTO;
         if (s->result.joins && (s->files[0].kind != CATCH_UP_SEGMENT || s->files[0].index == 1 ||
                                 s->files[0].index > s->config.has_index + 1))
                 return -EPROTO;
-        return 0;
+        if (s->keep_index > s->result.last_index)
+                return -EAGAIN; /* the leader has yet to apply what our store holds */
+        return sort_paths(s);
 }
 
 static void on_hold(struct peer_call *c, int error, const struct frame *answer) {
@@ -766,6 +824,10 @@ int ship_sink_new(const struct ship_sink_config *config,
         if (!s)
                 return -ENOMEM;
         s->config = *config;
+        if (config->store)
+                store_ref(config->store);
+        s->keep_index =
+                config->store && config->keeps_store ? install_keep_index(config->store) : 0;
         s->events = events;
         s->userdata = userdata;
         s->io = config->io;
@@ -777,6 +839,7 @@ int ship_sink_new(const struct ship_sink_config *config,
         q.shard = config->shard;
         q.term = config->term;
         q.has_index = config->has_index;
+        q.store_index = s->keep_index;
         q.commit_index = config->commit_index;
         q.commit_term = config->commit_term;
         s->call = (struct peer_call){ .on_done = on_hold, .userdata = s };
@@ -804,6 +867,8 @@ struct ship_sink *ship_sink_free(struct ship_sink *s) {
         for (size_t i = 0; i < s->n_files; i++)
                 mem_free(s->files[i].path);
         mem_free(s->files);
+        mem_free(s->paths);
+        store_unref(s->config.store);
         mem_free(s->rows);
         mem_free(s->unsynced);
         state_free(s->result.state);

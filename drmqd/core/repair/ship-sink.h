@@ -19,8 +19,8 @@
  *
  *  S1  A chunk is written only where it is what was asked for, and its checksum is right; a row only
  *      once its chunk is synced.
- *  S2  Files are received one after the other, segments ascending, the checkpoint last. What follows
- *      the first chunk that does not count is received again.
+ *  S2  Files are received one after the other, packs and the manifest first, then segments ascending, the
+ *      checkpoint last. What follows the first chunk that does not count is received again.
  *  S3  A segment is read whole, and verified, before the next one begins.
  *  S4  All that a peer says is a number: it is held against its limits before it is used, and names of
  *      files are made from numbers.
@@ -35,6 +35,7 @@
 
 struct ship_sink;
 struct state;
+struct store;
 
 /* Of one installation: as many as an answer can list, beside its header. */
 #define SHIP_FILES_MAX                                                                             \
@@ -78,6 +79,8 @@ struct ship_sink_config {
         uint64_t commit_index;  /* what we know to be committed */
         uint64_t commit_term;   /* of that entry; 0: not known */
         uint64_t reserve_bytes; /* of the disk, left to all else */
+        struct store *store;    /* ours; shares. NULL: there is none */
+        bool keeps_store;       /* our packs are good for the new log too */
         const struct tracer *tracer;
 };
 

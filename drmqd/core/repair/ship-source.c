@@ -10,12 +10,19 @@
 #include "log/checkpoint.h"
 #include "log/format.h"
 #include "log/hold.h"
+#include "log/store.h"
 #include "proto/table.h"
 
 /* How often it is looked whether what was rolled is committed. */
 #define POLL_USEC (5 * USEC_PER_MSEC)
 /* So much may be read at once after a pause, in time at the full rate. */
 #define BURST_USEC (50 * USEC_PER_MSEC)
+
+/* A file of the store. Its pack is held, so it can be opened by name for each read. */
+struct stored_file {
+        const char *path; /* borrows from the pack; NULL: the manifest */
+        struct catch_up_file row;
+};
 
 struct ship_hold {
         struct list link;
@@ -28,13 +35,17 @@ struct ship_hold {
         void *ask;
         struct shard *shard; /* borrows; NULL: open, or gone */
         uint64_t term;
-        uint64_t has_index;
+        uint64_t has_index, store_index;
         usec_t begun_usec;
         struct io_job job; /* finds the checkpoint */
         char *dir;
         uint64_t last_index; /* it ends there, the last segment perhaps behind it */
         uint64_t last_term;
         /* From then on. */
+        struct store *store; /* NULL: none of it is sent */
+        struct stored_file *stored;
+        size_t n_stored; /* these files come first */
+        struct byte_writer manifest;
         struct log_hold *segments;
         struct io_file *checkpoint; /* NULL: none */
         uint64_t checkpoint_index;
@@ -53,7 +64,8 @@ struct ship_read {
         struct io_job job;
         struct ship_hold *hold;
         void *ask;
-        struct io_file *file; /* borrows from the hold */
+        struct io_file *file;             /* borrows from the hold */
+        const struct stored_file *stored; /* instead of that */
         uint64_t pos;
         uint32_t n_bytes;
         struct buf *buf;
@@ -92,6 +104,9 @@ static struct ship_hold *hold_free(struct ship_hold *h) {
         io_cancel(h->source->io, &h->job);
         h->source->n_holds--;
         list_remove(&h->link);
+        store_unref(h->store);
+        mem_free(h->stored);
+        byte_writer_done(&h->manifest);
         log_hold_free(h->segments);
         io_file_unref(h->checkpoint);
         mem_free(h->dir);
@@ -162,27 +177,93 @@ static int run_find(struct io_job *job) {
 }
 
 static size_t n_files(const struct ship_hold *h) {
-        return log_hold_n(h->segments) + (h->checkpoint != NULL);
+        return h->n_stored + log_hold_n(h->segments) + (h->checkpoint != NULL);
+}
+
+static bool hold_joins(const struct ship_hold *h) {
+        struct log_hold_segment g;
+
+        if (log_hold_n(h->segments) == 0)
+                return false;
+
+        log_hold_segment(h->segments, 0, &g);
+        return g.first_index > 1 && h->has_index >= g.first_index - 1;
+}
+
+static void hold_add_stored(struct ship_hold *h,
+                            enum catch_up_kind kind,
+                            const char *path,
+                            uint64_t id,
+                            uint64_t n_bytes) {
+        h->stored[h->n_stored++] = (struct stored_file){
+                .path = path,
+                .row = { .kind = (uint8_t) kind,
+                         .index = le64_of(id),
+                         .n_bytes = le64_of(n_bytes),
+                         .identity = le64_of(id + kind) },
+        };
+}
+
+/* A replica whose log is replaced also gets the part of the store that it lacks. */
+static int hold_take_store(struct ship_hold *h) {
+        struct store *store = shard_log_store(h->shard->log);
+
+        if (h->has_index >= h->last_index || hold_joins(h) ||
+            (store->sequence == 0 && !store->is_lost))
+                return 0;
+        if (store->is_lost)
+                return -EBADMSG;
+        if (store->last_index > h->checkpoint_index)
+                return -EAGAIN; /* there is a newer checkpoint */
+
+        h->store = store_ref(store);
+        h->stored = new (struct stored_file, 2 * store->n_packs + 1);
+        if (!h->stored || store_encode(store, &h->manifest) < 0)
+                return -ENOMEM;
+
+        /* An unreadable pack is listed in the manifest, so the replica knows what it lacks. */
+        for (size_t i = 0; i < store->n_packs; i++) {
+                const struct pack *p = store->packs[i];
+
+                if (p->info.last_index <= h->store_index || p->health == PACK_UNREADABLE)
+                        continue;
+                if (p->info.has_segment)
+                        hold_add_stored(h,
+                                        CATCH_UP_PACK_SEGMENT,
+                                        p->data_path,
+                                        p->info.id,
+                                        p->info.data_bytes);
+                hold_add_stored(h, CATCH_UP_PACK, p->path, p->info.id, pack_file_bytes(&p->info));
+        }
+        /* Its checksum tells it from the manifest of any other sender. */
+        hold_add_stored(h,
+                        CATCH_UP_MANIFEST,
+                        NULL,
+                        store->sequence << 32U | le32_load(h->manifest.data),
+                        h->manifest.size);
+        return 0;
 }
 
 static int hold_answer(struct ship_hold *h) {
         Drmq__Proto__CatchUpOpenResponse m = DRMQ__PROTO__CATCH_UP_OPEN_RESPONSE__INIT;
-        _cleanup_(mem_freep) struct catch_up_file *files = NULL;
+        _cleanup_(mem_freep) struct catch_up_file *table = NULL;
+        struct catch_up_file *files;
         struct log_hold_segment g = {};
         const size_t n = log_hold_n(h->segments);
 
-        files = new0(struct catch_up_file, n + 1);
-        if (!files)
+        table = new0(struct catch_up_file, h->n_stored + n + 1);
+        if (!table)
                 return -ENOMEM;
 
+        for (size_t i = 0; i < h->n_stored; i++)
+                table[i] = h->stored[i].row;
+        files = table + h->n_stored;
         for (size_t i = 0; i < n; i++) {
                 log_hold_segment(h->segments, i, &g);
                 files[i].kind = CATCH_UP_SEGMENT;
                 files[i].index = le64_of(g.first_index);
                 files[i].n_bytes = le64_of(g.n_bytes);
                 files[i].identity = le64_of(g.identity);
-                if (i == 0)
-                        m.joins = g.first_index > 1 && h->has_index >= g.first_index - 1;
         }
         if (h->checkpoint) {
                 files[n].kind = CATCH_UP_CHECKPOINT;
@@ -190,6 +271,7 @@ static int hold_answer(struct ship_hold *h) {
                 files[n].n_bytes = le64_of(h->checkpoint_bytes);
                 files[n].identity = le64_of(h->checkpoint_identity);
         }
+        m.joins = hold_joins(h);
         m.hold = h->id;
         m.last_index = h->last_index;
         m.last_term = h->last_term;
@@ -197,7 +279,7 @@ static int hold_answer(struct ship_hold *h) {
                              TAKE_PTR(h->ask),
                              &(const struct ship_answer){
                                      .message = &m,
-                                     .table = files,
+                                     .table = table,
                                      .table_bytes = n_files(h) * sizeof(files[0]),
                              });
         return 0;
@@ -217,7 +299,8 @@ static int hold_take_segments(struct ship_hold *h) {
                 return -EAGAIN; /* dropped meanwhile: there is a newer checkpoint */
         if (h->has_index + 1 < first_index) {
                 from_index = 0; /* it has nothing that ours goes on from */
-                if (h->checkpoint_log_start_index + 1 < first_index)
+                if (MAX(h->checkpoint_log_start_index, shard_log_store(log)->last_index) + 1 <
+                    first_index)
                         return -EAGAIN; /* likewise: what it says is there would be missing */
         }
 
@@ -240,6 +323,8 @@ static void hold_found(struct ship_hold *h, int r) {
                         h->shard, h->checkpoint_index, h->checkpoint_log_start_index);
         if (r >= 0)
                 r = hold_take_segments(h);
+        if (r >= 0)
+                r = hold_take_store(h);
         if (r >= 0)
                 r = hold_answer(h);
         if (r < 0) {
@@ -388,6 +473,7 @@ void ship_source_open(struct ship_source *s,
         h->shard = shard;
         h->term = q->term;
         h->has_index = q->has_index;
+        h->store_index = q->store_index;
         hold_set_end(h, q);
         h->begun_usec = io_now(s->io);
         h->timer = (struct io_timer){ .on_timer = hold_on_timer, .userdata = h };
@@ -438,11 +524,32 @@ static void read_free(struct ship_read *d) {
                 hold_free(h);
 }
 
+static ssize_t read_stored(struct ship_read *d) {
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        ssize_t n;
+
+        if (!d->stored->path) {
+                memcpy(d->buf->data, d->hold->manifest.data + d->pos, d->n_bytes);
+                return d->n_bytes;
+        }
+
+        n = io_open(d->job.io, d->stored->path, IO_OPEN_READ, &file);
+        if (n >= 0)
+                n = io_pread(file, d->buf->data, d->n_bytes, d->pos, /* flags= */ 0);
+        if (n < 0)
+                return n;
+
+        /* If the file has been truncated, the replica finds the same batches corrupt. */
+        memset(d->buf->data + n, 0, d->n_bytes - (size_t) n);
+        return d->n_bytes;
+}
+
 static int run_read(struct io_job *job) {
         struct ship_read *d = CONTAINER_OF(job, struct ship_read, job);
         ssize_t n;
 
-        n = io_pread(d->file, d->buf->data, d->n_bytes, d->pos, /* flags= */ 0);
+        n = d->stored ? read_stored(d)
+                      : io_pread(d->file, d->buf->data, d->n_bytes, d->pos, /* flags= */ 0);
         if (n < 0)
                 return (int) n;
         if (n != (ssize_t) d->n_bytes)
@@ -543,13 +650,15 @@ void ship_source_read(struct ship_source *s,
                        "The files of this catch-up transfer are no longer retained");
                 return;
         }
-        if (q->file < log_hold_n(h->segments))
-                log_hold_segment(h->segments, q->file, &g);
+        if (q->file < h->n_stored)
+                g.n_bytes = le64_get(h->stored[q->file].row.n_bytes);
+        else if (q->file - h->n_stored < log_hold_n(h->segments))
+                log_hold_segment(h->segments, q->file - h->n_stored, &g);
         else if (q->file < n_files(h)) {
                 g.file = h->checkpoint;
                 g.n_bytes = h->checkpoint_bytes;
         }
-        if (!g.file || q->position >= g.n_bytes || q->max_bytes == 0) {
+        if (q->position >= g.n_bytes || q->max_bytes == 0) {
                 refuse(s,
                        ask,
                        DRMQ_ERROR_INVALID_ARGUMENT,
@@ -569,6 +678,7 @@ void ship_source_read(struct ship_source *s,
         d->hold = h;
         d->ask = ask;
         d->file = g.file;
+        d->stored = q->file < h->n_stored ? h->stored + q->file : NULL;
         d->pos = q->position;
         d->n_bytes = (uint32_t) MIN(g.n_bytes - q->position,
                                     (uint64_t) MIN(q->max_bytes, SHIP_CHUNK_BYTES));

@@ -8,7 +8,8 @@
  *  S1  A hold is of what is committed: of what was applied here when it was asked for, or up to the entry
  *      that who asks knows to be, where the log has that very one. Its last segment may go on behind that:
  *      what follows may yet be replaced, and nobody is to take it.
- *  S2  The log's files are held open (log/hold.h), so they may be dropped or replaced meanwhile.
+ *  S2  The log's files are held open (log/hold.h), so they may be dropped or replaced meanwhile. The
+ *      store is held by reference, so the cleaner leaves its files until the hold ends.
  *  S3  Reads are begun in the order in which they came, SHIP_READS_MAX at a time, and no sooner than
  *      the rate allows.
  */

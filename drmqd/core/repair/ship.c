@@ -59,6 +59,7 @@ struct receipt {
         bool is_waiting;        /* received, to be installed when it can be */
         bool is_installing;
         bool is_done;
+        bool replaces_store; /* its packs may not be mixed with those of the sender */
         struct shard_snapshot snapshot;
         struct io_timer timer;
         usec_t begun_usec;
@@ -297,7 +298,7 @@ static void receipt_done(struct receipt *c, const char *how) {
         const struct shard *s = broker_find_shard(b, c->number);
 
         c->is_done = true;
-        c->is_installing = false;
+        c->is_installing = c->replaces_store = false;
         c->failure = 0;
         c->pause_usec = c->retry_usec = 0;
         c->n_damaged = 0;
@@ -355,8 +356,9 @@ static void receipt_failed(struct receipt *c, int error, const char *what) {
 
         receipt_end_sink(c);
         c->is_installing = false;
-        if (error == -EAGAIN || error == -ECONNRESET || error == -ETIMEDOUT || error == -ENOTCONN ||
-            error == -ECANCELED || error == -ESTALE || error == -ENOMEM)
+        c->replaces_store |= error == -EXDEV;
+        if (error == -EXDEV || error == -EAGAIN || error == -ECONNRESET || error == -ETIMEDOUT ||
+            error == -ENOTCONN || error == -ECANCELED || error == -ESTALE || error == -ENOMEM)
                 return; /* it is asked again */
 
         c->failure = error;
@@ -465,6 +467,16 @@ static const struct ship_sink_events sink_events = {
         .on_event_done = on_event_done,
 };
 
+/* Corruption in the log says nothing against the store. But if the log was not always synced, the others may
+ * have lost entries that it holds, and a corrupt log cannot show that. */
+static bool keeps_store(const struct shard *s) {
+        struct shard_log_stats stats;
+
+        shard_log_stats(s->log, &stats);
+        return !s->is_overruled && (shard_sound_index(s) >= shard_log_store(s->log)->last_index ||
+                                    (stats.weak_index == 0 && stats.sync_interval_usec == 0));
+}
+
 /* Begins, where nothing is under way. Return: 0; negative errno. */
 static int receipt_begin(struct receipt *c, struct shard *s) {
         struct broker *b = c->ships->broker;
@@ -486,6 +498,8 @@ static int receipt_begin(struct receipt *c, struct shard *s) {
                         .commit_index = commit_index,
                         .commit_term = commit_term,
                         .reserve_bytes = b->shard_config.reserve_bytes,
+                        .store = shard_log_store(s->log),
+                        .keeps_store = keeps_store(s) && !c->replaces_store,
                         .tracer = b->tracer,
                 },
                 &sink_events,

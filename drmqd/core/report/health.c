@@ -7,6 +7,7 @@
 
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/scrub.h"
 #include "raft/membership.h"
 
 struct reason {
@@ -78,7 +79,8 @@ static const char *shard_trouble(const struct shard *s) {
 
 static bool find_bad_data(const struct broker *b, const struct reason *why) {
         for (size_t i = 0; i < b->n_shards; i++)
-                if (b->shards[i]->report.n_damaged_regions > 0)
+                if (b->shards[i]->report.n_damaged_regions > 0 ||
+                    scrubber_n_corrupt(b->scrubber, b->shards[i]->number) > 0)
                         return explain(
                                 why, "shard %" PRIu64 " has corrupt regions", b->shards[i]->number);
         for (size_t i = 0; i < b->n_shards; i++)
@@ -86,6 +88,16 @@ static bool find_bad_data(const struct broker *b, const struct reason *why) {
                         return explain(why,
                                        "shard %" PRIu64 " differs from another replica",
                                        b->shards[i]->number);
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct cleaner_status cleaner;
+
+                cleaner_status(b->shards[i]->cleaner, &cleaner);
+                if (cleaner.is_overdue)
+                        return explain(why,
+                                       "shard %" PRIu64
+                                       " has kept purged messages for longer than log.clean_within",
+                                       b->shards[i]->number);
+        }
         return false;
 }
 

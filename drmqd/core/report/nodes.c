@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/report/report.h"
 
@@ -133,6 +134,9 @@ void handle_nodes(struct request *r) {
                 return;
         }
 
+        for (size_t i = 0; r->conn && i < view->n; i++)
+                view->pointers[i]->address = (char *) listeners_translate(
+                        b, r->conn->listener, view->pointers[i]->address);
         answer.node_id = id->node_id;
         answer.cluster_id.data = (uint8_t *) id->cluster_id;
         answer.cluster_id.len = sizeof(id->cluster_id);

@@ -8,6 +8,7 @@
 
 #include "base/alloc.h"
 #include "base/map.h"
+#include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 
@@ -60,13 +61,13 @@ struct series {
         uint64_t values[_GROUP_VALUE_MAX];
 };
 
-struct key {
+struct series_key {
         const char *group, *topic;
 };
 
 static int series_compare(const void *key, const struct map_node *n) {
         const struct series *s = CONTAINER_OF(n, struct series, by_names);
-        const struct key *k = key;
+        const struct series_key *k = key;
         int r = strcmp(k->group, s->group);
 
         return r != 0 ? r : strcmp(k->topic, s->topic);
@@ -80,15 +81,15 @@ static void series_add(struct series *s, struct group *g) {
         s->values[VALUE_LAG] += g->partition->next_offset - g->first_offset - n_done;
         s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS], (uint64_t) g->members.n_nodes);
         s->values[VALUE_LEASES] += g->n_leased;
-        s->values[VALUE_WAITING] += g->n_waiting[WAITING_READY];
-        s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED];
+        s->values[VALUE_WAITING] += g->n_waiting[WAITING_READY] + group_n_due(g);
+        s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         s->values[VALUE_REDELIVERED] += g->n_redelivered;
         s->values[VALUE_DEAD] += g->n_dead;
         s->values[VALUE_LOST] += g->n_lost;
 }
 
 /* The one that it counts for: @all has room for METRICS_GROUPS_MAX, and the rest behind them. */
-static struct series *series_of(struct map *by_names, struct series *all, struct key key) {
+static struct series *series_of(struct map *by_names, struct series *all, struct series_key key) {
         struct map_node *n = map_find(by_names, &key);
         struct series *s;
 
@@ -116,12 +117,140 @@ static void gather(const struct broker *b, struct map *by_names, struct series *
                                 state_topic_partition(broker_metadata_state(b), g->partition->id);
 
                         if (tp) /* else it is being deleted */
-                                series_add(series_of(by_names,
-                                                     all,
-                                                     (struct key){ g->name, tp->topic->name }),
-                                           g);
+                                series_add(
+                                        series_of(by_names,
+                                                  all,
+                                                  (struct series_key){ g->name, tp->topic->name }),
+                                        g);
                 }
         }
+}
+
+static void report_total(
+        struct exposition *e, const char *name, const char *type, const char *help, uint64_t n) {
+        exposition_family(e, name, type, help);
+        exposition_number(e, NULL, 0, n);
+}
+
+/* The gauges are 0 except on the coordinator, so that the sum over all nodes is the whole. */
+static void report_ordered(struct exposition *e, const struct broker *b) {
+        const struct ordered_counters *counters = ordered_counters(b->ordered);
+        uint64_t n_groups = 0, n_members = 0, n_partitions = 0, n_revoked = 0;
+
+        if (b->n_shards > 0 && shard_is_writable(broker_metadata(b)))
+                MAP_FOREACH(&broker_metadata_state(b)->ordered.by_name, n) {
+                        const struct ordered_group *g =
+                                CONTAINER_OF(n, struct ordered_group, by_name);
+
+                        n_groups++;
+                        n_members += g->members.n_nodes;
+                        n_partitions += g->partitions.n_nodes;
+                        MAP_FOREACH(&g->members, i)
+                                n_revoked +=
+                                        CONTAINER_OF(i, struct ordered_member, by_name)->n_revoked;
+                }
+        report_total(
+                e, "drmq_ordered_groups", "gauge", "Ordered groups that have members.", n_groups);
+        report_total(e, "drmq_ordered_members", "gauge", "Members of ordered groups.", n_members);
+        report_total(e,
+                     "drmq_ordered_partitions",
+                     "gauge",
+                     "Partitions that members of ordered groups own.",
+                     n_partitions);
+        report_total(e,
+                     "drmq_ordered_revoked_partitions",
+                     "gauge",
+                     "Partitions whose owner has yet to give them up.",
+                     n_revoked);
+        report_total(e,
+                     "drmq_ordered_rebalances_total",
+                     "counter",
+                     "New assignments that this node computed.",
+                     counters->n_rebalances);
+        report_total(e,
+                     "drmq_ordered_expelled_total",
+                     "counter",
+                     "Members that this node expelled for missing their heartbeats.",
+                     counters->n_expelled);
+        report_total(e,
+                     "drmq_ordered_stale_commits_total",
+                     "counter",
+                     "Commits rejected because the member did not own the partition.",
+                     counters->n_stale_commits);
+}
+
+static void report_series(struct exposition *e,
+                          const struct map *by_names,
+                          const struct series *all,
+                          enum group_value v) {
+        MAP_FOREACH(by_names, n) {
+                const struct series *s = CONTAINER_OF(n, struct series, by_names);
+
+                exposition_number(
+                        e,
+                        (const struct label[]){ { "group", s->group }, { "topic", s->topic } },
+                        2,
+                        s->values[v]);
+        }
+        exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
+}
+
+static void gather_positions(const struct broker *b,
+                             const struct state *s,
+                             struct map *by_names,
+                             struct series *all) {
+        MAP_FOREACH(&s->positions, n) {
+                const struct position *p = CONTAINER_OF(n, struct position, by_key);
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(b), p->partition_id);
+                const struct partition *partition = state_partition(s, p->partition_id);
+                const uint64_t end = partition ? partition->next_offset : 0;
+
+                if (tp)
+                        series_of(by_names, all, (struct series_key){ p->group, tp->topic->name })
+                                ->values[VALUE_LAG] += end - MIN(end, p->offset);
+        }
+}
+
+static void
+gather_members(const struct ordered_group *g, struct map *by_names, struct series *all) {
+        MAP_FOREACH(&g->members, n) {
+                const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
+
+                for (size_t i = 0; i < m->n_topics; i++)
+                        series_of(by_names, all, (struct series_key){ g->name, m->topics[i] })
+                                ->values[VALUE_MEMBERS]++;
+        }
+}
+
+/* The groups that commit offsets. @all is reused. */
+static void report_offset_groups(struct exposition *e, const struct broker *b, struct series *all) {
+        struct map by_names;
+
+        memset(all, 0, (METRICS_GROUPS_MAX + 1) * sizeof(*all));
+        map_init(&by_names, series_compare);
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!s->state || !shard_is_writable(s))
+                        continue;
+                MAP_FOREACH(&s->state->ordered.by_name, n)
+                        gather_members(
+                                CONTAINER_OF(n, struct ordered_group, by_name), &by_names, all);
+                gather_positions(b, s->state, &by_names, all);
+        }
+        exposition_family(e,
+                          "drmq_offset_group_lag_messages",
+                          "gauge",
+                          "Messages after the committed offsets of a Kafka group, an ordered group "
+                          "or a standalone consumer.");
+        report_series(e, &by_names, all, VALUE_LAG);
+        exposition_family(
+                e,
+                "drmq_offset_group_members",
+                "gauge",
+                "Members of a Kafka group or an ordered group that subscribe to the topic.");
+        report_series(e, &by_names, all, VALUE_MEMBERS);
 }
 
 int report_groups(struct exposition *e, const struct broker *b) {
@@ -134,16 +263,9 @@ int report_groups(struct exposition *e, const struct broker *b) {
         gather(b, &by_names, all);
         for (unsigned v = 0; v < _GROUP_VALUE_MAX; v++) {
                 exposition_family(e, families[v].name, families[v].type, families[v].help);
-                MAP_FOREACH(&by_names, n) {
-                        const struct series *s = CONTAINER_OF(n, struct series, by_names);
-
-                        exposition_number(e,
-                                          (const struct label[]){ { "group", s->group },
-                                                                  { "topic", s->topic } },
-                                          2,
-                                          s->values[v]);
-                }
-                exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
+                report_series(e, &by_names, all, (enum group_value) v);
         }
+        report_ordered(e, b);
+        report_offset_groups(e, b, all);
         return 0;
 }

@@ -14,10 +14,12 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/exposition.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/shard/compactor.h"
 
 #define COUNTER "counter"
 #define GAUGE "gauge"
@@ -64,6 +66,12 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_GROUPS] = "groups",
         [FRAME_GROUP_CHANGE] = "group_change",
         [FRAME_GROUP_WHY] = "group_why",
+        [FRAME_ORDERED_MEMBER] = "ordered_member",
+        [FRAME_ORDERED_GROUPS] = "ordered_groups",
+        [FRAME_ORDERED_OFFSETS] = "ordered_offsets",
+        [FRAME_ORDERED_COMMIT] = "ordered_commit",
+        [FRAME_GROUP_HOLD] = "group_hold",
+        [FRAME_PRODUCE_ONCE] = "produce_once",
         [FRAME_STATUS] = "status",
         [FRAME_CONFIG] = "config",
         [FRAME_METRICS] = "metrics",
@@ -92,6 +100,10 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_ENTRY_READ] = "entry_read",
         [FRAME_SHARD_CHANGE] = "shard_change",
         [FRAME_APPEND_PART] = "append_part",
+        [FRAME_PURGE] = "purge",
+        [FRAME_CLEAN] = "clean",
+        [FRAME_SCRUB] = "scrub",
+        [FRAME_RANGE_READ] = "range_read",
 };
 
 static void
@@ -184,6 +196,18 @@ static void report_traffic(struct report *r) {
 
 /* ---- Requests ---- */
 
+static void report_kafka(struct report *r, const char *name, const char *help, bool is_errors) {
+        const struct kafka_counters *c = r->broker->metrics.kafka;
+
+        exposition_family(&r->e, name, COUNTER, help);
+        for (size_t i = 0; i < METRICS_KAFKA_KEYS; i++)
+                if (c[i].api)
+                        exposition_number(&r->e,
+                                          &(struct label){ "api", c[i].api },
+                                          1,
+                                          is_errors ? c[i].n_errors : c[i].n_requests);
+}
+
 static void report_requests(struct report *r) {
         const struct metrics *m = &r->broker->metrics;
 
@@ -209,6 +233,14 @@ static void report_requests(struct report *r) {
                COUNTER,
                "HTTP requests served, including this one.",
                m->n_http_requests);
+        report_kafka(r,
+                     "drmq_kafka_requests_total",
+                     "Kafka requests received, by API.",
+                     /* is_errors= */ false);
+        report_kafka(r,
+                     "drmq_kafka_errors_total",
+                     "Kafka responses that contain an error code, by API.",
+                     /* is_errors= */ true);
         exposition_family(
                 &r->e,
                 "drmq_produce_seconds",
@@ -368,6 +400,126 @@ static void report_per_connection(struct report *r) {
                 }                                                                                  \
         } while (0)
 
+static struct cleaner_status cleaner_of(const struct shard *s) {
+        struct cleaner_status status;
+
+        cleaner_status(s->cleaner, &status);
+        return status;
+}
+
+static struct compactor_status compactor_of(const struct shard *s) {
+        struct compactor_status status;
+
+        compactor_status(cleaner_compactor(s->cleaner), &status);
+        return status;
+}
+
+static void report_compaction(struct report *r) {
+        PER_SHARD(r,
+                  "drmq_compaction_dirty_bytes",
+                  GAUGE,
+                  "Bytes of compacted topics that no compaction has been scheduled for.",
+                  compactor_of(s).dirty_bytes);
+        PER_SHARD(
+                r,
+                "drmq_compaction_pending_offsets",
+                GAUGE,
+                "Offsets that are scheduled for compaction and that this replica has not compacted.",
+                compactor_of(s).n_pending);
+        PER_SHARD(r,
+                  "drmq_compaction_passes_total",
+                  COUNTER,
+                  "Completed passes of key compaction.",
+                  compactor_of(s).n_passes);
+        PER_SHARD(r,
+                  "drmq_compaction_superseded_messages_total",
+                  COUNTER,
+                  "Messages removed because their key has a newer one.",
+                  compactor_of(s).sums.n_superseded);
+        PER_SHARD(r,
+                  "drmq_compaction_tombstones_total",
+                  COUNTER,
+                  "Tombstones removed after their retention.",
+                  compactor_of(s).sums.n_tombstones);
+        PER_SHARD(r,
+                  "drmq_compaction_undecodable_batches_total",
+                  COUNTER,
+                  "Batches that compaction kept because it cannot decode them.",
+                  compactor_of(s).sums.n_undecodable);
+}
+
+static void report_store(struct report *r) {
+        PER_SHARD(r, "drmq_store_packs", GAUGE, "Number of packs in the store.", log->n_packs);
+        PER_SHARD(r,
+                  "drmq_store_size_bytes",
+                  GAUGE,
+                  "Total size of the packs in the store.",
+                  log->store_bytes);
+        PER_SHARD(r,
+                  "drmq_store_dead_bytes",
+                  GAUGE,
+                  "Bytes in the store that are no longer needed.",
+                  cleaner_of(s).dead_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_overdue",
+                  GAUGE,
+                  "1 if purged messages have been on disk for longer than log.clean_within.",
+                  cleaner_of(s).is_overdue);
+        PER_SHARD(r,
+                  "drmq_cleaner_read_bytes_total",
+                  COUNTER,
+                  "Bytes read by the cleaner.",
+                  cleaner_of(s).read_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_written_bytes_total",
+                  COUNTER,
+                  "Bytes of packs written by the cleaner.",
+                  cleaner_of(s).written_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_freed_bytes_total",
+                  COUNTER,
+                  "Disk space freed by the cleaner.",
+                  cleaner_of(s).freed_bytes);
+        PER_SHARD(r,
+                  "drmq_cleaner_failures_total",
+                  COUNTER,
+                  "Failed attempts of the cleaner.",
+                  cleaner_of(s).n_failures);
+}
+
+static void report_scrubber(struct report *r) {
+        const struct scrub_stats stats = scrubber_stats(r->broker->scrubber);
+
+        PER_SHARD(r,
+                  "drmq_scrub_corrupt_files",
+                  GAUGE,
+                  "Files that are known to be corrupt and are not repaired yet.",
+                  scrubber_n_corrupt(r->broker->scrubber, s->number));
+        exposition_family(&r->e,
+                          "drmq_scrub_running",
+                          GAUGE,
+                          "1 while a pass of the scrubber is unfinished.");
+        exposition_number(&r->e, NULL, 0, stats.is_running);
+        exposition_family(&r->e,
+                          "drmq_scrub_last_finished_timestamp_seconds",
+                          GAUGE,
+                          "When the last complete pass ended; 0 if none has.");
+        exposition_number(&r->e, NULL, 0, (uint64_t) MAX(stats.finished_ms, INT64_C(0)) / 1000);
+        exposition_family(
+                &r->e, "drmq_scrub_read_bytes_total", COUNTER, "Bytes read by the scrubber.");
+        exposition_number(&r->e, NULL, 0, stats.read_bytes);
+        exposition_family(&r->e,
+                          "drmq_scrub_found_total",
+                          COUNTER,
+                          "Corrupt files that the scrubber has found.");
+        exposition_number(&r->e, NULL, 0, stats.n_found);
+        exposition_family(&r->e,
+                          "drmq_scrub_repaired_total",
+                          COUNTER,
+                          "Corrupt files that have been repaired.");
+        exposition_number(&r->e, NULL, 0, stats.n_repaired);
+}
+
 static void report_raft(struct report *r) {
         exposition_family(
                 &r->e,
@@ -433,13 +585,16 @@ static void report_logs(struct report *r) {
         PER_SHARD(r,
                   "drmq_log_size_bytes",
                   GAUGE,
-                  "Total size of the log's segment files.",
+                  "Total size of the log's segment files and the store's packs.",
                   log->n_bytes);
         PER_SHARD(r,
                   "drmq_log_segments",
                   GAUGE,
                   "Number of segment files in the log.",
                   log->n_segments);
+        report_store(r);
+        report_scrubber(r);
+        report_compaction(r);
         PER_SHARD(r,
                   "drmq_log_written_bytes_total",
                   COUNTER,
@@ -520,6 +675,27 @@ static void report_states(struct report *r) {
                GAUGE,
                "Maximum number of committed offsets per shard (limits.positions).",
                r->broker->positions_max);
+        PER_SHARD(r,
+                  "drmq_delayed_messages",
+                  GAUGE,
+                  "Messages that were sent with a delay and are not due yet.",
+                  groups_n_delayed(&s->state->groups));
+        single(r,
+               "drmq_delayed_messages_limit",
+               GAUGE,
+               "Maximum number of delayed messages per shard (limits.delayed).",
+               r->broker->delayed_max);
+        PER_SHARD(
+                r,
+                "drmq_failed_messages",
+                GAUGE,
+                "Failed messages that wait for a retry or to be dead-lettered, counted once per group.",
+                s->state->groups.n_failed);
+        single(r,
+               "drmq_failed_messages_limit",
+               GAUGE,
+               "Maximum number of failed messages per shard (limits.failed).",
+               r->broker->failed_max);
         PER_SHARD(r,
                   "drmq_checkpoint_index",
                   GAUGE,
@@ -632,6 +808,46 @@ static void report_node(struct report *r) {
                snapshot_bytes);
 }
 
+/* The names that the Prometheus client libraries use, so that generic dashboards and alerts work. */
+static void report_standard_process(struct report *r, const struct broker_usage *u) {
+        exposition_family(&r->e,
+                          "process_cpu_seconds_total",
+                          COUNTER,
+                          "User and system CPU time used by the process.");
+        exposition_seconds(&r->e, NULL, 0, u->cpu_usec);
+        exposition_family(&r->e,
+                          "process_start_time_seconds",
+                          GAUGE,
+                          "Time at which the process started, since the Unix epoch.");
+        exposition_seconds(&r->e, NULL, 0, u->start_time_usec);
+        single(r,
+               "process_resident_memory_bytes",
+               GAUGE,
+               "Resident memory of the process.",
+               u->resident_bytes);
+        single(r,
+               "process_virtual_memory_bytes",
+               GAUGE,
+               "Virtual memory of the process.",
+               u->virtual_bytes);
+        single(r, "process_open_fds", GAUGE, "Open file descriptors.", u->n_files);
+        single(r,
+               "process_max_fds",
+               GAUGE,
+               "Maximum number of open file descriptors.",
+               u->n_files_max);
+        single(r,
+               "process_network_receive_bytes_total",
+               COUNTER,
+               "Bytes received from clients and other nodes, over TCP and Unix sockets.",
+               u->received_bytes);
+        single(r,
+               "process_network_transmit_bytes_total",
+               COUNTER,
+               "Bytes sent to clients and other nodes, over TCP and Unix sockets.",
+               u->sent_bytes);
+}
+
 static void report_process(struct report *r) {
         const struct broker *b = r->broker;
         struct broker_usage u = {};
@@ -659,6 +875,12 @@ static void report_process(struct report *r) {
                GAUGE,
                "Maximum number of open file descriptors.",
                u.n_files_max);
+        single(r,
+               "drmq_process_file_waits_total",
+               COUNTER,
+               "File operations that had to wait because no file descriptor was available.",
+               u.n_file_waits);
+        report_standard_process(r, &u);
 }
 
 /* Return: 0; -ENOMEM. */

@@ -5,7 +5,9 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/report/usage.h"
 
 #define PARTITIONS_MAX 65536u
 
@@ -66,6 +68,9 @@ void handle_status(struct request *r) {
 
         for (size_t i = 0; i < b->n_shards; i++) {
                 fill_shard(b->shards[i], shards + i);
+                shards[i].n_damaged_regions =
+                        MAX(shards[i].n_damaged_regions,
+                            (uint64_t) scrubber_n_corrupt(b->scrubber, shards[i].shard));
                 pointers[i] = shards + i;
         }
         answer.node_id = id->node_id;
@@ -104,6 +109,7 @@ void handle_partition(struct request *r) {
         _cleanup_(mem_freep) Drmq__Proto__PartitionStatus **pointers = NULL;
         Drmq__Proto__PartitionResponse answer = DRMQ__PROTO__PARTITION_RESPONSE__INIT;
         Drmq__Proto__Error unknown, elsewhere;
+        bool lacks_memory = false;
 
         if (!request_unpack(r, &drmq__proto__partition_request__descriptor, (void **) &q))
                 return;
@@ -152,11 +158,18 @@ void handle_partition(struct request *r) {
                         a->n_producers = p->n_producers;
                         a->last_append_ms = p->last_append_ms;
                 }
+                if (error == DRMQ_ERROR_NONE && usage_fill(s, q->readers, a) < 0)
+                        lacks_memory = true;
                 pointers[i] = a;
         }
         answer.partition = pointers;
         answer.n_partition = q->n_partition_id;
-        request_answer(r, &answer, NULL, 0, NULL, 0);
+        if (lacks_memory)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &answer, NULL, 0, NULL, 0);
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                mem_free(answers[i].reader);
 }
 
 void handle_config(struct request *r) {

@@ -22,6 +22,7 @@ struct fetch_item {
         enum drmq_error error;
         uint64_t next_good_offset;
         struct log_read *read;
+        uint64_t n_dead; /* instead of a read: this many messages from offset on are deleted */
         /* of a member */
         uint64_t group_id;
         uint64_t last; /* of the run that is read from offset on */
@@ -29,6 +30,7 @@ struct fetch_item {
         const char *why_paused; /* the group; empty: it is not; NULL: nobody looked */
         int64_t time_ms; /* when it was begun: what is due then is sent, however long the rest takes */
         int64_t wall_ms; /* the same by the clock: what has expired then is not; 0: that is in doubt */
+        bool skips_empty; /* empty batches count as expired */
         bool has_removed; /* the group has removed messages to report */
         bool looks_ahead; /* the last that was read was not to be sent: what follows may not be either */
 };
@@ -46,6 +48,9 @@ struct fetch {
         bool is_due;       /* answer with what there is, even nothing */
         struct io_job job;
         size_t max_bytes;
+        size_t min_bytes;
+        uint64_t appended_bytes; /* fetch_appended_bytes() when it last began to read */
+        size_t missing_bytes;    /* to min_bytes, at that time; 0: it found nothing */
         size_t share_bytes; /* of this reading: no more than max_bytes */
         size_t n_bytes;
         size_t charged_bytes;

@@ -11,11 +11,14 @@
 
 /* Whoever sent it said so by the clock. The log's time may be far ahead of that: it never goes back. */
 static int64_t expiry_ms(const struct shard *s) {
-        return !s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0;
+        return MAX(!s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0,
+                   s->state->policies.expiry_horizon_ms);
 }
 
+/* An empty batch stands for messages that the cleaner has removed. */
 static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
-        return slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms;
+        return (slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms) ||
+               (item->skips_empty && slice->batch.size == BATCH_HEADER_BYTES);
 }
 
 static bool is_withheld(const struct fetch_item *item, const struct log_read_slice *slice) {
@@ -116,6 +119,65 @@ static void member_withhold(struct shard *s,
                            });
 }
 
+/* Looks for gaps that compaction has left in a batch. Returns the offset after its last message up to @last,
+ * or its base offset if there is none. *@ret_next is its first message from @offset on, or its end. A batch
+ * that cannot be decoded has no gaps. */
+static uint64_t
+find_gaps(const struct log_read_slice *slice, uint64_t last, uint64_t offset, uint64_t *ret_next) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
+        uint64_t end = slice->base_offset, next = slice_last(slice) + 1;
+        struct record record;
+        struct batch_view v;
+        int r;
+
+        *ret_next = offset;
+        if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0 ||
+            v.n_records > v.last_offset_delta ||
+            batch_iterator_init(&it, &v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX) < 0)
+                return last + 1;
+
+        while ((r = batch_iterator_next(&it, &record)) > 0) {
+                if ((uint64_t) record.offset <= last)
+                        end = (uint64_t) record.offset + 1;
+                if ((uint64_t) record.offset >= offset)
+                        next = MIN(next, (uint64_t) record.offset);
+        }
+        if (r < 0)
+                return last + 1;
+
+        *ret_next = next;
+        return end;
+}
+
+/* A member acknowledges the gaps between the messages that it is sent, but only together with a message. So
+ * the gap at the end of the run is finished here. So is the gap at the group's next offset, which would
+ * otherwise be leased one window at a time. */
+static void finish_gaps(struct shard *s, const struct lease *l, const struct fetch_item *item) {
+        const struct group *g = l->member->group;
+        size_t n;
+        const struct log_read_slice *slices = log_read_slices(item->read, &n);
+
+        while (n > 0) {
+                const struct log_read_slice *slice = slices + --n;
+                uint64_t first, last, end, next;
+
+                if (is_withheld(item, slice) || !slice_run(item, slice, &first, &last))
+                        continue;
+
+                end = find_gaps(slice, last, g->next_offset, &next);
+                if (end <= last)
+                        member_withhold(s, l, item, MAX(first, end), last, /* due_ms= */ 0);
+                if (g->next_offset >= slice->base_offset && next > g->next_offset)
+                        group_write_pass(coordinator_write(s->coordinator),
+                                         g,
+                                         g->next_offset,
+                                         next - 1,
+                                         /* due_ms= */ 0);
+                if (end > first)
+                        return;
+        }
+}
+
 size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t next_offset) {
         const struct log_read_slice *slices;
         size_t n_slices, n_sent = 0;
@@ -154,6 +216,7 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                                          end,
                                          due_ms);
         }
+        finish_gaps(s, l, item);
         return n_sent;
 }
 
@@ -243,6 +306,7 @@ bool fetch_member_item_check(struct fetch *f,
                 item->n_failures = l->n_failures;
                 item->time_ms = shard_append_time_ms(*ret_shard);
                 item->wall_ms = expiry_ms(*ret_shard);
+                item->skips_empty = (*ret_shard)->state->policies.is_enabled;
                 *ret_limit = item->looks_ahead ? g->partition->next_offset : item->last + 1;
                 return true;
         }
@@ -338,7 +402,7 @@ size_t fetch_member_fill_partitions(const struct fetch *f,
                            item->error,
                            (char *) drmq_error_text(item->error));
                 error_set_leader(errors + n - 1,
-                                 f->broker,
+                                 f->request,
                                  broker_shard_number(f->broker, item->partition_id));
                 partitions[n - 1].error = errors + n - 1;
                 metrics_count_error(&f->broker->metrics, item->error);

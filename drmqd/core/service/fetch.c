@@ -24,6 +24,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "batch/filler.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -44,6 +45,8 @@
 #define FETCH_SHARE_BYTES_MIN (UINT32_C(64) << 10)
 /* The pool has fewer threads: the others are there when one is done. */
 #define FETCH_JOBS_MAX 8u
+/* A quarter of the shortest lease. */
+#define MEMBER_READ_USEC (250 * USEC_PER_MSEC)
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
@@ -154,7 +157,8 @@ static void fetch_fill_header(const struct fetch *f,
                 const struct fetch_item *item = f->items + i;
                 Drmq__Proto__FetchPartition *p = partitions + n;
 
-                if (item->error == DRMQ_ERROR_NONE && !item->read && f->n_slices > 0)
+                if (item->error == DRMQ_ERROR_NONE && !item->read && item->n_dead == 0 &&
+                    f->n_slices > 0)
                         continue;
                 drmq__proto__fetch_partition__init(p);
                 p->partition_id = item->partition_id;
@@ -168,7 +172,7 @@ static void fetch_fill_header(const struct fetch *f,
                                    item->error,
                                    (char *) drmq_error_text(item->error));
                         error_set_leader(errors + n,
-                                         f->broker,
+                                         f->request,
                                          broker_shard_number(f->broker, item->partition_id));
                         p->error = errors + n;
                         metrics_count_error(&f->broker->metrics, item->error);
@@ -198,14 +202,67 @@ static void fetch_count(const struct fetch *f, const struct fetch_item *item) {
         metrics_add(&f->broker->metrics, item->partition_id, &t);
 }
 
-static size_t
-fetch_fill_slices(const struct fetch *f, struct fetch_slice *rows, struct slice *body) {
+/* Describes an empty batch that stands for deleted messages. It is written at place @i of *@fillers,
+ * which is allocated on first use. Returns false if there is no memory. */
+static bool fill_deleted(const struct fetch *f,
+                         const struct fetch_item *item,
+                         struct offset_range range,
+                         struct buf **fillers,
+                         size_t i,
+                         struct fetch_slice *ret_row,
+                         struct slice *ret_body) {
+        uint8_t *p;
+
+        if (!*fillers)
+                *fillers = buf_new(f->n_slices * BATCH_HEADER_BYTES);
+        if (!*fillers)
+                return false;
+
+        p = (*fillers)->data + i * BATCH_HEADER_BYTES;
+        filler_make(p, MIN(range.end - range.first, FILLER_MESSAGES_MAX));
+        batch_assign(p, (int64_t) range.first, /* leader_epoch= */ 0);
+        *ret_body = (struct slice){ .buf = *fillers, .data = p, .size = BATCH_HEADER_BYTES };
+        *ret_row = (struct fetch_slice){
+                .partition_id = le64_of(item->partition_id),
+                .base_offset = le64_of(range.first),
+                .batch_bytes = le32_of(BATCH_HEADER_BYTES),
+        };
+        return true;
+}
+
+/* Whether the batch has expired by the logged horizon. */
+static bool is_deleted(const struct fetch *f,
+                       const struct fetch_item *item,
+                       const struct log_read_slice *slice,
+                       struct offset_range *ret) {
+        struct batch_view v;
+        struct shard *s;
+
+        if (f->member != 0 || broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE ||
+            !s->state->policies.is_enabled ||
+            batch_view_init(slice->batch.data, slice->batch.size, &v) < 0)
+                return false;
+
+        *ret = (struct offset_range){ slice->base_offset, (uint64_t) batch_next_offset(&v) };
+        return slice->expires_at_ms > 0 &&
+               slice->expires_at_ms <= s->state->policies.expiry_horizon_ms;
+}
+
+/* Returns the number of rows; fewer than f->n_slices if there is no memory. */
+static size_t fetch_fill_slices(const struct fetch *f,
+                                struct fetch_slice *rows,
+                                struct slice *body,
+                                struct buf **fillers) {
         size_t n = 0;
 
         for (size_t i = 0; i < f->n_items; i++) {
                 const struct log_read_slice *slices;
+                struct offset_range range = { f->items[i].offset,
+                                              f->items[i].offset + f->items[i].n_dead };
                 size_t n_slices;
 
+                if (f->items[i].n_dead > 0)
+                        n += fill_deleted(f, f->items + i, range, fillers, n, rows + n, body + n);
                 if (!f->items[i].read)
                         continue;
                 fetch_count(f, f->items + i);
@@ -213,6 +270,11 @@ fetch_fill_slices(const struct fetch *f, struct fetch_slice *rows, struct slice 
                 for (size_t k = 0; k < n_slices; k++) {
                         if (!fetch_is_sent(f->items + i, slices + k))
                                 continue;
+                        if (is_deleted(f, f->items + i, slices + k, &range)) {
+                                n += fill_deleted(
+                                        f, f->items + i, range, fillers, n, rows + n, body + n);
+                                continue;
+                        }
                         body[n] = slices[k].batch;
                         rows[n++] = (struct fetch_slice){
                                 .partition_id = le64_of(f->items[i].partition_id),
@@ -288,12 +350,12 @@ member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slic
                 fetch_fail(f);
                 return;
         }
-        r = fetch_let_go(f);
         answer.n_delivery = fetch_member_fill_deliveries(f, deliveries, pointers);
         answer.delivery = pointers;
         answer.n_partition =
                 fetch_member_fill_partitions(f, partitions, partition_pointers, errors);
         answer.partition = partition_pointers;
+        r = fetch_let_go(f);
         fetch_send(f, r, &answer, rows, body, n);
 }
 
@@ -306,6 +368,7 @@ static void fetch_answer(struct fetch *f) {
         _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, f->n_items);
         _cleanup_(mem_freep) struct fetch_slice *rows = new (struct fetch_slice, f->n_slices + 1);
         _cleanup_(mem_freep) struct slice *body = new (struct slice, f->n_slices + 1);
+        _cleanup_(buf_unrefp) struct buf *fillers = NULL;
         Drmq__Proto__FetchResponse answer = DRMQ__PROTO__FETCH_RESPONSE__INIT;
         struct request *r;
         size_t n;
@@ -315,22 +378,86 @@ static void fetch_answer(struct fetch *f) {
                 return;
         }
 
-        n = fetch_fill_slices(f, rows, body);
-        assert(n == f->n_slices);
+        n = fetch_fill_slices(f, rows, body, &fillers);
+        assert(n <= f->n_slices);
+        if (n < f->n_slices) {
+                fetch_fail(f);
+                return;
+        }
         if (f->member != 0) {
                 member_answer(f, rows, body, n);
                 return;
         }
-        r = fetch_let_go(f);
         fetch_fill_header(f, partitions, pointers, errors, &answer.n_partition);
+        r = fetch_let_go(f);
         answer.partition = pointers;
         fetch_send(f, r, &answer, rows, body, n);
 }
 
+/* The bytes that have ever been appended to the partitions of a fetch. */
+static uint64_t fetch_appended_bytes(const struct fetch *f) {
+        uint64_t n_bytes = 0;
+
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct partition *p = NULL;
+                struct shard *s;
+
+                if (broker_route(f->broker, f->items[i].partition_id, &s) == DRMQ_ERROR_NONE)
+                        p = state_partition(s->state, f->items[i].partition_id);
+                n_bytes += p ? p->n_bytes : 0;
+        }
+        return n_bytes;
+}
+
+/* Whether the fetch has read all there is, and that is less than min_bytes. If so, it drops what it
+ * has read and notes how much more must be appended. */
+static bool fetch_falls_short(struct fetch *f) {
+        size_t n_bytes = 0;
+
+        if (f->min_bytes <= 1 || f->at < f->n_items || f->broker->stage != BROKER_SERVING)
+                return false;
+        for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = f->items + i;
+                const struct log_read_slice *slices;
+                struct log_position position;
+                uint64_t first, next;
+                size_t n;
+
+                if (item->n_dead > 0)
+                        return false;
+                if (!item->read)
+                        continue;
+                log_read_position(item->read, &position);
+                partition_bounds(f->broker, item->partition_id, &first, &next);
+                if (position.offset < next)
+                        return false;
+                for (slices = log_read_slices(item->read, &n); n > 0; n--)
+                        n_bytes += slices[n - 1].batch.size;
+        }
+        /* An idle partition may have received messages during a job, and nobody was watching. */
+        if (n_bytes >= f->min_bytes ||
+            (f->has_waited && fetch_appended_bytes(f) != f->appended_bytes))
+                return false;
+
+        for (size_t i = 0; i < f->n_items; i++)
+                f->items[i].read = log_read_free(f->items[i].read);
+        f->n_bytes = f->n_slices = 0;
+        f->missing_bytes = f->min_bytes - n_bytes;
+        return true;
+}
+
+static int fetch_item_watch(struct fetch *f, struct fetch_item *item);
+
 static void fetch_on_change(struct watch *w) {
         struct fetch_item *item = CONTAINER_OF(w, struct fetch_item, watch);
+        struct fetch *f = item->fetch;
 
-        fetch_try(item->fetch);
+        /* Until enough has been appended, reading again would be wasted. */
+        if (f->missing_bytes > 0 &&
+            fetch_appended_bytes(f) - f->appended_bytes < f->missing_bytes &&
+            fetch_item_watch(f, item) >= 0)
+                return;
+        fetch_try(f);
 }
 
 static void fetch_on_timeout(struct io_timer *t, void *userdata) {
@@ -536,6 +663,25 @@ static bool fetch_item_check(struct fetch *f,
         return item->error == DRMQ_ERROR_NONE && item->offset < *ret_limit;
 }
 
+/* Keeps a read out of dead ranges. Returns true if the item begins in one, and needs no read. */
+static bool
+fetch_skip_dead(struct fetch *f, struct fetch_item *item, const struct shard *s, uint64_t *limit) {
+        const struct partition *p = state_partition(s->state, item->partition_id);
+        const struct offset_range *dead = p ? partition_dead_from(p, item->offset) : NULL;
+
+        if (!dead)
+                return false;
+        if (dead->first > item->offset) {
+                *limit = MIN(*limit, dead->first);
+                return false;
+        }
+        if (f->member != 0)
+                return false;
+        item->n_dead = dead->end - item->offset;
+        f->n_slices++;
+        return true;
+}
+
 /* The node stops: says of each partition who leads it, as far as that is known. */
 static void fetch_refuse(struct fetch *f) {
         for (size_t i = 0; i < f->n_items; i++) {
@@ -565,19 +711,27 @@ static void fetch_rewind(struct fetch *f) {
 }
 
 /* Reads item after item until there is enough, then answers. May hand over to a job and return. */
+/* Leases run while a member's fetch reads. On a slow disk, many short runs could take longer than the leases last,
+ * and the member would never receive anything. Such a fetch therefore responds with what it has. */
+static bool fetch_is_overdue(const struct fetch *f) {
+        return f->member != 0 && f->has_waited && f->n_slices > 0 &&
+               io_now(f->broker->io) >= usec_add(f->begun_usec, MEMBER_READ_USEC);
+}
+
 static void fetch_read(struct fetch *f) {
         struct shard *s = NULL;
         bool has_news = false;
         uint64_t limit = 0;
         int r;
 
-        while (f->at < f->n_items &&
+        while (f->at < f->n_items && !fetch_is_overdue(f) &&
                f->n_bytes < MIN(f->share_bytes, (size_t) FETCH_MORE_BYTES_MAX)) {
                 struct fetch_item *item = f->items + f->at;
                 size_t max_bytes = MIN(f->share_bytes - f->n_bytes, item->max_bytes);
 
                 if (!(f->member != 0 ? fetch_member_item_check(f, item, &s, &limit)
-                                     : fetch_item_check(f, item, &s, &limit))) {
+                                     : fetch_item_check(f, item, &s, &limit)) ||
+                    fetch_skip_dead(f, item, s, &limit)) {
                         fetch_pass(f);
                         continue;
                 }
@@ -609,7 +763,9 @@ static void fetch_read(struct fetch *f) {
                         has_news || f->items[i].error != DRMQ_ERROR_NONE || f->items[i].has_removed;
         if (f->member != 0 && f->has_waited)
                 fetch_member_drop_ended(f);
-        if (f->n_slices > 0 || has_news || f->is_due)
+        if (f->n_slices > 0 && !has_news && !f->is_due && fetch_falls_short(f))
+                fetch_park(f);
+        else if (f->n_slices > 0 || has_news || f->is_due)
                 fetch_answer(f);
         else if (f->broker->stage != BROKER_SERVING)
                 fetch_refuse(f);
@@ -655,6 +811,8 @@ static void fetch_try(struct fetch *f) {
 
         f->charged_bytes = f->share_bytes;
         f->stage = FETCH_READING;
+        f->missing_bytes = 0;
+        f->appended_bytes = f->min_bytes > 1 ? fetch_appended_bytes(f) : 0;
         c->is_fetching = true;
         fetch_read(f);
 }
@@ -808,6 +966,7 @@ void handle_fetch(struct request *r) {
         if (!f)
                 return;
         f->from_leader = q->from_leader;
+        f->min_bytes = MIN((size_t) q->min_bytes, f->max_bytes);
         for (size_t i = 0; i < n; i++) {
                 f->items[i].partition_id = le64_get(wants[i].partition_id);
                 f->items[i].offset = le64_get(wants[i].offset);

@@ -12,6 +12,7 @@
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
@@ -145,6 +146,7 @@ static void answer_join(struct group_call *call, const uint8_t *results) {
                         joined[i].n_resets = g->n_resets;
                         joined[i].lease_ms = g->settings.lease_ms;
                         joined[i].is_new = results[i] == GROUP_DONE;
+                        joined[i].n_leased = m->n_leased;
                         joined[i].why_paused = (char *) group_why_paused(g);
                         /* Who has gone meanwhile does not come back by this, but perhaps by another, which may
                          * be on its way: nobody has noted that it is his, as he was no member. */
@@ -407,8 +409,8 @@ void handle_group_join(struct request *r) {
         for (size_t i = 0; i < call->n; i++)
                 ids[i] = q->partition[i]->partition_id;
         if (!group_route(r, ids, call->n, handle_group_join, &call->shard) ||
-            !join_sort_single(r, call) || !join_has_names(r, q) ||
-            !join_has_room(r, call->shard, q, call->n))
+            !ordered_name_is_free(r, q->group, ids, call->n) || !join_sort_single(r, call) ||
+            !join_has_names(r, q) || !join_has_room(r, call->shard, q, call->n))
                 return;
         if (call->n == 0) {
                 answer_join(call, /* results= */ NULL);
@@ -704,6 +706,16 @@ static bool leave_drop_orphans(struct request *r, Drmq__Proto__GroupLeaveRequest
         return true;
 }
 
+static enum group_leave leave_kind(const struct request *r,
+                                   const Drmq__Proto__GroupLeaveRequest *q) {
+        if (q->keeps_leases)
+                return LEAVE_DEPARTED;
+        if (q->is_unseen &&
+            broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_HOLDS)
+                return LEAVE_UNSEEN;
+        return LEAVE_CLEAN;
+}
+
 void handle_group_leave(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupLeaveRequest *q = NULL;
         struct group_call *call;
@@ -737,9 +749,7 @@ void handle_group_leave(struct request *r) {
                         continue;
                 if (q->keeps_leases)
                         leave_leases(s->coordinator, g, q->member);
-                group_write_leave(coordinator_write(s->coordinator),
-                                  g->id,
-                                  q->member,
-                                  q->keeps_leases ? LEAVE_DEPARTED : LEAVE_CLEAN);
+                group_write_leave(
+                        coordinator_write(s->coordinator), g->id, q->member, leave_kind(r, q));
         }
 }

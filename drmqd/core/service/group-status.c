@@ -16,6 +16,7 @@
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */
 #define LOOKED_AT_MAX 65536u
+#define LEASES_PER_GROUP_MAX 1024u
 #define CHANGE_PARTITIONS_MAX 65536u
 
 /* ---- Status ---- */
@@ -35,6 +36,8 @@ struct listing {
         size_t n_members, n_members_allocated;
         Drmq__Proto__GroupPosition *positions;
         void **pointers; /* to these */
+        Drmq__Proto__GroupLease *leases, **lease_pointers;
+        size_t n_leases, n_leases_allocated;
 };
 
 static void listing_done(struct listing *l) {
@@ -42,10 +45,12 @@ static void listing_done(struct listing *l) {
         mem_free(l->members);
         mem_free(l->positions);
         mem_free(l->pointers);
+        mem_free(l->leases);
+        mem_free(l->lease_pointers);
 }
 
 static bool listing_is_full(const struct listing *l) {
-        return l->n_rows + l->n_members >= ROWS_MAX;
+        return l->n_rows + l->n_members + l->n_leases >= ROWS_MAX;
 }
 
 static int listing_add_member(struct listing *l, const struct member *m) {
@@ -93,8 +98,8 @@ static int listing_add_group(struct listing *l, struct group *g) {
         if (g->next_offset > g->first_offset)
                 row->status.n_done = offsets_count(&g->done, g->first_offset, g->next_offset - 1);
         row->status.n_leased = g->n_leased;
-        row->status.n_waiting = g->n_waiting[WAITING_READY];
-        row->status.n_delayed = g->n_waiting[WAITING_DELAYED];
+        row->status.n_waiting = g->n_waiting[WAITING_READY] + group_n_due(g);
+        row->status.n_delayed = g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         row->status.n_dying = g->n_waiting[WAITING_DYING];
         if (g->lacks_topic && row->status.n_dying > 0)
                 row->status.why_dying =
@@ -130,6 +135,33 @@ static int listing_add(struct listing *l,
         return r;
 }
 
+/* Adds the leases with the lowest offsets, which are the ones that hold the group back. */
+static int listing_add_leases(struct listing *l, struct group *g, uint32_t n_max) {
+        struct map_node *n = map_first(&g->leases);
+
+        for (uint32_t i = 0; n && i < MIN(n_max, LEASES_PER_GROUP_MAX); i++, n = map_next(n)) {
+                const struct lease *lease = CONTAINER_OF(n, struct lease, by_offset);
+                Drmq__Proto__GroupLease *row;
+
+                if (!grow(l->leases, l->n_leases_allocated, l->n_leases + 1))
+                        return -ENOMEM;
+                row = l->leases + l->n_leases++;
+                drmq__proto__group_lease__init(row);
+                row->partition_id = g->partition->id;
+                row->first_offset = offsets_next_gap(&g->done, MAX(lease->first, g->first_offset));
+                row->last_offset = lease->last;
+                row->n_messages = lease->n_held;
+                row->member = lease->member->id;
+                row->member_name = lease->member->name;
+                row->delivery = lease->delivery;
+                row->n_failures = lease->n_failures;
+                row->has_deadline = !list_is_empty(&lease->by_deadline);
+                if (row->has_deadline)
+                        row->left_usec = usec_sub(lease->deadline_usec, l->now);
+        }
+        return 0;
+}
+
 static bool group_is_asked_for(const struct group *g, const Drmq__Proto__GroupsRequest *q) {
         return (!q->group[0] || streq(q->group, g->name)) &&
                (q->partition_id == 0 || q->partition_id == g->partition->id);
@@ -143,6 +175,7 @@ static int listing_gather(struct listing *l,
         struct map_node *n = map_find_ge(&gs->by_id, &q->from_group_id);
         int r = 0;
 
+        answer->has_leases = q->max_leases > 0;
         for (size_t i = 0; n; i++, n = map_next(n)) {
                 struct group *g = CONTAINER_OF(n, struct group, by_id);
 
@@ -157,6 +190,8 @@ static int listing_gather(struct listing *l,
                                 q->members,
                                 g->id == q->from_group_id ? q->from_member : 0,
                                 &answer->next_member);
+                if (r == 0)
+                        r = listing_add_leases(l, g, q->max_leases);
                 if (r > 0)
                         answer->next_group_id = g->id;
                 if (r != 0)
@@ -185,6 +220,14 @@ static int listing_point(struct listing *l, Drmq__Proto__GroupsResponse *answer)
         }
         answer->group = (Drmq__Proto__GroupStatus **) l->pointers;
         answer->n_group = l->n_rows;
+
+        l->lease_pointers = new (Drmq__Proto__GroupLease *, l->n_leases + 1);
+        if (!l->lease_pointers)
+                return -ENOMEM;
+        for (size_t i = 0; i < l->n_leases; i++)
+                l->lease_pointers[i] = l->leases + i;
+        answer->lease = l->lease_pointers;
+        answer->n_lease = l->n_leases;
         return 0;
 }
 
@@ -454,7 +497,7 @@ static void explain(struct shard *s,
         } else if (offset >= g->next_offset) {
                 answer->state = (char *) "new";
                 answer->last_offset = g->partition->next_offset - 1;
-        } else if (offset < g->first_offset || offsets_has(&g->done, offset) || (!l && !w)) {
+        } else if (offset < g->first_offset || offsets_has(&g->done, offset)) {
                 answer->state = (char *) "done";
                 answer->last_offset =
                         MAX(offsets_next_gap(&g->done, MAX(offset, g->first_offset)), offset + 1) -
@@ -462,9 +505,15 @@ static void explain(struct shard *s,
         } else if (l) {
                 explain_lease(l, now, answer);
                 answer->last_offset = MIN(l->last, offsets_next(&g->done, offset) - 1);
-        } else {
+        } else if (w) {
                 explain_waiting(w, shard_append_time_ms(s), answer);
                 answer->last_offset = MIN(w->last, offsets_next(&g->done, offset) - 1);
+        } else {
+                struct waiting indexed = { .due_ms = delays_due_ms(
+                                                   &g->groups->delays, g->partition->id, offset) };
+
+                indexed.state = indexed.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
+                explain_waiting(&indexed, shard_append_time_ms(s), answer);
         }
 }
 

@@ -5,7 +5,9 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/timestamps.h"
 
 #define QUERIES_MAX 65536u
 /* After so many searches of one request on the loop a job has the next one, and others their
@@ -18,6 +20,7 @@ struct query {
         struct broker *broker;
         struct io_job job;
         struct log_read *read;
+        struct timestamp_search search;     /* of the query at hand, if it is_started */
         Drmq__Proto__OffsetsRequest *asked; /* message_free() */
         Drmq__Proto__OffsetAnswer *answers;
         Drmq__Proto__Error *errors;
@@ -35,6 +38,7 @@ static struct query *query_free(struct query *q) {
         assert(!io_job_is_pending(&q->job));
         list_remove(&q->all);
         log_read_free(q->read);
+        timestamp_search_done(&q->search);
         message_free(q->asked);
         mem_free(q->answers);
         mem_free(q->errors);
@@ -55,8 +59,9 @@ static void query_refuse(struct query *q, enum drmq_error code) {
         Drmq__Proto__Error *e = q->errors + q->at;
 
         error_init(e, q->broker, code, (char *) drmq_error_text(code));
-        error_set_leader(
-                e, q->broker, broker_shard_number(q->broker, q->asked->query[q->at]->partition_id));
+        error_set_leader(e,
+                         q->request,
+                         broker_shard_number(q->broker, q->asked->query[q->at]->partition_id));
         metrics_count_error(&q->broker->metrics, code);
         q->answers[q->at].error = e;
 }
@@ -99,13 +104,17 @@ static void query_answer(struct query *q) {
 }
 
 static int query_job_run(struct io_job *job) {
-        return log_read_run(CONTAINER_OF(job, struct query, job)->read, /* may_block= */ true);
+        struct query *q = CONTAINER_OF(job, struct query, job);
+
+        return q->search.is_started ? timestamp_search_run(&q->search)
+                                    : log_read_run(q->read, /* may_block= */ true);
 }
 
 static void query_on_read(struct query *q, int r) {
         Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
         const struct log_read_slice *slices;
         uint64_t first, next;
+        struct shard *s;
         size_t n = 0;
 
         if (r == -EBADMSG || r == -EIO)
@@ -118,6 +127,10 @@ static void query_on_read(struct query *q, int r) {
                 partition_bounds(q->broker, a->partition_id, &first, &next);
                 a->offset = slices[0].base_offset;
                 a->append_time_ms = slices[0].append_time_ms;
+                if (broker_route(q->broker, a->partition_id, &s) == DRMQ_ERROR_NONE &&
+                    state_partition(s->state, a->partition_id))
+                        first = partition_next_live(state_partition(s->state, a->partition_id),
+                                                    a->offset);
                 if (a->offset < first) { /* it is about to go: nobody can fetch it any more */
                         a->offset = first;
                         a->append_time_ms = 0;
@@ -125,6 +138,31 @@ static void query_on_read(struct query *q, int r) {
         }
         q->read = log_read_free(q->read);
         q->at++;
+}
+
+/* Continues a search by timestamp. @r: the result of its last job. Return: as query_step(). */
+static int query_search(struct query *q, int r) {
+        Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
+        struct shard *s;
+        const enum drmq_error error = broker_route(q->broker, a->partition_id, &s);
+
+        if (error == DRMQ_ERROR_NONE && r >= 0)
+                r = timestamp_search_step(q->broker, s, &q->search);
+        if (r > 0) {
+                io_submit(q->broker->io, IO_LANE_READ, &q->job);
+                return 0;
+        }
+
+        if (error != DRMQ_ERROR_NONE)
+                query_refuse(q, error);
+        a->offset = q->search.offset;
+        a->timestamp_ms = q->search.found_ms;
+        a->append_time_ms = 0;
+        q->read = TAKE_PTR(q->search.read);
+        query_on_read(q, error == DRMQ_ERROR_NONE ? r : 0);
+        timestamp_search_done(&q->search);
+        q->search = (struct timestamp_search){};
+        return 1;
 }
 
 /* Return: 1 the query at hand is answered; 0 it is in a job. */
@@ -175,6 +213,16 @@ static int query_step(struct query *q) {
                 }
                 query_on_read(q, r);
                 return 1;
+        case DRMQ__PROTO__OFFSET_KIND__OFFSET_TIMESTAMP:
+        case DRMQ__PROTO__OFFSET_KIND__OFFSET_MAX_TIMESTAMP:
+                q->search = (struct timestamp_search){
+                        .partition_id = asked->partition_id,
+                        .time_ms = MAX(asked->time_ms, INT64_C(0)),
+                        .wants_highest =
+                                asked->kind == DRMQ__PROTO__OFFSET_KIND__OFFSET_MAX_TIMESTAMP,
+                        .end_offset = next,
+                };
+                return query_search(q, 0);
         default:
                 query_refuse(q, DRMQ_ERROR_INVALID_ARGUMENT);
         }
@@ -196,10 +244,11 @@ static void query_job_done(struct io_job *job, int r) {
 
         if (!q->request)
                 query_free(q);
-        else {
+        else if (!q->search.is_started) {
                 query_on_read(q, r);
                 query_go_on(q);
-        }
+        } else if (query_search(q, r) > 0)
+                query_go_on(q);
         broker_settle(b);
 }
 
@@ -208,6 +257,7 @@ void offsets_free_all(struct broker *b) {
                 io_cancel(b->io, &q->job);
                 query_free(q);
         }
+        timestamps_forget(b);
 }
 
 /* An end is what was acknowledged before it was asked for, wherever it is asked; a time may be behind it. A
@@ -242,7 +292,7 @@ static bool refuse_single(struct request *r, const Drmq__Proto__OffsetsRequest *
                 if (broker_route(r->broker, id, &s) != DRMQ_ERROR_NONE ||
                     !state_position(s->state, asked->group, id, &offset))
                         continue;
-                request_fail(r, DRMQ_ERROR_OTHER_MODE, GROUP_READS_ALONE);
+                ordered_fail_committed(r, asked->group, id);
                 return true;
         }
         return false;

@@ -7,7 +7,9 @@
 #include "base/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "state/position-metadata.h"
 
 #define POSITIONS_MAX 65536u
 
@@ -18,7 +20,8 @@ struct commit_part {
         struct shard *shard;
         struct proposal *proposal; /* until it is proposed; proposal_free() */
         struct byte_writer body;
-        size_t n_new; /* positions that the shard does not have yet */
+        size_t n_new;          /* positions that the shard does not have yet */
+        size_t metadata_bytes; /* by which the shard's metadata strings grow */
 };
 
 struct commit {
@@ -159,6 +162,31 @@ static void answer_other(struct request *r, uint64_t partition_id, bool is_set, 
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }
 
+/* Returns false if the request is answered. */
+static bool commit_add_metadata(struct request *r,
+                                struct commit_part *part,
+                                const char *group,
+                                const Drmq__Proto__Position *p) {
+        const struct state *s = part->shard->state;
+        size_t size, old;
+
+        if (r->type != FRAME_ORDERED_COMMIT || !p->metadata[0])
+                return true;
+        size = strlen(p->metadata);
+        old = strlen(position_metadata(s, group, p->partition_id));
+        part->metadata_bytes += size > old ? size - old : 0;
+        if (size > POSITION_METADATA_MAX ||
+            (size > old &&
+             s->position_metadata_bytes + part->metadata_bytes > POSITION_METADATA_TOTAL_MAX)) {
+                request_fail(r,
+                             DRMQ_ERROR_TOO_LARGE,
+                             "Offset metadata is limited to 4096 bytes, and to 16 MiB in a shard");
+                return false;
+        }
+        position_metadata_write(&part->body, group, p->partition_id, p->metadata);
+        return true;
+}
+
 /* All or nothing is refused: a request names what it refuses, and commits nothing then. Where its
  * partitions are on several shards each has an entry of its own. What was deleted is left out, unless there
  * is nothing else. */
@@ -170,7 +198,7 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
         bool is_done = false;
         bool is_known = false;
 
-        if (!group_name_is_valid(q->group)) {
+        if (r->type != FRAME_ORDERED_COMMIT && !group_name_is_valid(q->group)) {
                 request_fail(r,
                              DRMQ_ERROR_INVALID_NAME,
                              "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
@@ -212,7 +240,8 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 if (is_done)
                         continue; /* what was committed since counts */
                 partition_bounds(r->broker, id, &first, &next);
-                if (q->position[i]->offset > next) {
+                if (q->position[i]->offset >
+                    (r->type == FRAME_ORDERED_COMMIT && q->past_end ? OFFSET_MAX : next)) {
                         if (commit_awaits(r, q))
                                 return false;
                         request_fail(r,
@@ -241,6 +270,8 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 byte_writer_string(&part->body, q->group);
                 byte_writer_uleb(&part->body, id);
                 byte_writer_uleb(&part->body, q->position[i]->offset);
+                if (!commit_add_metadata(r, part, q->group, q->position[i]))
+                        return false;
                 part->n_new += !is_set;
                 if (part->n_new > 0 &&
                     s->state->positions.n_nodes + part->n_new > r->broker->positions_max) {
@@ -287,6 +318,8 @@ void handle_position_commit(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The offset commit request is malformed");
                 return;
         }
+        if (r->type == FRAME_ORDERED_COMMIT && !ordered_may_commit(r, q))
+                return;
 
         c = new0(struct commit, 1);
         if (c)

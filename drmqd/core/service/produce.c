@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Produce: the leader checks each batch (never the messages in it), judges it against the head of
+ * Produce: the leader checks each batch and its uncompressed records, judges it against the head of
  * the log, gives offsets, and proposes all that is accepted as one entry; where its batches are on
  * several shards, as one entry for each of them. The answer waits until everything that it rests
  * on, also the entry of a duplicate, is committed; where only the leader was asked for, until that
@@ -22,10 +22,15 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/format.h"
+#include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/produce-once.h"
+#include "drmqd/core/service/produce-open.h"
+#include "drmqd/core/service/producer-ids.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
 
 /* Of a batch whose partition is not here. */
@@ -48,12 +53,15 @@ struct produce {
         struct request *request;
         bool is_silent;     /* acks none */
         bool is_weak;       /* acks leader */
+        bool has_dated_ids; /* see producer-ids.h */
         bool lacks_space;   /* nothing of it is in the log: there was no room */
         unsigned n_pending; /* parts that are not done */
         unsigned n_parts;
         struct produce_part *parts;       /* in the order of their first batches; mem_free() */
         const struct settle_row *settles; /* that it acknowledges; of the request's message */
         size_t n_settles;
+        const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
+        struct key_hash key;
         void *message; /* message_free() */
         unsigned n_results;
         unsigned *part_of;              /* by batch; mem_free() */
@@ -118,6 +126,8 @@ static void produce_answer(struct produce *p) {
         produce_count(p);
         if (p->is_silent)
                 request_drop(p->request);
+        else if (p->once)
+                once_answer(p->request, p->once, p->results, p->n_results);
         else
                 request_answer(p->request,
                                &answer,
@@ -135,7 +145,15 @@ static void produce_refuse_for_space(struct produce *p) {
         struct shard_log_stats stats;
 
         shard_log_stats(s->log, &stats);
-        if (!stats.is_below_reserve && shard_lacks_room(s))
+        if (retention_is_full(s->retention))
+                request_fail(
+                        p->request,
+                        DRMQ_ERROR_DISK_FULL,
+                        "Shard %" PRIu64 " has reached log.max_bytes, and topic settings keep all "
+                        "of its messages, so new messages are rejected; purge a topic, shorten "
+                        "its retention or raise the limit",
+                        s->number);
+        else if (!stats.is_below_reserve && shard_lacks_room(s))
                 request_fail(p->request,
                              DRMQ_ERROR_DISK_FULL,
                              "The disks of too many nodes are nearly full, so new messages are "
@@ -228,6 +246,10 @@ static enum drmq_error verify_error(int r) {
                 return DRMQ_ERROR_UNKNOWN_CODEC;
         case -EPROTO:
                 return DRMQ_ERROR_MALFORMED;
+        case -EMSGSIZE:
+                return DRMQ_ERROR_TOO_LARGE;
+        case -ENOMEM:
+                return DRMQ_ERROR_NO_MEMORY;
         default:
                 return DRMQ_ERROR_CORRUPT_BATCH;
         }
@@ -262,26 +284,52 @@ struct judged {
         unsigned part;
 };
 
-static enum drmq_error judge_batch(const struct broker *b, struct judged *j) {
+static enum drmq_error judge_batch(const struct request *request, unsigned i, struct judged *j) {
         int r;
 
-        if (j->batch_bytes > b->batch_bytes_max)
+        if (j->batch_bytes > request->broker->batch_bytes_max)
                 return DRMQ_ERROR_TOO_LARGE;
 
         r = batch_view_init(j->batch, j->batch_bytes, &j->view);
         if (r != 0)
                 return DRMQ_ERROR_CORRUPT_BATCH;
         r = batch_verify_produced(&j->view, 0);
+        if (r >= 0 && batch_codec(&j->view) == CODEC_NONE)
+                r = batch_verify_records(&j->view);
+        else if (r >= 0 && request->batch_results)
+                r = request->batch_results[i];
         return r < 0 ? verify_error(r) : DRMQ_ERROR_NONE;
+}
+
+/* A retry of a stored batch stays a duplicate, even if the topic's settings have changed since. */
+static enum drmq_error
+check_settings(const struct broker *b, const struct produce_slice *row, struct judged *j) {
+        const enum drmq_error error = policy_check_batch(b, j->shard, row, &j->view);
+
+        if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
+                policy_prepare_expiry(b, j->shard);
+        if (error != DRMQ_ERROR_NONE &&
+            head_judge(&j->shard->head, j->partition_id, &j->view, &j->duplicate, &j->ticket) ==
+                    PRODUCER_DUPLICATE)
+                return DRMQ_ERROR_NONE;
+        return error;
 }
 
 /* Against the head of the log. What is accepted is noted there at once, so that later batches of
  * this request see it. */
-static enum drmq_error
-judge_sequence(struct shard *s, struct judged *j, uint64_t ticket, int64_t time_ms) {
+static enum drmq_error judge_sequence(const struct produce *p,
+                                      struct shard *s,
+                                      struct judged *j,
+                                      uint64_t ticket,
+                                      int64_t time_ms) {
         enum producer_verdict verdict;
 
         verdict = head_judge(&s->head, j->partition_id, &j->view, &j->duplicate, &j->ticket);
+        /* A ticket of 0 means that no batch of the producer is in flight. */
+        if (verdict == PRODUCER_OUT_OF_SEQUENCE && p->has_dated_ids && j->ticket == 0 &&
+            !state_producer(s->state, j->partition_id, j->view.producer_id) &&
+            producer_id_may_be_forgotten(s->state, j->view.producer_id))
+                verdict = PRODUCER_NEXT;
         if (verdict != PRODUCER_NEXT)
                 return verdict_error(verdict);
 
@@ -318,10 +366,10 @@ static int refuse_repeated(struct judged *judged, unsigned n) {
 
 /* An atomic request is all or nothing: before anything is noted, is there a batch that would be
  * refused? Return: 1 there is none; 0 there is; -ENOMEM. */
-static int judge_atomic(struct shard *s, struct judged *judged, unsigned n) {
+static int judge_atomic(struct shard *s, struct judged *judged, unsigned n, bool may_repeat) {
         bool is_good = true;
 
-        if (refuse_repeated(judged, n) < 0)
+        if (!may_repeat && refuse_repeated(judged, n) < 0)
                 return -ENOMEM;
 
         for (unsigned i = 0; i < n; i++) {
@@ -445,7 +493,7 @@ static void produce_propose(struct produce *p,
         struct waiter *w = &p->parts[part].waiter;
         uint64_t ticket = shard_next_ticket(s), rests_on = 0;
         int64_t time_ms = shard_append_time_ms(s);
-        int verdict = is_atomic ? judge_atomic(s, judged, p->n_results) : 1;
+        int verdict = is_atomic ? judge_atomic(s, judged, p->n_results, p->once) : 1;
         struct proposal *proposal = NULL;
         unsigned n_accepted = 0, n_short = 0;
         /* What is there already was acknowledged with it. */
@@ -461,7 +509,7 @@ static void produce_propose(struct produce *p,
                 if (j->error == DRMQ_ERROR_NONE)
                         j->error = refusal;
                 if (verdict > 0 && j->error == DRMQ_ERROR_NONE)
-                        j->error = judge_sequence(s, j, ticket, time_ms);
+                        j->error = judge_sequence(p, s, j, ticket, time_ms);
                 p->parts[part].must_confirm |= j->error == DRMQ_ERROR_OUT_OF_SEQUENCE;
                 if (j->error == DRMQ_ERROR_DUPLICATE) {
                         if (!BUG(DUPLICATE_EARLY))
@@ -485,8 +533,15 @@ static void produce_propose(struct produce *p,
 
         /* Where memory was short for one of them, there is nothing of an atomic request (I1). */
         if (!is_atomic || n_short == 0)
-                proposal = make_proposal(
-                        p->request, rows, judged, p->n_results, part, n_accepted, p->n_settles > 0);
+                proposal = make_proposal(p->request,
+                                         rows,
+                                         judged,
+                                         p->n_results,
+                                         part,
+                                         n_accepted,
+                                         p->n_settles > 0 || p->once);
+        if (proposal && p->once && once_add(proposal, n_accepted, s, p->once, &p->key, time_ms) < 0)
+                proposal = proposal_free(proposal);
         if (proposal && p->n_settles > 0 &&
             produce_add_settles(p, proposal, n_accepted, s, ticket, time_ms) < 0)
                 proposal = proposal_free(proposal);
@@ -617,6 +672,37 @@ static int produce_route(struct request *r,
         return 0;
 }
 
+/* Whether limits.delayed or limits.failed rejects the request, which then ends here. A retry of a batch
+ * that is already in the log is not rejected. */
+static bool produce_exceeds_limits(struct produce *p,
+                                   const struct produce_slice *rows,
+                                   const struct judged *judged) {
+        struct request *r = p->request;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                const int64_t not_before_ms = (int64_t) le64_get(rows[i].not_before_ms);
+                const struct judged *j = judged + i;
+                struct producer_batch duplicate;
+                struct batch_view v;
+                uint64_t ticket;
+
+                if (!j->shard || p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
+                    !delay_limits_reject(
+                            r->broker, /* r= */ NULL, j->shard, j->partition_id, not_before_ms) ||
+                    batch_view_init(j->batch, j->batch_bytes, &v) != 0 ||
+                    head_judge(&j->shard->head, j->partition_id, &v, &duplicate, &ticket) ==
+                            PRODUCER_DUPLICATE)
+                        continue;
+                if (p->is_silent) {
+                        request_drop(r);
+                        return true;
+                }
+                if (delay_limits_reject(r->broker, r, j->shard, j->partition_id, not_before_ms))
+                        return true;
+        }
+        return false;
+}
+
 /* Takes @p: from here on there is an outcome for each batch. */
 static void produce_go(struct produce *p,
                        const struct produce_slice *rows,
@@ -631,8 +717,15 @@ static void produce_go(struct produce *p,
                 if (j->part != NO_PART) {
                         j->error = p->parts[j->part].refusal;
                         if (j->error == DRMQ_ERROR_NONE)
-                                j->error = judge_batch(p->request->broker, j);
+                                j->error = judge_batch(p->request, i, j);
+                        if (j->error == DRMQ_ERROR_NONE)
+                                j->error = check_settings(p->request->broker, rows + i, j);
+                        /* The key replaces sequence numbers, so a partition can have several batches. */
+                        if (j->error == DRMQ_ERROR_NONE && p->once && batch_has_producer(&j->view))
+                                j->error = DRMQ_ERROR_MALFORMED;
                 }
+                if (j->error == DRMQ_ERROR_NONE && le64_get(rows[i].not_before_ms) != 0)
+                        coordinator_index_delays(j->shard->coordinator);
                 fill_result(p->results + i, j, 0);
         }
 
@@ -756,9 +849,15 @@ void produce_judge(struct request *r) {
         _cleanup_(produce_freep) struct produce *p = NULL;
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         size_t n = r->frame.table.size / sizeof(struct produce_slice);
+        const bool is_once = r->type == FRAME_PRODUCE_ONCE;
+        struct key_hash key = {};
 
         request_take_up(r);
+        if (produce_awaits_opening(r, produce_judge))
+                return;
         if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
+                return;
+        if (is_once && !once_admit(r, q, &key))
                 return;
         if (r->frame.table.size % sizeof(struct produce_slice) != 0 || n == 0 ||
             n > ENTRY_SLICES_MAX - (q->settle.len > 0)) { /* outcomes_add() needs one */
@@ -772,8 +871,11 @@ void produce_judge(struct request *r) {
         p = new0(struct produce, 1);
         if (p) {
                 p->request = r;
+                p->once = is_once ? q->once : NULL;
+                p->key = key;
                 p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
                 p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
+                p->has_dated_ids = q->has_dated_ids;
                 p->n_results = (unsigned) n;
                 p->part_of = new (unsigned, n);
                 p->results = new0(struct produce_result, n);
@@ -805,7 +907,7 @@ void produce_judge(struct request *r) {
                         "shards; use drmqctl topics create --with to put topics on the same shard");
                 return;
         }
-        if (!produce_is_refused(p, judged, q->atomic)) {
+        if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged)) {
                 const bool is_atomic = q->atomic;
 
                 p->message = TAKE_PTR(q);

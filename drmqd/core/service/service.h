@@ -66,6 +66,8 @@ void handle_group_leave(struct request *r);
 /* Of an untrusted table. */
 bool settle_row_is_valid(const struct settle_row *row);
 void settle_row_write(struct byte_writer *w, const struct settle_row *row);
+/* group-hold.c */
+void handle_group_hold(struct request *r);
 /* group-status.c */
 void handle_groups(struct request *r);
 void handle_group_change(struct request *r);

@@ -20,8 +20,10 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 #include "state/dead-letter.h"
 
 #define TOPICS_PER_REQUEST_MAX 100000u
@@ -41,6 +43,7 @@ struct change {
         void *message;           /* as its type says; message_free() */
         enum drmq_error *errors; /* per topic that is named */
         size_t n_errors;
+        const char *invalid_settings; /* why the settings of an alter request were rejected */
         enum admin_op op;
         const char *names[TRACED_MAX]; /* the first topics that it concerns; of the message */
         size_t n_topics;
@@ -93,6 +96,8 @@ struct metadata {
         Drmq__Proto__ShardLeader **shard_pointers;
         Drmq__Proto__Node *nodes;
         Drmq__Proto__Node **node_pointers;
+        Drmq__Proto__TopicSetting *settings, **setting_pointers;
+        size_t n_settings;
         size_t n_topics;
         size_t n_partitions;
         size_t n_errors;
@@ -108,6 +113,8 @@ static void metadata_done(struct metadata *m) {
         mem_free(m->shard_pointers);
         mem_free(m->nodes);
         mem_free(m->node_pointers);
+        mem_free(m->settings);
+        mem_free(m->setting_pointers);
 }
 
 static int metadata_init(
@@ -128,6 +135,30 @@ static int metadata_init(
                                m->node_pointers
                        ? 0
                        : -ENOMEM;
+}
+
+/* Return: 0; -ENOMEM. */
+static int metadata_init_settings(struct metadata *m, const struct state *state, size_t n_topics) {
+        const size_t n = state->policies.is_enabled ? n_topics * _POLICY_SETTING_MAX : 0;
+
+        m->settings = new (Drmq__Proto__TopicSetting, n + 1);
+        m->setting_pointers = new (Drmq__Proto__TopicSetting *, n + 1);
+        return m->settings && m->setting_pointers ? 0 : -ENOMEM;
+}
+
+static void fill_settings(struct metadata *m, const struct policy *p, Drmq__Proto__Topic *answer) {
+        answer->setting = m->setting_pointers + m->n_settings;
+        for (uint32_t tag = 0; tag < _POLICY_SETTING_MAX; tag++) {
+                Drmq__Proto__TopicSetting *setting = m->settings + m->n_settings;
+
+                if (p->values[tag] == 0)
+                        continue;
+                drmq__proto__topic_setting__init(setting);
+                setting->tag = tag;
+                setting->value = p->values[tag];
+                m->setting_pointers[m->n_settings++] = setting;
+                answer->n_setting++;
+        }
 }
 
 /* Whether so many partitions may be made (limits.partitions). */
@@ -172,6 +203,7 @@ static void metadata_add(struct metadata *m,
         }
 
         answer->created_ms = (uint64_t) t->created_ms;
+        fill_settings(m, &t->policy.policy, answer);
         answer->partition = m->partition_pointers + m->n_partitions;
         answer->n_partition = t->n_partitions;
         for (uint32_t i = 0; i < t->n_partitions; i++) {
@@ -271,7 +303,8 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
                           n_topics,
                           n_partitions,
                           b->n_shards + state->cluster.shards.n_nodes,
-                          state->cluster.nodes.n_nodes) < 0) {
+                          state->cluster.nodes.n_nodes) < 0 ||
+            metadata_init_settings(&m, state, n_topics) < 0) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
@@ -296,6 +329,9 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         answer.topic = m.topic_pointers;
         answer.n_topic = m.n_topics;
         metadata_fill_cluster(&m, b, &answer);
+        for (size_t i = 0; r->conn && i < answer.n_node; i++)
+                m.nodes[i].address =
+                        (char *) listeners_translate(b, r->conn->listener, m.nodes[i].address);
         answer.is_current =
                 r->awaited & AWAITED_METADATA && shard_knows_its_end(broker_metadata(b));
         request_answer(r, &answer, NULL, 0, NULL, 0);
@@ -449,6 +485,14 @@ static uint32_t change_reach(struct change *c,
         return n - t->n_partitions;
 }
 
+/* The settings were validated when the request arrived. They are in the entry that creates the topic. */
+static void write_settings(struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
+        struct policy policy = { 0 };
+
+        if (t->n_setting > 0 && !policy_change(&policy, t->setting, t->n_setting))
+                policy_write_topic(w, t->name, &policy);
+}
+
 static void change_create(struct change *c, struct byte_writer *w) {
         const Drmq__Proto__TopicCreateRequest *q = c->message;
         const struct state *state = broker_metadata(c->broker)->state;
@@ -477,6 +521,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
                 else {
                         write_create(c, w, q->topic[i]->name, with, n, &next_id);
+                        write_settings(w, q->topic[i]);
                         n_new += n;
                 }
         }
@@ -500,14 +545,25 @@ static void change_alter(struct change *c, struct byte_writer *w) {
         const Drmq__Proto__TopicAlterRequest *q = c->message;
         const struct state *state = broker_metadata(c->broker)->state;
         const struct topic *t = state_topic(state, q->name);
+        struct policy policy;
+        uint32_t n;
 
-        if (!t)
+        if (!t) {
                 c->errors[0] = DRMQ_ERROR_UNKNOWN_TOPIC;
-        else if (q->partitions < t->n_partitions || q->partitions > PARTITIONS_PER_TOPIC_MAX)
+                return;
+        }
+
+        n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
+        policy = t->policy.policy;
+        c->invalid_settings = policy_change(&policy, q->setting, q->n_setting);
+        if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
-        else if (!has_room(c->broker, q->partitions - t->n_partitions))
+        else if (!has_room(c->broker, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
-        else if (q->partitions > t->n_partitions) {
+        else if (!policy_equal(&policy, &t->policy.policy))
+                policy_write_topic(w, t->name, &policy);
+
+        if (c->errors[0] == DRMQ_ERROR_NONE && n > t->n_partitions) {
                 write_partitions(c,
                                  w,
                                  q->name,
@@ -602,6 +658,12 @@ static void answer_alter(struct change *c) {
 
         if (c->errors[0] == DRMQ_ERROR_NONE)
                 request_answer(r, &answer, NULL, 0, NULL, 0);
+        else if (c->invalid_settings || (q->partitions == 0 && q->n_setting > 0))
+                request_fail(r,
+                             c->errors[0],
+                             "Cannot change the settings of topic \"%.249s\": %s",
+                             q->name,
+                             c->invalid_settings ?: error_words(c->errors[0]));
         else
                 request_fail(r,
                              c->errors[0],
@@ -684,7 +746,7 @@ static void change_answer(struct change *c, int error) {
 
 /* A topic that is gone takes its partitions with it, on their shard. Where that cannot be proposed
  * now the next start does it (topics_reconcile()). */
-static int drop_partitions(struct shard *s, const uint64_t *ids, size_t n) {
+static int drop_partitions(const struct broker *b, struct shard *s, const uint64_t *ids, size_t n) {
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         struct byte_writer w;
         int r;
@@ -697,6 +759,10 @@ static int drop_partitions(struct shard *s, const uint64_t *ids, size_t n) {
                 return -ENOMEM;
 
         byte_writer_init(&w, ENTRY_BYTES_MAX / 2);
+        /* This starts the cleaner, which removes their bytes. */
+        if (!s->state->policies.is_enabled &&
+            broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_POLICIES)
+                policy_write_enable(&w);
         for (size_t i = 0; i < n; i++) {
                 byte_writer_u8(&w, ADMIN_PARTITION_DROP);
                 byte_writer_uleb(&w, ids[i]);
@@ -749,7 +815,7 @@ static int reconcile_shard(struct broker *b, struct shard *s) {
                 ids[n++] = id;
         }
 
-        return drop_partitions(s, ids, n);
+        return drop_partitions(b, s, ids, n);
 }
 
 /* Ids are given one after the other, and never again: so many are not there any more. Others that were
@@ -843,7 +909,7 @@ static void change_drop_partitions(struct change *c) {
                 for (size_t k = 0; k < c->n_dropped; k++)
                         if (c->dropped[k].shard == s->number)
                                 ids[n++] = c->dropped[k].id;
-                (void) drop_partitions(s, ids, n); /* or the next start */
+                (void) drop_partitions(c->broker, s, ids, n); /* or the next start */
         }
 }
 
@@ -1056,6 +1122,17 @@ void handle_metadata(struct request *r) {
                 metadata_answer(r, q);
 }
 
+/* Fails the request and returns false if the settings of a new topic cannot be stored. */
+static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t) {
+        struct policy policy = { 0 };
+        const char *problem = policy_change(&policy, t->setting, t->n_setting);
+
+        if (!problem)
+                return t->n_setting == 0 || policies_are_known(r);
+        request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);
+        return false;
+}
+
 void handle_topic_create(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__TopicCreateRequest *q = NULL;
         _cleanup_(mem_freep) char **names = NULL;
@@ -1067,6 +1144,9 @@ void handle_topic_create(struct request *r) {
                 return;
 
         n = q->n_topic;
+        for (size_t i = 0; i < n; i++)
+                if (!settings_are_valid(r, q->topic[i]))
+                        return;
         names = new (char *, n + 1);
         if (!names) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -1129,6 +1209,8 @@ void handle_topic_alter(struct request *r) {
         if (request_await_lead(r, handle_topic_alter))
                 return;
         if (!request_unpack(r, &drmq__proto__topic_alter_request__descriptor, (void **) &q))
+                return;
+        if (q->n_setting > 0 && !policies_are_known(r))
                 return;
 
         change_begin(r, TAKE_PTR(q), 1, NULL);

@@ -12,6 +12,9 @@ struct checkpoint_job {
         uint64_t number;
         char *dir;
         struct log_scan *scan;
+        struct checkpoint copy; /* of checkpoint_order.state */
+        uint64_t bad_indexes[4];
+        uint64_t copy_log_start_index;
         usec_t begun_usec;
         struct checkpoint_outcome outcome;
         void (*on_done)(void *userdata, const struct checkpoint_outcome *outcome);
@@ -23,6 +26,7 @@ static struct checkpoint_job *checkpoint_job_free(struct checkpoint_job *j) {
                 return NULL;
 
         log_scan_free(j->scan);
+        checkpoint_done(&j->copy);
         mem_free(j->dir);
         return mem_free(j);
 }
@@ -51,6 +55,7 @@ static int checkpoint_run(struct io_job *job) {
                 s->index = before.index;
                 s->term = before.term;
                 s->time_ms = before.append_time_ms;
+                checkpoint_done(&before); /* it can be large */
         }
         j->outcome.log_start_index = s->log_start_index;
         if (s->index < j->outcome.base_index) {
@@ -91,6 +96,7 @@ static int checkpoint_run(struct io_job *job) {
                         .append_time_ms = s->time_ms,
                         .body = w.data,
                         .body_bytes = w.size,
+                        .may_have_store = s->policies.is_enabled,
                 };
 
                 j->outcome.hash = checkpoint_hash(&c);
@@ -101,6 +107,45 @@ static int checkpoint_run(struct io_job *job) {
                 return r;
 
         j->outcome.log_start_index = s->log_start_index;
+        return checkpoint_prune(j->io, j->dir, j->outcome.base_index);
+}
+
+static int copy_state(struct checkpoint_job *j, const struct checkpoint_order *order) {
+        const struct state *s = order->state;
+        struct byte_writer w;
+        int r;
+
+        byte_writer_init(&w, 0);
+        r = state_encode(s, &w);
+        j->copy = (struct checkpoint){
+                .index = s->index,
+                .term = s->term,
+                .append_time_ms = s->time_ms,
+                .body = w.data,
+                .body_bytes = w.size,
+                .may_have_store = s->policies.is_enabled,
+        };
+        j->copy_log_start_index = s->log_start_index;
+        memcpy(j->bad_indexes, order->bad_indexes, sizeof(j->bad_indexes));
+        return r;
+}
+
+static int copy_run(struct io_job *job) {
+        struct checkpoint_job *j = CONTAINER_OF(job, struct checkpoint_job, job);
+        int r;
+
+        r = checkpoint_write(j->io, j->dir, j->number, &j->copy);
+        if (r < 0)
+                return r;
+        j->outcome.hash = checkpoint_hash(&j->copy);
+        j->outcome.log_start_index = j->copy_log_start_index;
+
+        for (size_t i = 0; i < ELEMENTSOF(j->bad_indexes); i++) {
+                _cleanup_(mem_freep) char *path = checkpoint_path(j->dir, j->bad_indexes[i]);
+
+                if (path && j->bad_indexes[i] > 0 && j->bad_indexes[i] != j->copy.index)
+                        (void) io_unlink(j->io, path); /* or the next check finds it again */
+        }
         return checkpoint_prune(j->io, j->dir, j->outcome.base_index);
 }
 
@@ -136,11 +181,14 @@ int checkpoint_begin(struct io *io,
         j->dir = mem_strdup(order->dir);
         if (!j->dir)
                 return -ENOMEM;
-        r = shard_log_scan(log,
-                           MAX(order->base_index + 1, shard_log_first_index(log)),
-                           order->index,
-                           order->verify,
-                           &j->scan);
+        if (order->state)
+                r = copy_state(j, order);
+        else
+                r = shard_log_scan(log,
+                                   MAX(order->base_index + 1, shard_log_first_index(log)),
+                                   order->index,
+                                   order->verify,
+                                   &j->scan);
         if (r < 0)
                 return r;
 
@@ -151,7 +199,7 @@ int checkpoint_begin(struct io *io,
         j->outcome.index = order->index;
         j->on_done = on_done;
         j->userdata = userdata;
-        j->job.run = checkpoint_run;
+        j->job.run = order->state ? copy_run : checkpoint_run;
         j->job.done = checkpoint_finish;
         io_submit(io, IO_LANE_BACKGROUND, &j->job);
         *ret = TAKE_PTR(j);

@@ -14,6 +14,7 @@
 #include "log/shard-log.h"
 
 struct checkpoint_job;
+struct state;
 
 struct checkpoint_order {
         uint64_t number;     /* the shard */
@@ -21,6 +22,10 @@ struct checkpoint_order {
         uint64_t base_index; /* the checkpoint that it goes on from; 0: none */
         uint64_t index;      /* what it is of: synced */
         enum entry_verify verify;
+        /* To repair checkpoints: this state is written instead of a replayed one, and then the corrupt
+         * checkpoints are removed. Borrows until return. */
+        const struct state *state;
+        uint64_t bad_indexes[4];
 };
 
 struct checkpoint_outcome {

@@ -4,7 +4,7 @@
  *
  *  I1  An item is here as long as the last ticket that touched it is not applied; then the state
  *      says the same.
- *  I2  Both lists are in the order of tickets, oldest first.
+ *  I2  All lists are in the order of tickets, oldest first.
  */
 #include "drmqd/core/shard/head.h"
 
@@ -31,6 +31,19 @@ struct head_producer {
         struct producer_window window;
 };
 
+struct head_idempotency_key {
+        struct map_node by_hash;
+        struct list by_ticket;
+        struct key_hash hash;
+        uint64_t ticket;
+};
+
+static int head_hash_compare(const void *hash, const struct map_node *n) {
+        return memcmp(hash,
+                      &CONTAINER_OF(n, struct head_idempotency_key, by_hash)->hash,
+                      sizeof(struct key_hash));
+}
+
 static int head_partition_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct head_partition, by_id)->id);
 }
@@ -48,9 +61,18 @@ void head_init(struct head *h, const struct state *state) {
         map_init(&h->producers, head_producer_compare);
         list_init(&h->partitions_by_ticket);
         list_init(&h->producers_by_ticket);
+        map_init(&h->keys, head_hash_compare);
+        list_init(&h->keys_by_ticket);
 }
 
 static void head_drop(struct head *h, uint64_t ticket) {
+        LIST_FOREACH(&h->keys_by_ticket, k, struct head_idempotency_key, by_ticket) {
+                if (k->ticket > ticket)
+                        break;
+                map_remove(&h->keys, &k->by_hash);
+                list_remove(&k->by_ticket);
+                mem_free(k);
+        }
         for (;;) {
                 struct head_partition *p =
                         list_first(&h->partitions_by_ticket, struct head_partition, by_ticket);
@@ -79,6 +101,25 @@ void head_clear(struct head *h) {
 
 void head_applied(struct head *h, uint64_t ticket) {
         head_drop(h, ticket);
+}
+
+int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash) {
+        struct head_idempotency_key *k = new0(struct head_idempotency_key, 1);
+
+        if (!k)
+                return -ENOMEM;
+        k->hash = *hash;
+        k->ticket = ticket;
+        (void) map_insert(
+                &h->keys, hash, &k->by_hash, NULL);     /* a key in flight is not proposed again */
+        list_append(&h->keys_by_ticket, &k->by_ticket); /* I2 */
+        return 0;
+}
+
+uint64_t head_key_ticket(const struct head *h, const struct key_hash *hash) {
+        const struct map_node *n = map_find(&h->keys, hash);
+
+        return n ? CONTAINER_OF(n, struct head_idempotency_key, by_hash)->ticket : 0;
 }
 
 static struct head_partition *head_partition(const struct head *h, uint64_t id) {

@@ -20,6 +20,8 @@ struct head {
         struct map producers;
         struct list partitions_by_ticket;
         struct list producers_by_ticket;
+        struct map keys;
+        struct list keys_by_ticket;
 };
 
 void head_init(struct head *h, const struct state *state);
@@ -46,5 +48,9 @@ int head_add(struct head *h,
              const struct batch_view *v,
              uint64_t base_offset,
              int64_t append_time_ms);
+/* Notes that proposal @ticket logs an idempotency key. Return: 0; -ENOMEM, nothing noted. */
+int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash);
+/* Returns the ticket of the proposal that logs the key, or 0 if none is in flight. */
+uint64_t head_key_ticket(const struct head *h, const struct key_hash *hash);
 /* All up to @ticket is in the state now. */
 void head_applied(struct head *h, uint64_t ticket);

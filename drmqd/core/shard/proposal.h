@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "log/entry.h"
+#include "state/keys.h"
 
 struct byte_writer;
 struct raft_membership;
@@ -23,6 +24,8 @@ struct proposal {
         size_t n_bytes;     /* entry_size(), once it is in a tail */
         struct buf *front; /* as entry_encode_front() has it, and the padding; NULL: not made yet */
         struct raft_membership *membership; /* ENTRY_MEMBERSHIP: what it says; mem_free() */
+        bool has_key; /* it logs an idempotency key, which stays in the head until then */
+        struct key_hash key;
         struct entry_slice slices[];
 };
 

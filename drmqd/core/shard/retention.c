@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
+#include "drmqd/core/shard/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/ends.h"
 
@@ -19,7 +20,9 @@ struct retention {
         struct shard *shard;
         struct retention_limits limits;
         struct io_timer timer;
-        usec_t retry_usec; /* nothing is asked for before: what was asked for failed */
+        uint64_t
+                kept_bytes; /* in the files that the limits have passed already, at the last look */
+        usec_t retry_usec;  /* nothing is asked for before: what was asked for failed */
 
         /* The decision that is being made (I3). */
         uint64_t to_index; /* 0: none */
@@ -225,6 +228,9 @@ static void retention_begin(struct retention *r, uint64_t to_index) {
         struct shard *s = r->shard;
         int k;
 
+        if (s->events->awaits_policies && s->events->awaits_policies(s->userdata, s))
+                return;
+
         k = shard_log_ends(s->log, to_index, &r->ends);
         if (k < 0) {
                 retention_fail(r, k);
@@ -261,23 +267,35 @@ static int list_segments(const struct retention *r,
                          size_t *ret_n,
                          uint64_t *ret_open_bytes) {
         const struct shard *s = r->shard;
+        const struct store *store = shard_log_store(s->log);
         const size_t n = shard_log_n_segments(s->log);
         struct retention_segment *segments;
 
-        segments = new (struct retention_segment, MAX(n, (size_t) 1));
+        segments = new (struct retention_segment, store->n_packs + n + 1);
         if (!segments)
                 return -ENOMEM;
 
         *ret_n = 0;
         *ret_open_bytes = 0;
+        /* Deleted messages in packs do not count, because the cleaner is about to free them. */
+        for (size_t i = 0; i < store->n_packs; i++)
+                segments[(*ret_n)++] = (struct retention_segment){
+                        .last_index = store->packs[i]->info.last_index,
+                        .n_bytes = pack_live_bytes(store->packs[i]),
+                        .live_bytes = pack_live_bytes(store->packs[i]),
+                        .last_time_ms = store->packs[i]->info.last_time_ms,
+                };
         for (size_t i = 0; i < n; i++) {
                 struct shard_log_segment g;
 
                 shard_log_segment(s->log, i, &g);
+                if (g.is_closed && g.last_index <= store->last_index)
+                        continue;
                 if (g.is_closed)
                         segments[(*ret_n)++] = (struct retention_segment){
                                 .last_index = g.last_index,
                                 .n_bytes = g.n_bytes,
+                                .live_bytes = g.n_bytes,
                                 .last_time_ms = g.last_time_ms,
                         };
                 else
@@ -299,13 +317,32 @@ static usec_t next_look_usec(const struct retention *r, const struct retention_s
                             RETENTION_LOOK_USEC));
 }
 
+/* Only exempt messages are live up to the log start index. They count toward max_bytes, but their files
+ * cannot be chosen again. Returns the number of those files. */
+static size_t count_kept(struct retention *r, const struct retention_segment *segments, size_t n) {
+        const struct state *state = r->shard->state;
+        size_t i = 0;
+
+        r->kept_bytes = 0;
+        for (; state->policies.is_enabled && i < n &&
+               segments[i].last_index <= state->log_start_index;
+             i++)
+                r->kept_bytes += segments[i].live_bytes;
+        return i;
+}
+
+bool retention_is_full(const struct retention *r) {
+        return r && r->limits.max_bytes > 0 &&
+               MIN(r->kept_bytes, r->shard->state->policies.exempt_bytes) >= r->limits.max_bytes;
+}
+
 static void retention_look(struct retention *r) {
         _cleanup_(mem_freep) struct retention_segment *segments = NULL;
         struct retention_limits limits = r->limits;
         struct shard *s = r->shard;
         uint64_t open_bytes, to_index;
         bool wants_checkpoint;
-        size_t n;
+        size_t n, n_kept;
 
         if (limits.max_age_usec > 0 && clock_is_in_doubt(r))
                 limits.max_age_usec = 0;
@@ -314,15 +351,17 @@ static void retention_look(struct retention *r) {
                 return;
         }
 
-        to_index = retention_decide(segments,
-                                    n,
-                                    open_bytes,
-                                    &limits,
-                                    shard_now_ms(s),
-                                    BUG(DROP_EARLY) ? UINT64_MAX : s->checkpoint_index,
-                                    &wants_checkpoint);
-        if (r->limits.max_age_usec > 0 && n > 0)
-                retention_set_timer(r, next_look_usec(r, segments));
+        n_kept = count_kept(r, segments, n);
+        to_index =
+                retention_decide(segments + n_kept,
+                                 n - n_kept,
+                                 open_bytes + MIN(r->kept_bytes, s->state->policies.exempt_bytes),
+                                 &limits,
+                                 shard_now_ms(s),
+                                 BUG(DROP_EARLY) ? UINT64_MAX : s->checkpoint_index,
+                                 &wants_checkpoint);
+        if (r->limits.max_age_usec > 0 && n > n_kept)
+                retention_set_timer(r, next_look_usec(r, segments + n_kept));
         if (to_index > s->state->log_start_index && io_now(s->io) >= r->retry_usec)
                 retention_begin(r, to_index);
         else if (to_index > s->state->log_start_index)
@@ -332,7 +371,7 @@ static void retention_look(struct retention *r) {
 }
 
 /* What was decided is dropped by every replica for itself (I1), but not by one that does not know
- * where its log ends. */
+ * where its log ends. Once the shard has policies, the cleaner removes segments instead. */
 static int retention_drop(struct retention *r) {
         struct shard *s = r->shard;
         uint64_t drop_index = MIN(s->checkpoint_log_start_index, s->previous_checkpoint_index);
@@ -341,7 +380,7 @@ static int retention_drop(struct retention *r) {
                 drop_index = s->state->log_start_index;
 
         if (s->has_failed || s->is_stopping || !shard_knows_its_end(s) ||
-            drop_index < shard_log_first_index(s->log))
+            s->state->policies.is_enabled || drop_index < shard_log_first_index(s->log))
                 return 0;
 
         return shard_log_drop(s->log, drop_index);

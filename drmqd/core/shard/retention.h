@@ -50,6 +50,7 @@ struct retention_limits {
 struct retention_segment {
         uint64_t last_index;
         uint64_t n_bytes;
+        uint64_t live_bytes;  /* what remains of n_bytes after cleaning */
         int64_t last_time_ms; /* 0: not known, never too old */
 };
 
@@ -79,5 +80,8 @@ struct retention *retention_free(struct retention *r);
 void retention_set_limits(struct retention *r, const struct retention_limits *limits);
 /* Something has changed: a segment was closed, a checkpoint was written, the shard leads. */
 void retention_check(struct retention *r);
+/* Whether max_bytes is reached although only messages that are exempt from it are left (state/policy.h).
+ * New messages are then rejected with -ENOSPC. */
+bool retention_is_full(const struct retention *r);
 /* A checkpoint failed: it is not asked for again at once. */
 void retention_on_checkpoint_failed(struct retention *r);

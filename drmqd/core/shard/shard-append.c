@@ -34,7 +34,7 @@ static int shard_note_in_head(struct shard *s, const struct proposal *p) {
                         return r;
         }
 
-        return 0;
+        return p->has_key ? head_add_key(&s->head, p->ticket, &p->key) : 0;
 }
 
 void shard_forget_head(struct shard *s) {
@@ -348,7 +348,8 @@ static void shard_append_proposals(struct shard *s) {
         int r;
 
         while (!s->has_failed && (p = list_first(&s->unappended, struct proposal, link))) {
-                if (p->entry.kind == ENTRY_PRODUCE && shard_lacks_room(s)) {
+                if (p->entry.kind == ENTRY_PRODUCE &&
+                    (shard_lacks_room(s) || retention_is_full(s->retention))) {
                         shard_refuse_messages(s, -ENOSPC);
                         continue;
                 }

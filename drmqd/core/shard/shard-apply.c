@@ -39,7 +39,7 @@ void shard_on_bad_checkpoint(struct shard *s, uint64_t good_index, uint64_t log_
         (void) shard_checkpoint(s); /* or with the next one who meets it */
 }
 
-static void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
+void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
         struct shard *s = userdata;
 
         s->checkpoint_job = NULL;
@@ -57,6 +57,7 @@ static void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome 
                       s->number,
                       o->index);
                 retention_check(s->retention);
+                cleaner_check(s->cleaner);
         } else {
                 shard_go_back_to(s, o->base_index, o->log_start_index);
                 s->n_checkpoint_failures++;

@@ -76,6 +76,8 @@ int shard_install(struct shard *s, struct shard_snapshot *snapshot) {
                 return -EAGAIN;
         if (!raft_may_install(s->raft, snapshot->last_index, snapshot->last_term))
                 return -ESTALE;
+        if (!cleaner_yield(s->cleaner))
+                return -EAGAIN;
 
         i = new0(struct shard_install, 1);
         if (!i)
@@ -161,6 +163,7 @@ void shard_on_log_installed(struct shard *s, int r, const struct recovery_report
 
         s->install = shard_install_free(s->install);
         s->install_result = r;
+        cleaner_check(s->cleaner);
         if (truncates)
                 r = shard_truncate(s, truncate_to);
         if (truncates && r < 0) {

@@ -35,6 +35,7 @@ int shard_apply_stored(struct shard *s, uint64_t to_index);
 void shard_apply_committed(struct shard *s);
 void shard_on_apply_more(struct io_timer *t, void *userdata);
 /* A mark has been applied: its checkpoint begins once it is synced (I4). */
+void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o);
 void shard_checkpoint_marked(struct shard *s);
 void shard_checkpoint_if_due(struct shard *s);
 /* Lets go of what nobody needs in memory any more. */

@@ -180,6 +180,7 @@ static void shard_act_once(struct shard *s) {
         shard_apply_committed(s);
         if (s->has_failed)
                 return;
+        cleaner_on_applied(s->cleaner);
         changes = (a.role_changed ? SHARD_ROLE : 0) |
                   (a.membership_changed ? SHARD_MEMBERSHIP : 0) |
                   (a.is_removed ? SHARD_REMOVED : 0) | (a.snapshot_due ? SHARD_SNAPSHOT_DUE : 0) |
@@ -414,6 +415,7 @@ static void on_log_rolled(void *userdata, uint64_t last_index) {
                 s->events->on_rolled(s->userdata, s, last_index);
         if (!s->has_failed)
                 retention_check(s->retention);
+        cleaner_check(s->cleaner);
         s->events->on_event_done(s->userdata);
 }
 
@@ -464,7 +466,8 @@ static int shard_load_checkpoint(struct shard *s) {
 /* Nothing is missing at the log's beginning but what was to go. What lies behind the checkpoint has
  * been noticed by the log itself. */
 static void shard_check_start(struct shard *s) {
-        const uint64_t from_index = s->state->log_start_index + 1;
+        const uint64_t from_index =
+                MAX(s->state->log_start_index, shard_log_store(s->log)->last_index) + 1;
         const uint64_t first_index = shard_log_first_index(s->log);
 
         if (first_index <= from_index || from_index > s->checkpoint_index)
@@ -482,6 +485,36 @@ static void shard_check_start(struct shard *s) {
         s->report.n_damaged_regions += first_index <= s->checkpoint_index + 1;
         s->cannot_heal = true;
         s->report.first_damaged_index = from_index;
+}
+
+/* Reports the files of the store that a start found missing or corrupt. */
+static void shard_check_store(struct shard *s) {
+        const struct store *store = shard_log_store(s->log);
+
+        for (size_t i = 0; i < store->n_packs; i++)
+                if (store->packs[i]->health == PACK_UNREADABLE)
+                        trace(s->tracer,
+                              LOG_ERR,
+                              DRMQ_MESSAGE_CORRUPTION_FOUND,
+                              FIELDS(FIELD_SHARD(s->number), FIELD_FILE(store->packs[i]->path)),
+                              "Pack %s, with the messages of entries %" PRIu64 " to %" PRIu64
+                              ", is missing or corrupt",
+                              store->packs[i]->path,
+                              store->packs[i]->info.first_index,
+                              store->packs[i]->info.last_index);
+        if (!store->is_lost)
+                return;
+
+        trace(s->tracer,
+              LOG_ERR,
+              DRMQ_MESSAGE_CORRUPTION_FOUND,
+              FIELDS(FIELD_SHARD(s->number), FIELD_FILE(s->dir)),
+              "The manifest of shard %" PRIu64
+              " is missing or corrupt, so its packs cannot be read",
+              s->number);
+        s->report.n_damaged_regions++;
+        s->report.first_damaged_index = 1;
+        s->cannot_heal = true;
 }
 
 /* What a start finds of entries that may still be questioned. */
@@ -764,6 +797,8 @@ int shard_new(struct io *io,
                 return r;
         head_init(&s->head, s->state);
         r = retention_new(s, &config->retention, &s->retention);
+        if (r >= 0)
+                r = cleaner_new(s, &config->cleaner, config->segment_bytes, &s->cleaner);
         if (r < 0)
                 return r;
         s->dir = mem_strdup(config->dir);
@@ -799,6 +834,7 @@ int shard_new(struct io *io,
         if (r < 0)
                 return r;
         shard_check_start(s);
+        shard_check_store(s);
         r = shard_make_raft(s, config);
         if (r < 0)
                 return r;
@@ -844,6 +880,7 @@ struct shard *shard_free(struct shard *s) {
         s->look = shard_look_cancel(s->look);
         s->mend = log_mend_cancel(s->mend);
         shard_senders_free(s);
+        s->cleaner = cleaner_free(s->cleaner);
         s->retention = retention_free(s->retention);
         io_timer_cancel(s->io, &s->flush);
         io_timer_cancel(s->io, &s->apply_more);

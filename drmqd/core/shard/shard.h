@@ -33,6 +33,7 @@
 #include "base/list.h"
 #include "base/trace.h"
 #include "drmqd/core/shard/checkpointer.h"
+#include "drmqd/core/shard/cleaner.h"
 #include "drmqd/core/shard/clock.h"
 #include "drmqd/core/shard/head.h"
 #include "drmqd/core/shard/load.h"
@@ -97,6 +98,9 @@ struct shard_events {
         /* We lead, and an entry was applied that gave messages to members of groups, or took some back.
          * May be NULL. */
         void (*on_groups)(void *userdata, struct shard *s);
+        /* We lead, and the log's limits are about to delete messages. Returns true if they must wait until
+         * the topic settings in this log are current; retention_check() follows. May be NULL. */
+        bool (*awaits_policies)(void *userdata, struct shard *s);
         /* Raft's timer of this shard has fired. Those of others may be due at the same moment:
          * shard_tick() of all, so that what they say travels together. May be NULL. */
         void (*on_tick)(void *userdata);
@@ -135,6 +139,7 @@ struct shard_config {
         usec_t sync_usec;          /* see struct shard_log_config */
         uint64_t reserve_bytes;
         struct retention_limits retention;
+        struct cleaner_config cleaner;
         usec_t election_timeout_usec; /* see struct raft_config; 0: the default, and so with the next */
         usec_t heartbeat_usec;
         uint64_t window_bytes;
@@ -218,6 +223,7 @@ struct shard {
         struct watches
                 member_watches; /* when a member of a group has something to be sent, by its id */
         struct coordinator *coordinator; /* the broker's */
+        struct enforcer *enforcer;       /* the broker's; NULL on shard 0 */
         struct list reads;
         struct io_timer reads_due;
         uint64_t next_read_token;   /* begins by chance: what a process before asked is not ours */
@@ -276,6 +282,7 @@ struct shard {
 
         uint64_t checkpoint_log_start_index; /* what the newest checkpoint says of it */
         struct retention *retention;
+        struct cleaner *cleaner;
         bool is_stopping;       /* decides nothing by itself any more */
         bool has_handed_over;   /* or tried: shard_hand_over() */
         bool is_checkpoint_due; /* the broker's: while it stops */

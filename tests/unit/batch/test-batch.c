@@ -3,8 +3,10 @@
 /* Reading batches: known ones give the known values, damaged and lying ones are refused. */
 
 #include "batch/batch.h"
+#include "batch/builder.h"
 
 #include "base/crc32c.h"
+#include "base/random.h"
 #include "tests/lib/test.h"
 #include "tests/unit/batch/test-batch-samples.h"
 
@@ -241,10 +243,67 @@ TEST(producers_may_not_set_what_is_the_brokers) {
         b = bytes_of(&sample_b);
         header_of(&b)->base_offset = be64_of(1);
         ASSERT_ERROR(verify_produced(&b, 0), EPROTO);
+}
 
-        b = bytes_of(&sample_b);
-        header_of(&b)->max_timestamp_ms = be64_of(0);
-        ASSERT_ERROR(verify_produced(&b, 0), EPROTO);
+TEST(a_wrong_maximum_timestamp_is_corrected) {
+        const struct bytes right = bytes_of(&sample_b);
+        struct bytes b = right;
+        struct batch_view v;
+
+        header_of(&b)->max_timestamp_ms = be64_of(UINT64_MAX);
+        ASSERT_OK(verify_produced(&b, 0));
+        ASSERT_OK(batch_view_init(b.data, b.size, &v));
+        ASSERT_OK(batch_verify_records(&v));
+        ASSERT_MEM(b.data, right.data, b.size);
+
+        b.data[BATCH_HEADER_BYTES] += 2; /* the length of the first record */
+        ASSERT_ERROR(batch_verify_records(&v), EPROTO);
+}
+
+/* batch_verify_records() has a fast path of its own. */
+TEST(verifying_records_agrees_with_the_iterator) {
+        static const uint8_t text[300];
+        unsigned n_valid = 0;
+        struct random random;
+
+        random_init(&random, 1);
+        for (unsigned round = 0; round < 20000; round++) {
+                _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+                _cleanup_(builder_done) struct builder b;
+                _cleanup_(slice_done) struct slice s = {};
+                int64_t max_ms = INT64_MIN;
+                struct record record;
+                struct batch_view v;
+                int r;
+
+                builder_init(&b, 4096, 4096);
+                for (uint64_t n = random_between(&random, 1, 4); n > 0; n--) {
+                        const size_t key_size = random_below(&random, 3);
+
+                        ASSERT_OK(
+                                builder_append(&b,
+                                               key_size > 0 ? text : NULL,
+                                               key_size,
+                                               text,
+                                               random_below(&random, round % 8 ? 12 : sizeof(text)),
+                                               &(struct record_header){ .key = text },
+                                               random_chance(&random, 1, 8),
+                                               (int64_t) (random_u64(&random) >>
+                                                          random_between(&random, 40, 63))));
+                }
+                ASSERT_OK(builder_seal(&b, &SEAL_INIT, &s));
+                ((uint8_t *) s.data)[random_between(&random, BATCH_HEADER_BYTES, s.size - 1)] ^=
+                        (uint8_t) (1u << random_below(&random, 9));
+
+                ASSERT_OK(batch_view_init(s.data, s.size, &v));
+                ASSERT_OK(batch_iterator_init(&it, &v, NULL, 0));
+                while ((r = batch_iterator_next(&it, &record)) > 0)
+                        max_ms = MAX(max_ms, record.timestamp_ms);
+                ASSERT_EQ(batch_verify_records(&v), r < 0 ? -EPROTO : 0);
+                ASSERT_TRUE(r < 0 || v.max_timestamp_ms == max_ms);
+                n_valid += r == 0;
+        }
+        ASSERT_TRUE(n_valid > 2000 && n_valid < 18000);
 }
 
 TEST(producers_may_not_use_an_unknown_codec) {
@@ -257,7 +316,7 @@ TEST(producers_may_not_use_an_unknown_codec) {
         }
 }
 
-TEST(producer_fields_are_there_together_or_not_at_all) {
+TEST(a_producer_id_needs_an_epoch_and_a_sequence) {
         static const struct {
                 int64_t id;
                 int16_t epoch;
@@ -268,8 +327,8 @@ TEST(producer_fields_are_there_together_or_not_at_all) {
                 { -1, -1, -1, 0, 0 },
                 { 0, 0, 0, 0, 0 },
                 { INT64_MAX, INT16_MAX, INT32_MAX, 0, 0 },
-                { -1, 0, -1, 0, -EPROTO },
-                { -1, -1, 0, 0, -EPROTO },
+                { -1, 0, -1, 0, 0 },
+                { -1, -1, 0, 0, 0 },
                 { 1, -1, 0, 0, -EPROTO },
                 { 1, 0, -1, 0, -EPROTO },
                 { -2, 0, 0, 0, -EPROTO },

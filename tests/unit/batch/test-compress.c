@@ -300,16 +300,18 @@ TEST(snappy_without_framing_is_read) {
         ASSERT_ERROR(codec_decompress(NULL, CODEC_SNAPPY, blob, n - 1, MIB, &s), EBADMSG);
 }
 
-TEST(snappy_of_a_newer_framing_or_with_lying_blocks_is_refused) {
+TEST(snappy_of_version_0_or_with_lying_blocks_is_refused) {
         _cleanup_(mem_freep) uint8_t *p = text_new(1000, 6);
         _cleanup_(blob_done) struct blob blob = {};
         struct slice s;
 
         compress(NULL, CODEC_SNAPPY, CODEC_LEVEL_DEFAULT, p, 1000, &blob);
-        be32_store(blob.buf->data + 12, 2);
+        be32_store(blob.buf->data + 8, 0);
         ASSERT_ERROR(codec_decompress(NULL, CODEC_SNAPPY, blob.buf->data, blob.size, MIB, &s),
                      EBADMSG);
-        be32_store(blob.buf->data + 12, 1);
+        le32_store(blob.buf->data + 8, 1); /* as some clients write the versions */
+        le32_store(blob.buf->data + 12, 1);
+        assert_decompresses(NULL, CODEC_SNAPPY, blob.buf->data, blob.size, p, 1000);
         be32_store(blob.buf->data + 16, UINT32_MAX);
         ASSERT_ERROR(codec_decompress(NULL, CODEC_SNAPPY, blob.buf->data, blob.size, MIB, &s),
                      EBADMSG);

@@ -17,6 +17,15 @@ static void begin(struct broker_fixture *f, struct broker_client *c, uint64_t se
         broker_client_connect(c, f);
 }
 
+/* Below this level, a delayed message is leased first and deferred when it is read. */
+static void
+begin_without_delay_index(struct broker_fixture *f, struct broker_client *c, uint64_t seed) {
+        broker_fixture_init(f, seed);
+        f->config.feature_level = FEATURE_LEVEL_DELAYS - 1;
+        broker_fixture_start(f);
+        broker_client_connect(c, f);
+}
+
 static void done(struct broker_fixture *f, struct broker_client *c) {
         broker_client_end(c);
         broker_fixture_done(f);
@@ -1146,7 +1155,7 @@ TEST(what_was_sent_keeps_its_number_though_it_is_not_due_any_more) {
         uint64_t id, group;
         struct got got;
 
-        begin(&f, &c, 22);
+        begin_without_delay_index(&f, &c, 22);
         id = broker_client_topic(&c, "t", 1);
         ASSERT_EQ(join(&c, "g", id, 9, 16, &group), DRMQ_ERROR_NONE);
         produce_at(&c, id, shard_append_time_ms(broker_find_shard(f.broker, 1)) + hour_ms / 2, 0);
@@ -1175,7 +1184,7 @@ TEST(what_is_put_off_and_sent_all_the_same_does_not_keep_its_number) {
         uint64_t id, group, joining;
         struct got got, later;
 
-        begin(&f, &c, 33);
+        begin_without_delay_index(&f, &c, 33);
         broker_client_connect(&a, &f);
         broker_client_connect(&b, &f);
         id = broker_client_topic(&c, "t", 1);
@@ -1247,7 +1256,7 @@ TEST(what_expires_or_is_due_while_the_rest_is_read_is_sent_as_it_was_judged) {
                 int64_t soon_ms;
                 struct got got;
 
-                begin(&f, &c, 13);
+                begin_without_delay_index(&f, &c, 13);
                 id = broker_client_topic(&c, "t", 2);
                 soon_ms = shard_append_time_ms(broker_find_shard(f.broker, 1)) + 200;
                 produce_at(&c, id, expires ? 0 : soon_ms, expires ? soon_ms : 0);

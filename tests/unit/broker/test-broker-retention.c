@@ -172,7 +172,7 @@ TEST(a_partition_of_which_all_is_gone_goes_on) {
         done(&f, &c);
 }
 
-/* A node alone looks at its clock for a while first. */
+/* A node alone watches its clock first: for ten minutes, or for the maximum age if that is shorter. */
 TEST(an_age_that_comes_with_a_reload_is_gone_by) {
         struct broker_fixture f;
         struct broker_client c;
@@ -182,7 +182,8 @@ TEST(an_age_that_comes_with_a_reload_is_gone_by) {
         id = broker_client_topic(&c, "a", 1);
         produce(&f, &c, id, 30);
         ASSERT_EQ(first_offset(&c, id), 0);
-        f.config.log_max_age_usec = USEC_PER_SEC;
+        f.config.log_max_age_usec = 10 * USEC_PER_MINUTE;
+        sim_process_shift_wall(f.process, INT64_C(3600) * 1000);
         broker_reconfigure(f.broker, &f.config);
         broker_fixture_run(&f, 9 * USEC_PER_MINUTE);
         ASSERT_EQ(first_offset(&c, id), 0);

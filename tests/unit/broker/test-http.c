@@ -177,7 +177,7 @@ TEST(every_answer_has_a_length_and_ends_the_connection) {
                 ASSERT_MEM(head, first, strlen(first));
                 ASSERT_NOT_NULL(strstr(head, "\r\nContent-Length: 18446744073709551615\r\n"));
                 ASSERT_NOT_NULL(strstr(head, "\r\nConnection: close\r\n"));
-                ASSERT_EQ(strstr(head, "\r\nAllow: GET, HEAD\r\n") != NULL, statuses[i] == 405);
+                ASSERT_NOT_NULL(strstr(head, "\r\nAllow: GET, HEAD, OPTIONS\r\n"));
                 ASSERT_STREQ(head + n - 4, "\r\n\r\n");
         }
         ASSERT_STREQ(http_reason(999), "Unknown");

@@ -12,9 +12,9 @@
 #define MESSAGES 300u
 #define MEMBERS 3u
 #define DELIVERIES 64u
+#define LIMIT_USEC (200 * USEC_PER_SEC)
 #define HELD_MAX 64u
 #define BAD_USEC (30 * USEC_PER_SEC)
-#define LIMIT_USEC (200 * USEC_PER_SEC)
 
 struct one {
         struct sim_process *process;

@@ -208,7 +208,7 @@ TEST(a_newer_format_is_refused_not_passed_over) {
         ASSERT_OK(write_one(io, ".", 20));
         ASSERT_OK(io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file));
         ASSERT_OK(io_pread(file, p, sizeof(p), 0, 0));
-        le32_store(p + 8, LOG_FORMAT_VERSION + 1);
+        le32_store(p + 8, 3);
         le32_store(p, crc32c(0, p + 4, sizeof(p) - 4));
         ASSERT_OK(io_pwrite(file, p, sizeof(p), 0));
 

@@ -491,6 +491,77 @@ TEST(one_of_thousands_of_topics_costs_little) {
         model_done(&m);
 }
 
+static const struct io_ops *uncounted_ops;
+static uint64_t n_counted_bytes;
+
+static ssize_t counting_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned flags) {
+        const ssize_t k = uncounted_ops->pread(f, p, n, pos, flags);
+
+        n_counted_bytes += k > 0 ? (uint64_t) k : 0;
+        return k;
+}
+
+/* Reads partition 0 as the broker does: on the loop first, then in a job. Returns the bytes read from
+ * segments and index files for each message. */
+static uint64_t bytes_per_message(struct model *m, uint64_t window, bool with_hint) {
+        const uint64_t n = m->next_offsets[0];
+        struct io_ops ops = *m->f.io->ops;
+        struct log_position hint = {};
+
+        uncounted_ops = m->f.io->ops;
+        ops.pread = counting_pread;
+        m->f.io->ops = &ops;
+        n_counted_bytes = 0;
+        for (uint64_t offset = 0; offset < n;) {
+                const uint64_t limit = MIN(offset + window, n);
+                int r = -EAGAIN;
+
+                for (unsigned may_block = 0; may_block < 2 && r == -EAGAIN; may_block++)
+                        r = fetch(m,
+                                  0,
+                                  offset,
+                                  limit,
+                                  1u << 20,
+                                  may_block,
+                                  with_hint ? &hint : NULL,
+                                  &offset,
+                                  NULL);
+                ASSERT_EQ(r, 1);
+        }
+        m->f.io->ops = uncounted_ops;
+        return n_counted_bytes / n;
+}
+
+TEST(a_quiet_topic_beside_a_busy_one_reads_at_most_20_kb_per_message) {
+        static const struct {
+                uint32_t n_busy, busy_bytes;
+                bool shares_entries;
+        } cases[] = {
+                { 1, 200000, false }, { 60, 1000, false }, { 12, 1000, false }, { 15, 8000, true }
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                const uint64_t ids[16] = { 1, 1, 1, 0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1 };
+                struct model m;
+
+                model_init(&m, 1, 2);
+                for (unsigned k = 0; k < 40; k++) {
+                        if (cases[i].shares_entries) {
+                                model_append(&m, cases[i].n_busy + 1, ids, cases[i].busy_bytes, 1);
+                                continue;
+                        }
+                        model_append_one(&m, 0, 200, 1);
+                        for (unsigned n = 0; n < cases[i].n_busy; n++)
+                                model_append_one(&m, 1, cases[i].busy_bytes, 1);
+                }
+                model_flush(&m);
+                ASSERT_LE(bytes_per_message(&m, 1000, /* with_hint= */ true), 20000);
+                ASSERT_LE(bytes_per_message(&m, 1, /* with_hint= */ true), 20000);
+                ASSERT_LE(bytes_per_message(&m, 1, /* with_hint= */ false), 20000);
+                model_done(&m);
+        }
+}
+
 TEST(one_topic_alone_is_read_nearly_once) {
         uint64_t n_bytes, n_log = 0;
         struct model m;

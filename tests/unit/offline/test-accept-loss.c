@@ -7,7 +7,7 @@
 #include "base/random.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/appender.h"
-#include "offline/filler.h"
+#include "batch/filler.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
 #include "tests/lib/broker-fixture.h"

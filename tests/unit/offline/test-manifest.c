@@ -182,7 +182,7 @@ TEST(only_the_one_form_is_read) {
         ASSERT_ERROR(manifest_parse(changed, strlen(changed), &again, NULL), EBADMSG);
         ASSERT_OK(parse_fixed(text, &again)); /* so it is the changes that are refused */
         manifest_free(again);
-        text[strlen("drmq-snapshot ")] = '2';
+        text[strlen("drmq-snapshot ")] = '3';
         ASSERT_ERROR(parse_fixed(text, &again), EPROTONOSUPPORT);
         mem_free(text);
         manifest_done(&m);

@@ -415,13 +415,13 @@ TEST(the_first_version_of_a_checkpoint_is_read) {
         s = state_free(s);
 
         /* No version is taken for another. */
-        for (uint8_t version = 0; version < 8; version++) {
+        for (uint8_t version = 0; version < 9; version++) {
                 uint8_t other[sizeof(version_1)];
 
                 memcpy(other, version_1, sizeof(other));
                 other[0] = version;
                 s = new_state();
-                if (version == 0 || version > 6)
+                if (version == 0 || version > 7)
                         ASSERT_ERROR(state_decode(s, other, sizeof(other)), EPROTONOSUPPORT);
                 else if (version > 1)
                         ASSERT_ERROR(state_decode(s, other, sizeof(other)), EBADMSG);
@@ -1121,7 +1121,7 @@ TEST(any_damaged_byte_is_survived) {
 }
 
 TEST(a_newer_format_is_told_from_damage) {
-        static const uint8_t newer[] = { 7, 1 };
+        static const uint8_t newer[] = { 8, 1 };
         struct state *s = new_state();
 
         ASSERT_ERROR(state_decode(s, newer, sizeof(newer)), EPROTONOSUPPORT);

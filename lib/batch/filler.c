@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "offline/filler.h"
+#include "batch/filler.h"
 
 #include "base/crc32c.h"
 

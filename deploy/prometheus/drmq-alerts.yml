@@ -1,0 +1,254 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Alert rules for DRMQ. They expect the job name and the cluster label of prometheus.yml.
+# "critical" means that service or data is affected now. "warning" means that it will be if nobody acts.
+groups:
+  - name: drmq-availability
+    rules:
+      - alert: DrmqNodeDown
+        expr: up{job="drmq"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} cannot be scraped.
+          description: >-
+            Check the service and its journal on that machine, and the network path from Prometheus. If the disk is lost,
+            run "drmqctl node replace".
+
+      - alert: DrmqNodeUnhealthy
+        expr: drmq_healthy{job="drmq"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} fails its health check.
+          description: >-
+            Run "curl http://{{ $labels.instance }}/health" for the cause, and "drmqctl status" for the state of the
+            cluster.
+
+      - alert: DrmqNodeRestarting
+        expr: changes(process_start_time_seconds{job="drmq"}[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} restarted at least three times in 30 minutes.
+          description: >-
+            Look for a fatal error or an out-of-memory kill in the journal of that machine.
+
+      - alert: DrmqShardHasNoLeader
+        expr: max by (cluster, shard) (drmq_raft_state{job="drmq",state="leader"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Shard {{ $labels.shard }} of cluster {{ $labels.cluster }} has no leader and accepts no writes.
+          description: >-
+            Run "drmqctl nodes", and restore nodes or links until a majority of the replicas can reach each other. Use
+            "drmqctl node recover" only if the majority is lost permanently.
+
+      - alert: DrmqServerErrors
+        expr: sum by (cluster, instance, code) (rate(drmq_errors_total{job="drmq",code=~"INTERNAL|NO_MEMORY|DAMAGED|TIMED_OUT|BUSY"}[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} keeps returning {{ $labels.code }} to clients.
+          description: >-
+            For BUSY and TIMED_OUT, check the limits and the sync latency on the Performance dashboard. For other errors,
+            read the node's journal.
+
+  - name: drmq-replication
+    rules:
+      - alert: DrmqReplicaUnresponsive
+        expr: max by (cluster, shard, node) (drmq_member_active{job="drmq"}) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Node {{ $labels.node }} does not replicate shard {{ $labels.shard }} of cluster {{ $labels.cluster }}.
+          description: >-
+            The shard tolerates fewer failures. Run "drmqctl nodes" to see whether the node or a link is down, and restore
+            it.
+
+      - alert: DrmqReplicaLagging
+        expr: max by (cluster, shard, node) (drmq_member_lag_seconds{job="drmq"}) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Node {{ $labels.node }} is more than 30 seconds behind on shard {{ $labels.shard }} of cluster
+            {{ $labels.cluster }}.
+          description: >-
+            Run "drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
+            node.
+
+      - alert: DrmqFrequentElections
+        expr: max by (cluster, shard) (delta(drmq_raft_term{job="drmq"}[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Shard {{ $labels.shard }} of cluster {{ $labels.cluster }} had more than five elections in 15 minutes.
+          description: >-
+            Run "drmqctl watch" for the causes. Look for packet loss, a slow disk or a lack of CPU time.
+
+      - alert: DrmqReplicasDiffer
+        expr: drmq_checkpoint_mismatches_total{job="drmq"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The state of shard {{ $labels.shard }} on {{ $labels.instance }} differed from that of another replica.
+          description: >-
+            The journal names the other node. Keep a copy of both data directories, check the memory of both machines, and
+            report the problem as a bug.
+
+  - name: drmq-storage
+    rules:
+      - alert: DrmqDiskFull
+        expr: max by (cluster, instance) (drmq_log_disk_full{job="drmq"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} rejects messages because its disk is full.
+          description: >-
+            Enlarge the file system, delete snapshots, or lower log.max_bytes or log.max_age. The node resumes without a
+            restart.
+
+      - alert: DrmqDiskSpaceLow
+        expr: drmq_disk_free_bytes{job="drmq"} / drmq_disk_total_bytes{job="drmq"} < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} has less than 10% of its disk free.
+          description: >-
+            Enlarge the file system, delete snapshots, or lower log.max_bytes or log.max_age.
+
+      - alert: DrmqDiskFillingUp
+        expr: |-
+          predict_linear(drmq_disk_free_bytes{job="drmq"}[1h], 4 * 3600) < 0
+          and drmq_disk_free_bytes{job="drmq"} / drmq_disk_total_bytes{job="drmq"} < 0.4
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The disk of DRMQ node {{ $labels.instance }} will be full within four hours at the current rate.
+          description: >-
+            Find the busiest topics on the Cluster Overview dashboard. Enlarge the file system, or set log.max_bytes.
+
+      - alert: DrmqLogCorrupt
+        expr: drmq_log_damaged_regions{job="drmq"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The log of shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt regions.
+          description: >-
+            Check the disk, and run "drmqctl log verify" on the data directory. Replace the node if other replicas are
+            intact; otherwise restore a backup or run "drmqctl log salvage".
+
+      - alert: DrmqCorruptionNotRepaired
+        expr: drmq_scrub_corrupt_files{job="drmq"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt files that the node cannot repair.
+          description: >-
+            Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
+            If no replica has the messages, restore a backup or purge them.
+
+      - alert: DrmqCheckpointsFailing
+        expr: increase(drmq_checkpoint_failures_total{job="drmq"}[30m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} failed to write a checkpoint of shard {{ $labels.shard }}.
+          description: >-
+            The journal has the cause, which is usually a full or failing disk. Recovery after a crash takes longer until
+            a checkpoint succeeds.
+
+  - name: drmq-load
+    rules:
+      - alert: DrmqSyncSlow
+        expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(drmq_fsync_seconds_bucket{job="drmq"}[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            More than 1% of the disk syncs on {{ $labels.instance }} take over 250 ms.
+          description: >-
+            Check the disk for errors and for other programs that use it. "drmqctl transfer-leader" moves a leadership to
+            a faster node.
+
+      - alert: DrmqProduceSlow
+        expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(drmq_produce_seconds_bucket{job="drmq"}[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            More than 1% of the produce requests on {{ $labels.instance }} take over 500 ms.
+          description: >-
+            Compare sync latency, CPU use and replica lag on the dashboards. If the leader lacks CPU time, send larger
+            batches or add shards.
+
+      - alert: DrmqConnectionsNearLimit
+        expr: drmq_connections{job="drmq"} / drmq_connections_limit{job="drmq"} > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} uses more than 90% of its connections.
+          description: >-
+            Look for a client that leaks connections, or raise limits.connections.
+
+      - alert: DrmqFilesNearLimit
+        expr: process_open_fds{job="drmq"} / process_max_fds{job="drmq"} > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            DRMQ node {{ $labels.instance }} uses more than 90% of its file descriptors.
+          description: >-
+            Raise LimitNOFILE in the service unit and restart the node.
+
+  # The totals of a group move between nodes with the leadership. These rules sum them before comparing, because
+  # increase() would count such a move as growth.
+  - name: drmq-groups
+    rules:
+      - alert: DrmqGroupLagGrowing
+        expr: |-
+          sum by (cluster, group, topic) (drmq_group_lag_messages{job="drmq"}) > 10000
+          and deriv(sum by (cluster, group, topic) (drmq_group_lag_messages{job="drmq"})[10m:1m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Group {{ $labels.group }} is falling behind on topic {{ $labels.topic }}.
+          description: >-
+            Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
+
+      - alert: DrmqDeadLetters
+        expr: |-
+          sum by (cluster, group, topic) (drmq_group_dead_total{job="drmq"})
+          > max_over_time(sum by (cluster, group, topic) (drmq_group_dead_total{job="drmq"})[10m:1m] offset 15m)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Group {{ $labels.group }} has new dead letters from topic {{ $labels.topic }}.
+          description: >-
+            Run "drmqctl dlq show" for the reasons. Fix the consumer, then run "drmqctl dlq redrive".
+
+      - alert: DrmqGroupLostMessages
+        expr: |-
+          sum by (cluster, group, topic) (drmq_group_lost_total{job="drmq"})
+          > max_over_time(sum by (cluster, group, topic) (drmq_group_lost_total{job="drmq"})[10m:1m] offset 15m)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Group {{ $labels.group }} skipped messages of topic {{ $labels.topic }} that were deleted or corrupt.
+          description: >-
+            If retention deleted them, raise log.max_bytes or log.max_age, or add consumers. Otherwise look for corruption
+            in the journals.

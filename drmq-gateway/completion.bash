@@ -1,0 +1,27 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# bash completion of drmq-gateway; lib/cli/completion/common.bash comes before it.
+
+_drmq_gateway() {
+        # shellcheck disable=SC2034 # _drmq_begin sets args
+        local cur prev args
+
+        _drmq_begin "-b --brokers --listen --allow-host --allow-origin --timeout --client-timeout --max-body --max-memory --max-connections"
+
+        case $prev in
+        -b | --brokers)
+                _drmq_brokers
+                return
+                ;;
+        --listen | --allow-* | --*timeout | --max-*)
+                return
+                ;;
+        esac
+
+        if [[ $cur == -* ]]; then
+                _drmq_offer -b --brokers= --listen= --allow-host= --allow-origin= --timeout= --client-timeout= \
+                        --max-body= --max-memory= --max-connections= --list-routes -h --help --version
+                return
+        fi
+}
+complete -F _drmq_gateway drmq-gateway

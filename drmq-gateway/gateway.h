@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The configuration and the process-wide state of drmq-gateway. Only the event loop changes it. */
+
+#include <systemd/sd-event.h>
+
+#include "base/histogram.h"
+#include "base/list.h"
+
+#define GATEWAY_LIST_MAX 16u
+
+struct name_list {
+        const char *items[GATEWAY_LIST_MAX];
+        size_t n;
+};
+
+struct gateway_config {
+        const char *brokers;
+        struct name_list listen, hosts, origins;
+        usec_t timeout_usec;        /* for one operation on the brokers */
+        usec_t client_timeout_usec; /* for an HTTP client to send a request or read a response */
+        uint64_t max_body, max_memory, max_connections;
+};
+
+struct gateway {
+        struct gateway_config config;
+        sd_event *event;
+        struct server *server;
+        struct backend *backend;
+        bool is_stopping;
+
+        struct list watched; /* requests that called http_watch() */
+        uint64_t n_connections, n_requests;
+        uint64_t n_buffered; /* bytes that count against config.max_memory */
+
+        uint64_t responses[600]; /* by HTTP status */
+        uint64_t n_produced, n_consumed;
+        struct histogram produce_latency;
+};

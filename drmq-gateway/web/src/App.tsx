@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+import { useEffect, useLayoutEffect, useRef } from "react";
+import { ConnectionBanner } from "./components/ConnectionBanner";
+import { Empty } from "./components/Empty";
+import { PAGES, Sidebar } from "./components/Sidebar";
+import { useRoute } from "./hooks";
+import { ClusterPage } from "./pages/ClusterPage";
+import { GroupPage } from "./pages/GroupPage";
+import { GroupsPage } from "./pages/GroupsPage";
+import { OverviewPage } from "./pages/OverviewPage";
+import { TopicPage } from "./pages/TopicPage";
+import { TopicsPage } from "./pages/TopicsPage";
+
+function pageFor(page: string, name: string | undefined, tab: string | undefined) {
+  switch (page) {
+    case "":
+      return <OverviewPage />;
+    case "cluster":
+      return <ClusterPage />;
+    case "topics":
+      return name ? <TopicPage key={name} name={name} tab={tab} /> : <TopicsPage />;
+    case "groups":
+      return name ? <GroupPage key={name} name={name} tab={tab} /> : <GroupsPage />;
+    default:
+      return <Empty icon="search" title="There is no such page" />;
+  }
+}
+
+/** "g" and a letter opens a page, and "/" goes to the search field. */
+function useShortcuts() {
+  useLayoutEffect(() => {
+    let previous = "";
+    function onKey(event: KeyboardEvent) {
+      const isTyping = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");
+      if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+      const page = previous === "g" ? PAGES.find((p) => p.key === event.key) : undefined;
+      const search = event.key === "/" ? document.querySelector<HTMLElement>("input[type=search]") : null;
+      previous = page ? "" : event.key;
+      if (page) location.hash = `#/${page.path}`;
+      search?.focus();
+      if (page || search) event.preventDefault();
+    }
+    addEventListener("keydown", onKey);
+    return () => removeEventListener("keydown", onKey);
+  }, []);
+}
+
+export function App() {
+  const [page = "", name, tab] = useRoute();
+  const main = useRef<HTMLElement>(null);
+  const isFirstPage = useRef(true);
+
+  useShortcuts();
+  useEffect(() => {
+    document.title = [name, PAGES.find((p) => p.path === page)?.title, "DRMQ"].filter(Boolean).join(" · ");
+    if (!isFirstPage.current) main.current?.focus();
+    isFirstPage.current = false;
+    scrollTo(0, 0);
+  }, [page, name]);
+
+  return (
+    <div className="app">
+      <button className="skip button" onClick={() => main.current?.focus()}>
+        Skip to content
+      </button>
+      <Sidebar current={page} />
+      <main ref={main} tabIndex={-1}>
+        <ConnectionBanner />
+        {pageFor(page, name, tab)}
+      </main>
+    </div>
+  );
+}

@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+// The routes of the gateway that the dashboard uses. /openapi.json describes them.
+
+const TIMEOUT_MS = 30_000;
+
+/** Paths are relative, so the gateway can be behind a proxy at any prefix. */
+async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
+  const signal = options.signal ?? AbortSignal.timeout(TIMEOUT_MS);
+  let response;
+  try {
+    response = await fetch(path, { method, signal, body: options.body && JSON.stringify(options.body), cache: "no-store" });
+  } catch {
+    throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
+  }
+  if (response.ok) return (response.status === 204 ? undefined : await response.json()) as T;
+  const problem = (await response.json().catch(() => ({}))) as { detail?: string };
+  throw new Error(problem.detail ?? `The gateway responded with status ${response.status}.`);
+}
+
+const topicPath = (topic: string) => `topics/${encodeURIComponent(topic)}`;
+const groupPath = (group: string) => `consumer-groups/${encodeURIComponent(group)}`;
+
+// ---- Topics ----
+
+export interface Partition {
+  partition: number;
+  shard: number;
+  leader: number | null;
+  replicas: number[];
+  in_sync: number[];
+  first_offset: number;
+  next_offset: number;
+}
+
+export interface Topic {
+  created: number;
+  replication_factor: number;
+  partitions: Partition[];
+}
+
+export interface Settings {
+  cleanup: string;
+  retention_ms: number | null;
+  retention_forever: boolean;
+  retention_bytes: number | null;
+  tombstone_retention_ms: number | null;
+}
+
+/** The sums are null if a shard did not respond. */
+export interface TopicRow {
+  name: string;
+  num_partitions: number;
+  live_messages: number | null;
+  live_bytes: number | null;
+  appended: number | null;
+  cleanup: string;
+}
+
+export interface Usage extends TopicRow, Settings {
+  partitions: { live_messages: number | null; live_bytes: number | null; pinned_state: string | null; pinned_by: string | null; pinned_offset: number | null }[];
+}
+
+export type HeaderValue = string | null | { base64: string };
+
+export interface Message {
+  topic: string;
+  partition: number;
+  offset: number;
+  timestamp: number;
+  key?: string | null;
+  key_base64?: string;
+  value?: string | null;
+  value_base64?: string;
+  headers?: Record<string, HeaderValue | HeaderValue[]> | { key: HeaderValue; value: HeaderValue }[];
+}
+
+export const getTopic = (topic: string, signal: AbortSignal) => request<Topic>("GET", topicPath(topic), { signal });
+export const getUsage = (topic: string, signal: AbortSignal) => request<Usage>("GET", `${topicPath(topic)}/usage`, { signal });
+export const listTopics = async (signal: AbortSignal) => (await request<{ topics: TopicRow[] }>("GET", "admin/topic-usage", { signal })).topics;
+export const changeSettings = (topic: string, body: Partial<Settings>) => request("PATCH", `${topicPath(topic)}/settings`, { body });
+export const purgeTopic = (topic: string) => request<{ purged: number }>("POST", `${topicPath(topic)}/purge`);
+export const createTopic = (topic: string, partitions: number) => request("POST", topicPath(topic), { body: { num_partitions: partitions } });
+export const deleteTopic = (topic: string) => request("DELETE", topicPath(topic));
+
+export function produce(topic: string, body: { key?: string; value: string; headers: Record<string, string[]>; partition?: number }) {
+  return request<{ partition: number; offset: number }>("POST", `${topicPath(topic)}/produce`, { body });
+}
+
+export async function consume(topic: string, partition: number, offset: number, limit: number, signal: AbortSignal) {
+  const path = `${topicPath(topic)}/partitions/${partition}/consume?offset=${offset}&limit=${limit}`;
+  return (await request<{ messages: Message[] }>("GET", path, { signal })).messages;
+}
+
+// ---- Groups ----
+
+export interface GroupRow {
+  group: string;
+  topic: string;
+  kind: "queue" | "ordered" | "offsets";
+  lag: number;
+  members: number;
+  paused: boolean;
+  leased?: number;
+  dead?: number;
+}
+
+/** Only a work queue has the optional fields. */
+export interface GroupPartition {
+  topic: string;
+  partition: number;
+  kind: "queue" | "offsets";
+  offset: number;
+  end_offset: number;
+  lag: number;
+  leased?: number;
+  delayed?: number;
+  acknowledged?: number;
+  redelivered?: number;
+  dead?: number;
+  lease_ms?: number;
+  tries?: number;
+  paused?: boolean;
+  pause_reason?: string;
+}
+
+export type Member = { id: string; name: string } & (
+  | { kind: "queue"; connected: boolean; leased: number }
+  | { kind: "ordered"; session_left_ms: number; assignment: { topic: string; partition: number }[] }
+);
+
+export interface Lease {
+  topic: string;
+  partition: number;
+  first_offset: number;
+  last_offset: number;
+  messages: number;
+  member_name: string;
+  delivery: number;
+  left_ms: number | null;
+}
+
+export interface Group {
+  group: string;
+  lag: number;
+  partitions: GroupPartition[];
+  members: Member[];
+  leases: Lease[] | null;
+}
+
+export async function listGroups(signal: AbortSignal) {
+  const { groups } = await request<{ groups: GroupRow[] }>("GET", "consumer-groups", { signal });
+  return groups.sort((a, b) => (a.group < b.group ? -1 : a.group > b.group ? 1 : 0));
+}
+
+export const getGroup = (group: string, signal: AbortSignal) => request<Group>("GET", groupPath(group), { signal });
+
+// ---- Work queues ----
+
+export interface DeadLetter extends Message {
+  reason: string | null;
+  attempts: number | null;
+}
+
+export interface Explanation {
+  topic: string;
+  partition: number;
+  offset: number;
+  state: string;
+  explanation: string | null;
+  deliveries: number | null;
+  failures: number | null;
+  member: string | null;
+  left_ms: number | null;
+}
+
+export interface Place {
+  topic: string;
+  partition: number;
+  offset: number;
+}
+
+const queuePath = (group: string, topic: string) => `${groupPath(group)}/${topicPath(topic)}`;
+
+export const setPaused = (group: string, topic: string, paused: boolean) => request("POST", `${queuePath(group, topic)}/${paused ? "pause" : "resume"}`);
+
+export function explain(group: string, { topic, partition, offset }: Place, signal: AbortSignal) {
+  return request<Explanation>("GET", `${queuePath(group, topic)}/partitions/${partition}/messages/${offset}`, { signal });
+}
+
+export function listDeadLetters(group: string, topic: string, cursor: string | undefined, signal: AbortSignal) {
+  const path = `${queuePath(group, topic)}/dead-letters?${new URLSearchParams({ limit: "50", ...(cursor && { cursor }) })}`;
+  return request<{ dead_letters: DeadLetter[]; total: number; next_cursor: string | null }>("GET", path, { signal });
+}
+
+export function redrive(group: string, topic: string, limit: number) {
+  return request<{ redriven: number; undecodable: number; remaining: number }>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit } });
+}

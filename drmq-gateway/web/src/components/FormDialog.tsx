@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+import { useEffect, useId, useRef, useState, type FormEvent, type ReactNode } from "react";
+import { errorText } from "../hooks";
+import { Field } from "./Field";
+import { Notice } from "./Notice";
+
+interface Props {
+  title: string;
+  /** The text of the button that submits the form. */
+  action: string;
+  /** For an action that destroys data: the name that the user must type first. Also colors the button. */
+  confirmName?: string;
+  /** The dialog closes if this succeeds, and shows the error if it fails. */
+  onSubmit: (field: (name: string) => string) => Promise<unknown>;
+  onClose: () => void;
+  children: ReactNode;
+}
+
+/** A modal form or confirmation. The browser keeps the focus inside it, and Escape closes it. */
+export function FormDialog({ title, action, confirmName, onSubmit, onClose, children }: Props) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const titleId = useId();
+  const [typed, setTyped] = useState("");
+  const [isBusy, setBusy] = useState(false);
+  const [error, setError] = useState<string>();
+
+  useEffect(() => dialog.current?.showModal(), []);
+
+  async function submit(event: FormEvent<HTMLFormElement>) {
+    const form = new FormData(event.currentTarget);
+    event.preventDefault();
+    setBusy(true);
+    try {
+      await onSubmit((name) => String(form.get(name) ?? ""));
+      dialog.current?.close();
+    } catch (failure) {
+      setError(errorText(failure));
+      setBusy(false);
+    }
+  }
+
+  return (
+    <dialog ref={dialog} aria-labelledby={titleId} onClose={onClose}>
+      <form onSubmit={(event) => void submit(event)}>
+        <h2 id={titleId}>{title}</h2>
+        {children}
+        {confirmName !== undefined && (
+          <Field label={`Type "${confirmName}" to confirm`}>
+            <input value={typed} autoComplete="off" onChange={(e) => setTyped(e.target.value)} />
+          </Field>
+        )}
+        <Notice>{error}</Notice>
+        <div className="actions">
+          <button type="button" className="button" onClick={() => dialog.current?.close()}>
+            Cancel
+          </button>
+          <button className={`button ${confirmName === undefined ? "primary" : "danger"}`} disabled={isBusy || typed !== (confirmName ?? "")}>
+            {action}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+import { useMemo, useState, type KeyboardEvent, type ReactNode } from "react";
+import { useSize } from "../hooks";
+
+export interface Column<T> {
+  title: string;
+  cell: (row: T) => ReactNode;
+  /** Makes the column sortable. */
+  sort?: (row: T) => number | string;
+  isNumber?: boolean;
+  width?: string;
+}
+
+interface Props<T> {
+  label: string;
+  columns: Column<T>[];
+  rows: T[];
+  rowKey: (row: T) => string | number;
+  /** Shown if there are no rows. */
+  empty?: ReactNode;
+  /** The table takes the height of the window instead of a dozen rows. */
+  isTall?: boolean;
+}
+
+const ROW_HEIGHT = 41;
+const EXTRA_ROWS = 6;
+
+/** Arrow keys move the focus between the links of neighboring rows. */
+function moveFocus(event: KeyboardEvent) {
+  const row = event.target instanceof Element ? event.target.closest("tr") : null;
+  const next = { ArrowDown: row?.nextElementSibling, ArrowUp: row?.previousElementSibling }[event.key];
+  const target = next?.querySelector<HTMLElement>("a, button");
+  if (!target) return;
+  event.preventDefault();
+  target.focus();
+}
+
+/** A sortable table that renders only the rows in view, so the number of rows hardly matters. */
+export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<T>) {
+  const [ref, { height }] = useSize<HTMLDivElement>();
+  const [topRow, setTopRow] = useState(0);
+  const [order, setOrder] = useState<{ title: string; sign: number }>();
+  const sortKey = columns.find((column) => column.title === order?.title)?.sort;
+
+  const sorted = useMemo(() => {
+    if (!sortKey || !order) return rows;
+    return rows
+      .map((row) => ({ row, key: sortKey(row) }))
+      .sort((a, b) => (a.key < b.key ? -order.sign : a.key > b.key ? order.sign : 0))
+      .map(({ row }) => row);
+  }, [rows, sortKey, order]);
+
+  const span = Math.ceil(height / ROW_HEIGHT) + 2 * EXTRA_ROWS;
+  const first = Math.max(0, Math.min(topRow - EXTRA_ROWS, sorted.length - span));
+  const visible = sorted.slice(first, first + span);
+
+  const sortBy = ({ title, isNumber }: Column<T>) => setOrder({ title, sign: order?.title === title ? -order.sign : isNumber ? -1 : 1 });
+  const spacer = (n: number) => n > 0 && <tr aria-hidden="true" style={{ height: n * ROW_HEIGHT }} />;
+
+  return (
+    <div ref={ref} className={isTall ? "table tall" : "table"} onScroll={(e) => setTopRow(Math.floor(e.currentTarget.scrollTop / ROW_HEIGHT))}>
+      {rows.length === 0 ? (
+        empty
+      ) : (
+        <table aria-label={label} aria-rowcount={rows.length + 1} style={{ minWidth: columns.length * 84 }}>
+          <thead>
+            <tr>
+              {columns.map((column) => (
+                <th
+                  key={column.title}
+                  className={column.isNumber ? "number" : undefined}
+                  style={{ width: column.width }}
+                  aria-sort={order?.title !== column.title ? undefined : order.sign > 0 ? "ascending" : "descending"}
+                >
+                  {column.sort ? <button onClick={() => sortBy(column)}>{column.title}</button> : column.title}
+                </th>
+              ))}
+            </tr>
+          </thead>
+          <tbody onKeyDown={moveFocus}>
+            {spacer(first)}
+            {visible.map((row, i) => (
+              <tr key={rowKey(row)} aria-rowindex={first + i + 2} style={{ height: ROW_HEIGHT }}>
+                {columns.map((column) => (
+                  <td key={column.title} className={column.isNumber ? "number" : undefined}>
+                    {column.cell(row)}
+                  </td>
+                ))}
+              </tr>
+            ))}
+            {spacer(sorted.length - first - visible.length)}
+          </tbody>
+        </table>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { Member } from "../api";
+import { Badge } from "../components/Badge";
+import { Empty } from "../components/Empty";
+import { Table } from "../components/Table";
+import { duration, plural } from "../format";
+
+function holdings(member: Member): string {
+  if (member.kind === "queue") return plural(member.leased, "message");
+  return member.assignment.map(({ topic, partition }) => `${topic}/${partition}`).join(", ") || "no partition";
+}
+
+function state(member: Member) {
+  if (member.kind === "ordered") return <Badge tone="good">session {duration(member.session_left_ms)}</Badge>;
+  return member.connected ? <Badge tone="good">connected</Badge> : <Badge>not connected</Badge>;
+}
+
+export function MemberTable({ members, command }: { members: Member[]; command?: string }) {
+  return (
+    <Table
+      label="Members"
+      rows={members}
+      rowKey={(member) => `${member.kind}/${member.id}`}
+      empty={<Empty icon="groups" title="No members" command={command} />}
+      columns={[
+        { title: "Member", sort: (member) => member.name, cell: (member) => <span title={`${member.name} (${member.id})`}>{member.name}</span> },
+        { title: "State", cell: state, width: "140px" },
+        { title: "Holds", cell: (member) => <span title={holdings(member)}>{holdings(member)}</span> },
+      ]}
+    />
+  );
+}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+import { useCallback, useEffect, useLayoutEffect, useRef, useState, useSyncExternalStore } from "react";
+
+export const errorText = (error: unknown) => (error instanceof Error ? error.message : String(error));
+
+function onHashChange(listener: () => void) {
+  addEventListener("hashchange", listener);
+  return () => removeEventListener("hashchange", listener);
+}
+
+/** The parts of the address after "#/". Pages live in the fragment because the paths belong to the API. */
+export function useRoute(): string[] {
+  const hash = useSyncExternalStore(onHashChange, () => location.hash);
+  try {
+    return hash.split("/").slice(1).map(decodeURIComponent);
+  } catch {
+    return [hash];
+  }
+}
+
+export const link = (...parts: (string | number)[]) => `#/${parts.map(encodeURIComponent).join("/")}`;
+
+export interface Polled<T> {
+  data: T | undefined;
+  error: string | undefined;
+  reload: () => void;
+}
+
+/**
+ * Calls `load`, and again `intervalMs` after each result while the tab is visible. `load` must be memoized:
+ * a new function starts over. The last result is kept after a failure.
+ */
+export function usePoll<T>(load: (signal: AbortSignal) => Promise<T>, intervalMs: number): Polled<T> {
+  const [state, setState] = useState<{ data?: T; error?: string }>({});
+  const [round, setRound] = useState(0);
+
+  useEffect(() => {
+    const abort = new AbortController();
+    let timer: number | undefined;
+    async function poll(isFirst: boolean) {
+      try {
+        if (isFirst || !document.hidden) {
+          const data = await load(abort.signal);
+          if (!abort.signal.aborted) setState({ data });
+        }
+      } catch (error) {
+        if (!abort.signal.aborted) setState(({ data }) => ({ data, error: errorText(error) }));
+      }
+      if (!abort.signal.aborted && intervalMs < Infinity) timer = setTimeout(() => void poll(false), intervalMs);
+    }
+    void poll(true);
+    return () => {
+      abort.abort();
+      clearTimeout(timer);
+    };
+  }, [load, intervalMs, round]);
+
+  return { data: state.data, error: state.error, reload: useCallback(() => setRound((n) => n + 1), []) };
+}
+
+/** Measures an element whenever its size changes. */
+export function useSize<T extends HTMLElement>() {
+  const ref = useRef<T>(null);
+  const [size, setSize] = useState({ width: 0, height: 0 });
+
+  useLayoutEffect(() => {
+    const element = ref.current;
+    if (!element) return;
+    const measure = () => setSize({ width: element.clientWidth, height: element.clientHeight });
+    const observer = new ResizeObserver(measure);
+    measure();
+    observer.observe(element);
+    return () => observer.disconnect();
+  }, []);
+  return [ref, size] as const;
+}
+
+/** Returns `value` once it has not changed for `delayMs`. */
+export function useSettled<T>(value: T, delayMs: number): T {
+  const [settled, setSettled] = useState(value);
+
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), delayMs);
+    return () => clearTimeout(timer);
+  }, [value, delayMs]);
+  return settled;
+}

@@ -1,0 +1,15 @@
+// SPDX-License-Identifier: Apache-2.0
+import { createRoot } from "react-dom/client";
+import { App } from "./App";
+import { connect } from "./feed";
+import { initialTheme } from "./theme";
+import "./styles/theme.css";
+import "./styles/layout.css";
+import "./styles/controls.css";
+import "./styles/tables.css";
+import "./styles/graphics.css";
+
+document.documentElement.dataset.theme = initialTheme();
+connect();
+const root = document.getElementById("root");
+if (root) createRoot(root).render(<App />);

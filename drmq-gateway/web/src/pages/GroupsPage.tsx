@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+import { useMemo, useState } from "react";
+import { listGroups } from "../api";
+import { Card } from "../components/Card";
+import { Empty } from "../components/Empty";
+import { Notice } from "../components/Notice";
+import { PageHeader } from "../components/PageHeader";
+import { SearchField } from "../components/SearchField";
+import { plural } from "../format";
+import { GroupTable } from "../groups/GroupTable";
+import { usePoll } from "../hooks";
+
+export function GroupsPage() {
+  const { data, error } = usePoll(listGroups, 2000);
+  const [search, setSearch] = useState("");
+  const rows = useMemo(() => (data ?? []).filter((row) => `${row.group} ${row.topic}`.toLowerCase().includes(search.toLowerCase())), [data, search]);
+
+  function empty() {
+    if (!data) return <Empty icon="clock" title={error ? "The groups are not available" : "Loading"} />;
+    if (search) return <Empty icon="search" title="No group matches" />;
+    return (
+      <Empty icon="groups" title="No consumer groups yet" command="drmq-recv jobs -g workers">
+        A group appears when its first member joins or commits an offset.
+      </Empty>
+    );
+  }
+
+  return (
+    <>
+      <PageHeader title="Groups">
+        <SearchField label="Filter groups" value={search} onChange={setSearch} />
+      </PageHeader>
+      <Notice>{error}</Notice>
+      <Card title="Consumer groups" hint={data && plural(new Set(rows.map((row) => row.group)).size, "group")}>
+        <GroupTable rows={rows} empty={empty()} isTall />
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+import { listGroups } from "../api";
+import { Card } from "../components/Card";
+import { Empty } from "../components/Empty";
+import { Notice } from "../components/Notice";
+import { GroupTable } from "../groups/GroupTable";
+import { usePoll } from "../hooks";
+
+export function TopicGroups({ topic }: { topic: string }) {
+  const { data, error } = usePoll(listGroups, 2000);
+
+  return (
+    <Card title="Consumer groups">
+      <Notice>{error}</Notice>
+      <GroupTable
+        rows={data?.filter((row) => row.topic === topic) ?? []}
+        empty={data && <Empty icon="groups" title="No group reads this topic" command={`drmq-recv ${topic} -g workers`} />}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+import { useState } from "react";
+import { deleteTopic, purgeTopic, type Topic, type Usage } from "../api";
+import { Card } from "../components/Card";
+import { FormDialog } from "../components/FormDialog";
+import { Icon } from "../components/Icon";
+import { bytes, count, dateTime, duration, plural } from "../format";
+import { link } from "../hooks";
+import { CLEANUPS, SettingsDialog } from "./SettingsDialog";
+
+interface Props {
+  topic: Topic;
+  usage: Usage;
+  onChange: (result: string) => void;
+}
+
+export function TopicSettings({ topic, usage, onChange }: Props) {
+  const [dialog, setDialog] = useState<"settings" | "purge" | "delete">();
+  const { name, retention_ms: age, retention_bytes: size } = usage;
+  const pinned = usage.partitions.findIndex((p) => p.pinned_state !== null);
+  const pin = usage.partitions[pinned];
+  const close = () => setDialog(undefined);
+
+  async function purge() {
+    onChange(`Deleted ${plural((await purgeTopic(name)).purged, "message")}.`);
+  }
+
+  async function remove() {
+    await deleteTopic(name);
+    location.hash = link("topics");
+  }
+
+  return (
+    <div className="columns">
+      <Card
+        title="Retention"
+        actions={
+          <button className="button" onClick={() => setDialog("settings")}>
+            Edit
+          </button>
+        }
+      >
+        <div className="card-body">
+          <dl className="facts">
+            <dt>Cleanup</dt>
+            <dd>{CLEANUPS[usage.cleanup] ?? usage.cleanup}</dd>
+            <dt>Maximum age</dt>
+            <dd>{usage.retention_forever ? "Forever" : age === null ? "Not set" : duration(age)}</dd>
+            <dt>Size per partition</dt>
+            <dd>{size === null ? "Not set" : bytes(size)}</dd>
+            {usage.cleanup === "compact" && (
+              <>
+                <dt>Age of tombstones</dt>
+                <dd>{usage.tombstone_retention_ms === null ? "Not set" : duration(usage.tombstone_retention_ms)}</dd>
+              </>
+            )}
+            {pin && (
+              <>
+                <dt>Kept because</dt>
+                <dd>
+                  {pin.pinned_by === null ? (
+                    `No group reads partition ${pinned}`
+                  ) : (
+                    <>
+                      Group <a href={link("groups", pin.pinned_by)}>{pin.pinned_by}</a> has not finished offset {count(pin.pinned_offset)} of partition {pinned} ({pin.pinned_state})
+                    </>
+                  )}
+                </dd>
+              </>
+            )}
+            <dt>Replicas</dt>
+            <dd>{topic.replication_factor}</dd>
+            <dt>Created</dt>
+            <dd>{dateTime(topic.created)}</dd>
+          </dl>
+        </div>
+      </Card>
+      <Card title="Delete data" hint="This cannot be undone.">
+        <div className="card-body">
+          <div className="choice">
+            <p>Delete all messages, and keep the topic and its groups.</p>
+            <button className="button destructive" onClick={() => setDialog("purge")}>
+              Purge messages
+            </button>
+          </div>
+          <div className="choice">
+            <p>Delete the topic, its messages and its committed offsets.</p>
+            <button className="button destructive" onClick={() => setDialog("delete")}>
+              <Icon name="trash" />
+              Delete topic
+            </button>
+          </div>
+        </div>
+      </Card>
+      {dialog === "settings" && <SettingsDialog usage={usage} onSaved={() => onChange("The settings are saved.")} onClose={close} />}
+      {dialog === "purge" && (
+        <FormDialog title={`Purge ${name}?`} action="Purge" confirmName={name} onSubmit={purge} onClose={close}>
+          <p>All messages of the topic ({count(usage.live_messages)} now) are deleted permanently, including those that no consumer has read.</p>
+        </FormDialog>
+      )}
+      {dialog === "delete" && (
+        <FormDialog title={`Delete ${name}?`} action="Delete" confirmName={name} onSubmit={remove} onClose={close}>
+          <p>The topic and all of its messages ({count(usage.live_messages)} now) are deleted permanently.</p>
+        </FormDialog>
+      )}
+    </div>
+  );
+}

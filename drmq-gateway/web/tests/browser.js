@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+// Helpers for the scenarios in this directory, which tests/gateway/dashboard.bats runs against real nodes.
+import assert from "node:assert/strict";
+import { execFile, execFileSync, spawn } from "node:child_process";
+import { createRequire } from "node:module";
+import { setTimeout as pause } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+const root = fileURLToPath(new URL("../../../", import.meta.url));
+const { chromium } = createRequire(`${root}build/web/check/`)("playwright-core");
+const PATIENCE_MS = 30_000;
+const children = [];
+
+/** Runs a shell command that may use the functions of tests/lib/cluster.bash, and returns its output. */
+export async function shell(command) {
+  const { stdout } = await promisify(execFile)("bash", ["-ec", `. "$0"; ${command}`, `${root}tests/lib/cluster.bash`]);
+  return stdout.trim();
+}
+
+/** Starts a shell command that runs until the scenario ends. */
+export function background(command) {
+  children.push(spawn("bash", ["-c", command], { stdio: "ignore", detached: true }));
+}
+
+/** Repeats `check` until it no longer throws. */
+export async function eventually(check) {
+  for (const deadline = Date.now() + PATIENCE_MS; ; await pause(50)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+  }
+}
+
+/** Waits until the visible text of an element matches. */
+export const shows = (locator, pattern) => eventually(async () => assert.match(await locator.innerText(), pattern));
+export const region = (page, name) => page.getByRole("region", { name, exact: true });
+export const button = (parent, name) => parent.getByRole("button", { name, exact: true });
+
+/** Runs a scenario. It also fails on a script error, a violation of the page's policy, or a request to another host. */
+export async function scenario(hash, run, options = {}) {
+  const base = process.env.url;
+  const browser = await chromium.launch({
+    executablePath: execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim(),
+    args: ["--disable-gpu", "--disable-quic", "--no-proxy-server"],
+  });
+  try {
+    const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, reducedMotion: "reduce", ...options });
+    const problems = [];
+    page.setDefaultTimeout(PATIENCE_MS);
+    page.on("pageerror", (error) => problems.push(error.stack));
+    page.on("console", (message) => /Content Security Policy|Trusted/.test(message.text()) && problems.push(message.text()));
+    page.on("request", (request) => request.url().startsWith(`${base}/`) || problems.push(request.url()));
+    await page.goto(`${base}/#/${hash}`);
+    try {
+      await run(page);
+    } catch (error) {
+      console.error(...problems, `The page shows:\n${await page.locator("body").innerText()}`);
+      throw error;
+    }
+    assert.deepEqual(problems, []);
+  } finally {
+    for (const child of children) if (child.exitCode === null) process.kill(-child.pid, "SIGKILL");
+    await browser.close();
+  }
+}

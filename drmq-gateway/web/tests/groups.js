@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+// A work queue with a leased message, a dead letter and a waiting message.
+import assert from "node:assert/strict";
+import { button, eventually, region, scenario, shell, shows } from "./browser.js";
+
+async function post(action, body) {
+  const response = await fetch(`${process.env.url}/consumer-groups/workers/topics/jobs/${action}`, { method: "POST", body: JSON.stringify(body) });
+  assert.equal(response.status, 200);
+  return response.json();
+}
+
+const receive = async () => (await post("receive", { consumer_id: "<b>worker</b>", lease_ms: 600_000, wait_ms: 10_000 })).messages[0];
+const isPaused = async () => /"paused": ?true/.test(await shell("drmqctl groups list --json"));
+
+await scenario("groups", async (page) => {
+  const dialog = page.getByRole("dialog");
+  const why = region(page, "Why is this message here?");
+
+  await shows(page.getByRole("main"), /No consumer groups yet/);
+  await shell("drmq-send jobs slow poison waiting");
+  await receive();
+  await post("nack", { lease: (await receive()).lease, reject: true });
+  await shows(region(page, "Consumer groups"), /workers\s+jobs\s+Work queue\s+\D+\d+\s+1\s+1\s+2/);
+
+  await page.getByRole("link", { name: "workers" }).press("Enter");
+  await shows(region(page, "Active leases"), /jobs\s+0\s+0\s+1\s+<b>worker<\/b>\s+1\s+9 min \d+ s/);
+  await shows(region(page, "Members"), /<b>worker<\/b>/);
+  await button(region(page, "Active leases"), "0").click();
+  await shows(why, /Offset 0: Leased.*held by <b>worker<\/b>/s);
+  await why.getByLabel("Offset").fill("1");
+  await page.keyboard.press("Enter");
+  await shows(why, /Offset 1: Dead letter/);
+
+  await button(page, "Pause").click();
+  assert.ok(!(await isPaused()));
+  await button(dialog, "Pause").click();
+  await shows(page.getByRole("main"), /Delivery of jobs is paused/);
+  assert.ok(await isPaused());
+  await button(page, "Resume").click();
+  await button(dialog, "Resume").click();
+  await eventually(async () => assert.ok(!(await isPaused())));
+
+  await page.getByRole("link", { name: "Dead letters" }).click();
+  await shows(region(page, "Dead letters"), /1 waiting.*rejected\s+poison/s);
+  await button(page, "Redrive").click();
+  await shows(dialog, /Every group that reads jobs/);
+  await button(dialog, "Send back").click();
+  await shows(region(page, "Dead letters"), /Sent 1 message back.*No dead letters/s);
+  assert.equal(await shell("drmq-recv jobs -e | xargs"), "slow poison waiting poison");
+});

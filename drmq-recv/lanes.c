@@ -1,0 +1,314 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmq-recv/lanes.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/map.h"
+#include "cli/connect.h"
+
+#define FOREACH_LANE(ls, l)                                                                        \
+        for (struct lane * (l) = (ls)->all; (l) && (l) < (ls)->all + (ls)->n; (l)++)
+
+void lanes_done(struct lanes *ls) {
+        drmq_consumer_free(ls->consumer);
+        mem_free(ls->all);
+}
+
+static int lane_compare(const void *a, const void *b) {
+        const struct drmq_ordered_partition *x = &((const struct lane *) a)->partition;
+        const struct drmq_ordered_partition *y = &((const struct lane *) b)->partition;
+
+        return strcmp(x->topic, y->topic) ?: CMP(x->partition, y->partition);
+}
+
+struct lane *lanes_find(const struct lanes *ls, const char *topic, uint32_t partition) {
+        const struct lane key = { .partition = { .topic = topic, .partition = partition } };
+
+        return ls->n > 0 ? bsearch(&key, ls->all, ls->n, sizeof(key), lane_compare) : NULL;
+}
+
+void lane_hold(struct lanes *ls, struct lane *l, usec_t until_usec) {
+        l->resume_usec = l->is_revoked ? USEC_INFINITY : MAX(until_usec, (usec_t) 1);
+        ls->resume_usec = MIN(ls->resume_usec, l->resume_usec);
+        if (!l->is_paused && ls->consumer)
+                (void) drmq_consumer_pause(
+                        ls->consumer, l->partition.topic, l->partition.partition);
+        l->is_paused = true;
+}
+
+/* Where the consumer is in a lane; UINT64_MAX if it does not read it. */
+static uint64_t lane_position(const struct lanes *ls, const struct lane *l) {
+        uint64_t offset = UINT64_MAX;
+
+        if (ls->consumer)
+                (void) drmq_consumer_position(
+                        ls->consumer, l->partition.topic, l->partition.partition, &offset);
+        return offset;
+}
+
+static void lane_seek(const struct lanes *ls, const struct lane *l) {
+        if (ls->consumer && lane_position(ls, l) != l->next)
+                (void) drmq_consumer_seek(
+                        ls->consumer, l->partition.topic, l->partition.partition, l->next);
+}
+
+void lanes_resume(struct lanes *ls) {
+        const usec_t now = now_monotonic_usec();
+
+        if (ls->resume_usec > now)
+                return;
+        ls->resume_usec = USEC_INFINITY;
+        FOREACH_LANE(ls, l) {
+                if (l->resume_usec > now)
+                        ls->resume_usec = MIN(ls->resume_usec, l->resume_usec);
+                if (l->resume_usec == 0 || l->resume_usec > now)
+                        continue;
+                l->resume_usec = 0;
+                l->is_paused = false;
+                lane_seek(ls, l);
+                (void) drmq_consumer_resume(
+                        ls->consumer, l->partition.topic, l->partition.partition);
+        }
+}
+
+/* Starts a lane without a committed offset at --from, and has the next commit record that. */
+static int lane_start(struct lanes *ls, struct lane *l) {
+        int r;
+
+        if (!l->is_started && !l->partition.is_committed && ls->from != DRMQ_FROM_BEGINNING) {
+                r = drmq_consumer_seek_to(ls->consumer,
+                                          l->partition.topic,
+                                          l->partition.partition,
+                                          ls->from,
+                                          ls->from_value);
+                if (r < 0)
+                        return r;
+                l->next = l->done = lane_position(ls, l);
+        }
+        l->is_started = true;
+        lane_seek(ls, l);
+        l->is_paused = false;
+        if (l->resume_usec > 0)
+                lane_hold(ls, l, l->resume_usec);
+        return 0;
+}
+
+/* A subscription's partitions are fixed, so a changed set of lanes gets a new consumer. */
+static int subscribe(struct lanes *ls) {
+        _cleanup_(mem_freep) uint32_t *numbers = new0(uint32_t, ls->n + 1);
+        int r;
+
+        ls->consumer = drmq_consumer_free(ls->consumer);
+        if (ls->n == 0)
+                return 0;
+        if (!numbers || drmq_consumer_new(ls->client, &ls->consumer) < 0)
+                return log_oom();
+        r = drmq_consumer_set_wait_for_topic(ls->consumer, false);
+        for (size_t i = 0, n; r >= 0 && i < ls->n; i += n) {
+                const char *topic = ls->all[i].partition.topic;
+
+                for (n = 0; i + n < ls->n && streq(ls->all[i + n].partition.topic, topic); n++)
+                        numbers[n] = ls->all[i + n].partition.partition;
+                r = drmq_consumer_subscribe(ls->consumer, topic, numbers, n, DRMQ_FROM_END, 0);
+                for (size_t k = 0; r >= 0 && k < n; k++)
+                        r = lane_start(ls, ls->all + i + k);
+                if (r == -ENOENT || r == -ENXIO) /* it was deleted, and is about to be revoked */
+                        r = 0;
+        }
+        if (r >= 0)
+                return 0;
+        ls->consumer = drmq_consumer_free(ls->consumer); /* its positions must not be committed */
+        return connect_error(ls->client, r, "Cannot receive");
+}
+
+static void lane_revoke(struct lanes *ls, struct lane *l) {
+        ls->n_revoked += !l->is_revoked;
+        l->is_revoked = true;
+        lane_hold(ls, l, USEC_INFINITY);
+}
+
+/* Moves the partitions that have no lane to the front of @ps, and returns their number. If a lane of the
+ * same name is still being revoked, returns -EAGAIN. */
+static int revoke_others(struct lanes *ls, struct drmq_ordered_partition *ps, size_t n) {
+        _cleanup_(mem_freep) bool *is_kept = new0(bool, ls->n + 1);
+        bool is_blocked = false;
+        int n_new = 0;
+
+        if (!is_kept)
+                return log_oom();
+        for (size_t i = 0; i < n; i++) {
+                const struct drmq_ordered_partition p = ps[i];
+                const struct lane *l = lanes_find(ls, p.topic, p.partition);
+
+                if (!l) {
+                        ps[i] = ps[n_new];
+                        ps[n_new++] = p;
+                } else if (l->partition.partition_id == p.partition_id && !l->is_revoked)
+                        is_kept[l - ls->all] = true;
+                else
+                        is_blocked = true;
+        }
+        for (size_t i = 0; i < ls->n; i++)
+                if (!is_kept[i])
+                        lane_revoke(ls, ls->all + i);
+        return is_blocked ? -EAGAIN : n_new;
+}
+
+int lanes_assign(struct lanes *ls,
+                 uint64_t generation,
+                 struct drmq_ordered_partition *ps,
+                 size_t n) {
+        const int n_new = revoke_others(ls, ps, n);
+        int r;
+
+        ls->generation = generation;
+        if (n_new <= 0)
+                return n_new == -EAGAIN ? 1 : n_new;
+        r = drmq_ordered_offsets(ls->client, ls->group, ps, (size_t) n_new);
+        if (r == -ENXIO) /* a topic was deleted, so a new assignment follows */
+                return 0;
+        if (r < 0)
+                return connect_error(
+                        ls->client, r, "Cannot get the offsets of group %s", ls->group);
+        if (!grow(ls->all, ls->n_allocated, ls->n + (size_t) n_new))
+                return log_oom();
+        for (int i = 0; i < n_new; i++)
+                ls->all[ls->n++] = (struct lane){
+                        .partition = ps[i],
+                        .next = ps[i].offset,
+                        .done = ps[i].offset,
+                };
+        qsort(ls->all, ls->n, sizeof(struct lane), lane_compare);
+        return subscribe(ls);
+}
+
+/* The start is committed too, so that a topic that keeps unread messages knows of the group. */
+static bool lane_has_advanced(const struct lane *l) {
+        return l->done != l->partition.offset || (l->is_started && !l->partition.is_committed);
+}
+
+/* Does not log errors of the library. */
+static int commit(struct lanes *ls) {
+        _cleanup_(mem_freep) struct drmq_ordered_partition *ps =
+                new0(struct drmq_ordered_partition, ls->n + 1);
+        size_t n = 0;
+        int r;
+
+        if (!ps)
+                return -ENOMEM;
+        FOREACH_LANE(ls, l) {
+                const uint64_t position = lane_position(ls, l);
+
+                /* The consumer passes over expired and corrupt messages by itself. */
+                if (l->n_busy == 0 && !l->is_paused && position != UINT64_MAX)
+                        l->next = l->done = MAX(l->done, position);
+                if (!lane_has_advanced(l))
+                        continue;
+                ps[n] = l->partition;
+                ps[n++].offset = l->done;
+        }
+        r = drmq_ordered_commit(ls->client, ls->group, ls->member, ls->generation, ps, n);
+        /* One partition that is lost or deleted must not hold back the others. */
+        if (r == -ESTALE || r == -ENXIO) {
+                r = 0;
+                for (size_t i = 0; n > 1 && r >= 0 && i < n; i++) {
+                        r = drmq_ordered_commit(
+                                ls->client, ls->group, ls->member, ls->generation, ps + i, 1);
+                        if (r == -ESTALE || r == -ENXIO)
+                                r = 0;
+                }
+        }
+        if (r < 0)
+                return r;
+        FOREACH_LANE(ls, l)
+        if (lane_has_advanced(l)) {
+                l->partition.offset = l->done;
+                l->partition.is_committed = true;
+        }
+        return 0;
+}
+
+static int commit_error(const struct lanes *ls, int r) {
+        return connect_error(ls->client, r, "Cannot commit the offsets of group %s", ls->group);
+}
+
+int lanes_commit(struct lanes *ls) {
+        const int r = commit(ls);
+
+        return r < 0 ? commit_error(ls, r) : 0;
+}
+
+int lanes_try_commit(struct lanes *ls, usec_t deadline_usec) {
+        const usec_t left_usec = usec_sub(deadline_usec, now_monotonic_usec());
+        int r;
+
+        if (left_usec == 0)
+                return 0;
+        if (left_usec >= ls->timeout_usec)
+                return lanes_commit(ls);
+        (void) drmq_client_set_timeout(ls->client, left_usec);
+        r = commit(ls);
+        (void) drmq_client_set_timeout(ls->client, ls->timeout_usec);
+        return r >= 0 || r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN ? 0
+                                                                           : commit_error(ls, r);
+}
+
+int lanes_drop_revoked(struct lanes *ls) {
+        size_t n = 0;
+        int r;
+
+        for (size_t i = 0; ls->n_revoked > 0 && i < ls->n; i++)
+                n += ls->all[i].is_revoked && ls->all[i].n_busy == 0;
+        if (n == 0)
+                return 0;
+        r = lanes_commit(ls);
+        if (r < 0)
+                return r;
+
+        ls->n_revoked -= n;
+        n = 0;
+        FOREACH_LANE(ls, l)
+        if (!l->is_revoked || l->n_busy > 0)
+                ls->all[n++] = *l;
+        ls->n = n;
+        return subscribe(ls);
+}
+
+int lanes_skip_removed(struct lanes *ls) {
+        const struct drmq_topic_info *t = NULL;
+        bool has_skipped = false;
+
+        FOREACH_LANE(ls, l) {
+                const struct drmq_ordered_partition *p = &l->partition;
+                uint64_t first;
+                int r;
+
+                if (!t || !streq(t->name, p->topic)) {
+                        r = drmq_topic_describe(ls->client, p->topic, &t);
+                        if (r < 0)
+                                return connect_error(ls->client, r, "Cannot describe %s", p->topic);
+                }
+                first = p->partition < t->n_partitions ? t->partitions[p->partition].first_offset
+                                                       : 0;
+                if (first <= l->next)
+                        continue;
+                log_warning("Offsets %" PRIu64 " to %" PRIu64 " of %s/%" PRIu32
+                            " were removed before group %s had read them",
+                            l->next,
+                            first - 1,
+                            p->topic,
+                            p->partition,
+                            ls->group);
+                l->next = first;
+                lane_seek(ls, l);
+                has_skipped = true;
+        }
+        if (!has_skipped)
+                log_warning("An offset of group %s is outside its partition; see drmqctl groups "
+                            "describe",
+                            ls->group);
+        return 0;
+}

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The partitions that a member of an ordered group owns, one lane each, and the consumer that reads
+ * them. Functions here return a negative errno after logging it.
+ *
+ *  I1  done <= next. Messages below done are finished, and only done is committed.
+ */
+
+#include "base/macro.h"
+#include "base/time.h"
+#include "drmq.h"
+
+struct lane {
+        struct drmq_ordered_partition partition; /* its offset is the committed one */
+        uint64_t next, done;                     /* I1 */
+        uint64_t n_busy;                         /* messages that are begun and not finished */
+        uint32_t n_failures;                     /* of the message at done */
+        usec_t resume_usec; /* 0, or when it reads again; USEC_INFINITY: not by itself */
+        bool is_started;    /* --from has been applied */
+        bool is_revoked;    /* it goes once it is not busy */
+        bool is_paused;     /* in the consumer */
+};
+
+struct lanes {
+        drmq_client *client;
+        const char *group, *member;
+        enum drmq_from from; /* for partitions without a committed offset */
+        int64_t from_value;
+        usec_t timeout_usec; /* of the client */
+
+        uint64_t generation;
+        drmq_consumer *consumer; /* NULL if there are no lanes */
+        struct lane *all;        /* by topic and partition */
+        size_t n, n_allocated, n_revoked;
+        usec_t resume_usec; /* no lane resumes earlier */
+};
+
+void lanes_done(struct lanes *ls);
+
+struct lane *lanes_find(const struct lanes *ls, const char *topic, uint32_t partition);
+/* Adds the lanes of an assignment and revokes the others. The topics must outlive @ls. Returns 1 if it
+ * has to be called again, because a revoked lane of the same name is still in the way. */
+int lanes_assign(struct lanes *ls,
+                 uint64_t generation,
+                 struct drmq_ordered_partition *ps,
+                 size_t n);
+/* Commits and removes the revoked lanes that are not busy. */
+int lanes_drop_revoked(struct lanes *ls);
+/* Commits every lane that has advanced. Losing a partition is no error. */
+int lanes_commit(struct lanes *ls);
+/* The same, but if the cluster does not respond by @deadline_usec, it leaves the commit for later. */
+int lanes_try_commit(struct lanes *ls, usec_t deadline_usec);
+/* Moves the lanes whose messages were removed by retention to the first available offset. */
+int lanes_skip_removed(struct lanes *ls);
+
+/* Delivers nothing more until @until_usec, and then continues at l->next. */
+void lane_hold(struct lanes *ls, struct lane *l, usec_t until_usec);
+/* Resumes the lanes that are due. */
+void lanes_resume(struct lanes *ls);

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* What the administrative APIs have in common. Each first lets the node catch up with the metadata,
+ * validates the items of its request, and forwards the valid ones to the leader of shard 0. */
+
+#include "drmqd/core/kafka/lookup.h"
+
+/* How long a change may take. The timeout in the request is not used: some clients send 0. */
+#define KAFKA_CHANGE_USEC (20 * USEC_PER_SEC)
+
+/* One topic or other resource of a request, with its result. */
+struct kafka_item {
+        const char *name;
+        int8_t type; /* of a resource that has configs */
+        enum kafka_error error;
+        const char *message;
+        const struct kafka_reply *reply; /* of the change, if one was forwarded */
+};
+
+/* Sets the item's error, unless it has one. */
+void kafka_item_fail(struct kafka_call *call,
+                     struct kafka_item *item,
+                     enum kafka_error error,
+                     const char *format,
+                     ...) __attribute__((format(printf, 4, 5)));
+/* Sets the error from item->reply, and then from @e, the reply's result for this item. Both may be
+ * NULL. @invalid: the error for an invalid argument. */
+void kafka_item_finish(struct kafka_call *call,
+                       struct kafka_item *item,
+                       const Drmq__Proto__Error *e,
+                       enum kafka_error invalid);
+/* Returns the topic that the item names, or fails the item. Returns NULL if the item has failed. */
+const struct topic *kafka_item_topic(struct kafka_call *call, struct kafka_item *item);
+
+/* The handler of an API whose first step is @step. */
+int kafka_admin_begin(struct kafka_call *call, kafka_step_t step);
+/* Fails the items that are named twice, or all of them if the node could not catch up. @items: @n
+ * structs of @size bytes, each of which begins with a struct kafka_item. Returns 0 or -ENOMEM. */
+int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t size);
+/* Sends a request to the leader of shard 0. */
+const struct kafka_reply *kafka_ask_controller(struct kafka_call *call,
+                                               enum frame_type type,
+                                               const void *message,
+                                               const ProtobufCMessageDescriptor *response);
+
+/* The number of replicas of the topic's least replicated partition. If @t is NULL, the highest
+ * number that any shard of messages has. */
+int16_t kafka_replication_factor(const struct kafka_call *call, const struct topic *t);

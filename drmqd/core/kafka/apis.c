@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* ApiVersions. It lists the same tables that select the handlers, so it cannot offer what is not served. */
+#include "drmqd/core/kafka/apis.h"
+
+struct versions_request {
+        const char *software_name;
+        const char *software_version;
+};
+KAFKA_SCHEMA(versions_request,
+             KAFKA_FIELD(software_name, .since = 3),
+             KAFKA_FIELD(software_version, .since = 3))
+
+struct version_range {
+        int16_t key;
+        int16_t min;
+        int16_t max;
+};
+KAFKA_SCHEMA(version_range, KAFKA_FIELD(key), KAFKA_FIELD(min), KAFKA_FIELD(max))
+
+struct versions_response {
+        enum kafka_error error;
+        struct version_range *apis;
+        size_t n_apis;
+};
+KAFKA_SCHEMA(versions_response,
+             KAFKA_FIELD(error),
+             KAFKA_STRUCTS(apis, version_range),
+             KAFKA_THROTTLE(.since = 1))
+
+static int handle_versions(struct kafka_call *call) {
+        struct version_range ranges[METRICS_KAFKA_KEYS];
+        struct versions_response response = { .apis = ranges };
+
+        /* The request was not decoded because its version is unknown. Every client reads version 0. */
+        if (!call->body) {
+                call->header.version = 0;
+                response.error = KAFKA_UNSUPPORTED_VERSION;
+        }
+        for (int16_t key = 0; key < METRICS_KAFKA_KEYS; key++) {
+                const struct kafka_api *api = kafka_find_api(key);
+
+                if (api)
+                        ranges[response.n_apis++] = (struct version_range){
+                                .key = key,
+                                .min = api->wire.min_version,
+                                .max = api->wire.max_version,
+                        };
+        }
+        return kafka_respond(call, &response);
+}
+
+static const struct kafka_api versions_apis[] = {
+        { .wire = { "ApiVersions", 18, 0, 4, 3, versions_request_schema, versions_response_schema },
+          .handle = handle_versions },
+        {},
+};
+
+static const struct kafka_api *const areas[] = {
+        kafka_produce_apis,
+        kafka_fetch_apis,
+        kafka_list_offsets_apis,
+        kafka_coordinator_apis,
+        kafka_committed_apis,
+        kafka_classic_apis,
+        kafka_consumer_heartbeat_apis,
+        kafka_group_admin_apis,
+        kafka_topic_apis,
+        kafka_config_apis,
+        kafka_delete_records_apis,
+        kafka_share_apis,
+        kafka_share_group_apis,
+        kafka_metadata_apis,
+        versions_apis,
+};
+
+const struct kafka_api *kafka_find_api(int16_t key) {
+        for (size_t i = 0; i < ELEMENTSOF(areas); i++)
+                for (const struct kafka_api *api = areas[i]; api->handle; api++)
+                        if (api->wire.key == key) {
+                                assert(key < METRICS_KAFKA_KEYS);
+                                return api;
+                        }
+        return NULL;
+}

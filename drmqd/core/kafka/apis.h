@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The APIs that are served. Each area has a table that ends with an empty row; apis.c lists them. */
+
+#include "drmqd/core/kafka/call.h"
+
+extern const struct kafka_api kafka_metadata_apis[];
+extern const struct kafka_api kafka_produce_apis[];
+extern const struct kafka_api kafka_fetch_apis[];
+extern const struct kafka_api kafka_list_offsets_apis[];
+extern const struct kafka_api kafka_coordinator_apis[];
+extern const struct kafka_api kafka_committed_apis[];
+extern const struct kafka_api kafka_classic_apis[];
+extern const struct kafka_api kafka_consumer_heartbeat_apis[];
+extern const struct kafka_api kafka_group_admin_apis[];
+extern const struct kafka_api kafka_topic_apis[];
+extern const struct kafka_api kafka_config_apis[];
+extern const struct kafka_api kafka_delete_records_apis[];
+extern const struct kafka_api kafka_share_apis[];
+extern const struct kafka_api kafka_share_group_apis[];
+
+/* Returns NULL if the API is not served. */
+const struct kafka_api *kafka_find_api(int16_t key);

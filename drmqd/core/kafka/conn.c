@@ -1,0 +1,319 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A Kafka connection: decodes requests into calls, runs their steps, and sends the responses in
+ * order. The invariants are those of call.h. */
+#include "drmqd/core/kafka/conn.h"
+
+#include <syslog.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/share-session.h"
+#include "drmqd/core/node/hooks.h"
+
+/* What a handler may allocate, mostly for its response. */
+#define CALL_ARENA_BYTES_MAX ((size_t) 128 << 20)
+
+struct kafka_conn {
+        struct list calls; /* in the order of arrival */
+        struct share_conn *share;
+};
+
+struct share_conn **kafka_conn_share(struct conn *c) {
+        return &((struct kafka_conn *) c->front)->share;
+}
+
+static void conn_on_free(struct conn *c) {
+        share_conn_free(*kafka_conn_share(c));
+}
+
+static struct list *conn_calls(const struct conn *c) {
+        return &((struct kafka_conn *) c->front)->calls;
+}
+
+static void call_free(struct kafka_call *call) {
+        if (call->on_free)
+                call->on_free(call);
+        io_timer_cancel(call->broker->io, &call->timer);
+        kafka_free_replies(call);
+        kafka_message_done(&call->response);
+        arena_done(&call->arena);
+        list_remove(&call->link);
+        request_drop(call->request);
+        mem_free(call);
+}
+
+static void call_on_gone(struct request *r) {
+        call_free(r->userdata);
+}
+
+/* I3. The fetch budget covers the record batches of a response. */
+static size_t call_bytes(const struct kafka_call *call) {
+        return sizeof(*call) + call->request->frame.body.size + call->arena.n_bytes +
+               call->reply_bytes + call->response.n_bytes - call->response.records_bytes;
+}
+
+static void call_close(struct kafka_call *call, int error) {
+        conn_close(call->conn,
+                   error == -ENOMEM || error == -ENOBUFS ? CONN_END_MEMORY
+                   : error == -ECANCELED                 ? CONN_END_STOP
+                                                         : CONN_END_PROTOCOL);
+        conn_touch(call->conn);
+}
+
+static void call_on_timer(struct io_timer *t, void *userdata) {
+        struct kafka_call *call = userdata;
+
+        (void) t;
+        kafka_abandon_requests(call);
+        kafka_wake(call);
+        broker_settle(call->broker);
+}
+
+int kafka_then(struct kafka_call *call, kafka_step_t step, usec_t timeout_usec) {
+        struct io *io = call->broker->io;
+
+        call->next = step;
+        if (timeout_usec == USEC_INFINITY || (call->n_pending == 0 && !call->is_sleeping))
+                return 0;
+        return io_timer_set(io, &call->timer, usec_add(io_now(io), timeout_usec));
+}
+
+int kafka_sleep(struct kafka_call *call, kafka_step_t step, usec_t usec) {
+        call->is_sleeping = true;
+        return kafka_then(call, step, usec);
+}
+
+void kafka_wake(struct kafka_call *call) {
+        call->is_sleeping = false;
+        conn_touch(call->conn);
+}
+
+bool kafka_charge_as_poll(struct kafka_call *call) {
+        struct request *r = call->request;
+        struct budget *polls = &call->broker->polls;
+
+        if (r->budget == polls)
+                return true;
+        if (budget_charge(polls, call_bytes(call)) < 0)
+                return false;
+        budget_release(r->budget, r->charged_bytes);
+        r->budget = polls;
+        r->charged_bytes = call_bytes(call);
+        return true;
+}
+
+int kafka_respond(struct kafka_call *call, const void *response) {
+        int r = 0;
+
+        assert(!call->is_finished);
+
+        call->is_finished = true;
+        call->next = NULL;
+        if (response)
+                r = kafka_encode_response(
+                        &call->api->wire, &call->header, response, &call->response);
+        if (r < 0)
+                call_close(call, r);
+        conn_touch(call->conn);
+        return 0;
+}
+
+static void call_run(struct kafka_call *call) {
+        while (call->next && call->n_pending == 0 && !call->is_sleeping) {
+                const kafka_step_t step = TAKE_PTR(call->next);
+                int r;
+
+                io_timer_cancel(call->broker->io, &call->timer);
+                r = step(call);
+                if (r < 0) {
+                        call->next = NULL;
+                        call_close(call, r);
+                }
+                request_recharge(call->request, call_bytes(call));
+        }
+}
+
+static void call_send(struct kafka_call *call) {
+        const struct kafka_message *m = &call->response;
+        int r;
+
+        call->broker->metrics.kafka[call->api->wire.key].n_errors += m->has_error;
+        if (m->n_bytes == 0)
+                return;
+        r = request_charge_answer(call->request, m->n_bytes - m->records_bytes);
+        if (r >= 0)
+                r = frame_queue_slices(&call->conn->out, m->slices, m->n_slices);
+        if (r < 0)
+                call_close(call, r);
+}
+
+/* Whether the client has read enough of the earlier responses. */
+static bool conn_has_room(const struct conn *c) {
+        return c->out.n_bytes == 0 || (c->out.n_bytes < c->broker->connection_out_bytes &&
+                                       !budget_is_full(&c->broker->answers));
+}
+
+/* Calls that are queued behind a long wait count as polls too. Otherwise one client could hold the
+ * budget for requests for minutes, and lock out all others. */
+static void conn_charge_as_polls(struct conn *c) {
+        LIST_FOREACH(conn_calls(c), call, struct kafka_call, link)
+                if (!kafka_charge_as_poll(call))
+                        call_close(call, -ENOBUFS);
+}
+
+/* I1. */
+static void conn_run(struct conn *c) {
+        bool is_first = true;
+
+        if (!c->front)
+                return;
+
+        LIST_FOREACH(conn_calls(c), call, struct kafka_call, link) {
+                if (c->is_closing)
+                        return;
+                if (!call->is_started && !call->api->overlaps && !(is_first && conn_has_room(c)))
+                        return;
+                call->is_started = true;
+                call_run(call);
+                if (call->is_finished && is_first) {
+                        call_send(call);
+                        call_free(call);
+                } else if (call->is_finished || call->may_overlap)
+                        is_first = false;
+                else {
+                        if (call->request->budget == &c->broker->polls && !call->api->overlaps)
+                                conn_charge_as_polls(c);
+                        return;
+                }
+        }
+}
+
+/* A producer with acks=0 may close its connection while its last requests are still queued. */
+static bool conn_has_queued_produce(const struct conn *c) {
+        LIST_FOREACH(conn_calls(c), call, struct kafka_call, link)
+                if (call->api->overlaps && !call->is_finished)
+                        return true;
+        return false;
+}
+
+static void conn_after_write(struct conn *c) {
+        const struct kafka_call *first = list_first(conn_calls(c), struct kafka_call, link);
+
+        if (c->has_ended && !conn_has_queued_produce(c))
+                conn_close(c, CONN_END_PEER);
+        else if (first && !first->is_started && conn_has_room(c))
+                conn_touch(c);
+}
+
+static int call_decode(struct kafka_call *call) {
+        const struct slice *body = &call->request->frame.body;
+        const struct kafka_bytes message = { body->data, body->size };
+        const struct kafka_wire *wire = &call->api->wire;
+        int r;
+
+        call->next = call->api->handle;
+        call->arena.limit_bytes = kafka_decode_limit(message.size);
+        if (call->header.version >= wire->min_version && call->header.version <= wire->max_version)
+                r = kafka_decode_request(wire, message, &call->arena, &call->header, &call->body);
+        else
+                r = wire->key == KAFKA_KEY_API_VERSIONS ? 0 : -EPROTONOSUPPORT;
+        call->arena.limit_bytes = CALL_ARENA_BYTES_MAX;
+        request_recharge(call->request, call_bytes(call));
+        return r;
+}
+
+/* Takes the frame, whose body is the Kafka message. */
+static int call_new(struct conn *c, struct frame *f, const struct kafka_header *header) {
+        const struct kafka_api *api = kafka_find_api(header->key);
+        struct kafka_call *call;
+
+        if (!api)
+                return -EPROTONOSUPPORT;
+        c->broker->metrics.kafka[header->key].n_requests++;
+
+        call = new0(struct kafka_call, 1);
+        if (!call)
+                return -ENOMEM;
+        /* This request is never dispatched. Its type matters only to request_charge_answer(). */
+        if (request_new(c,
+                        api->is_read_only ? FRAME_METADATA : FRAME_ERROR,
+                        f,
+                        /* send= */ NULL,
+                        &call->request) < 0) {
+                mem_free(call);
+                return -ENOMEM;
+        }
+        call->broker = c->broker;
+        call->conn = c;
+        call->api = api;
+        call->header = *header;
+        call->timer = (struct io_timer){ .on_timer = call_on_timer, .userdata = call };
+        call->request->userdata = call;
+        call->request->on_gone = call_on_gone;
+        list_init(&call->replies);
+        list_append(conn_calls(c), &call->link);
+        frame_compact(&call->request->frame);
+        return call_decode(call);
+}
+
+static int conn_next(struct conn *c) {
+        _cleanup_(frame_done) struct frame f = {};
+        struct kafka_header header = {};
+        int r;
+
+        if (!c->front) {
+                c->front = new0(struct kafka_conn, 1);
+                if (!c->front)
+                        return -ENOMEM;
+                list_init(conn_calls(c));
+                frame_reader_set_framing(&c->in, kafka_message_length);
+        }
+        r = frame_reader_next_message(&c->in, &f.body);
+        if (r <= 0)
+                return r;
+        if (c->broker->stage == BROKER_STARTING) {
+                conn_close(c, CONN_END_STOP); /* the client tries another node, or tries again */
+                return 0;
+        }
+
+        r = kafka_peek_header((struct kafka_bytes){ f.body.data, f.body.size }, &header);
+        if (r >= 0)
+                r = call_new(c, &f, &header);
+        if (r < 0) {
+                trace(c->broker->tracer,
+                      LOG_DEBUG,
+                      /* message_id= */ NULL,
+                      /* fields= */ NULL,
+                      "Closing a Kafka connection: cannot accept version %d of API %d: %s",
+                      header.version,
+                      header.key,
+                      strerrordesc_np(-r));
+                return r;
+        }
+        c->is_greeted = true;
+        conn_run(c);
+        return 1;
+}
+
+void kafka_init_metrics(struct metrics *m) {
+        for (int16_t key = 0; key < METRICS_KAFKA_KEYS; key++) {
+                const struct kafka_api *api = kafka_find_api(key);
+
+                m->kafka[key].api = api ? api->wire.name : NULL;
+        }
+}
+
+/* A request begins with its length, which is at most 16 MiB. No other protocol begins with 0 or 1. */
+static bool conn_matches(const uint8_t p[static CONN_MAGIC_BYTES]) {
+        return p[0] <= 1;
+}
+
+const struct conn_protocol kafka_protocol = {
+        .matches = conn_matches,
+        .next = conn_next,
+        .resume = conn_run,
+        .settle = conn_after_write,
+        .keeps_open_at_eof = conn_has_queued_produce,
+        .on_free = conn_on_free,
+        .end = CONN_END_PROTOCOL,
+};

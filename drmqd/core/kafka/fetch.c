@@ -1,0 +1,362 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Fetch. One native fetch reads the partitions that this node leads, and the response shares its
+ * batches. There are no fetch sessions: every response lists every partition. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "batch/filler.h"
+#include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/lookup.h"
+#include "drmqd/core/node/route.h"
+
+/* The limit of the native fetch. */
+#define PARTITIONS_MAX 65536u
+/* kafka-python 2.0.2, which uses version 4, fails on a batch without records. */
+#define VERSION_EMPTY_BATCHES 5
+
+/* The structs for a partition and a topic serve both the request and the response. */
+struct fetch_partition {
+        int32_t index;
+        int64_t offset;
+        int32_t max_bytes;
+        enum kafka_error error;
+        int64_t high_watermark;
+        int64_t stable_offset;
+        int64_t first_offset;
+        struct kafka_records records;
+        uint64_t id;
+};
+
+struct fetch_topic {
+        const char *name;
+        struct kafka_uuid id;
+        struct fetch_partition *partitions;
+        size_t n_partitions;
+};
+
+KAFKA_SCHEMA_OF(wanted_partition,
+                fetch_partition,
+                KAFKA_FIELD(index),
+                KAFKA_FIXED(KAFKA_INT32, -1, .since = 9), /* leader epoch */
+                KAFKA_FIELD(offset),
+                KAFKA_FIXED(KAFKA_INT32, -1, .since = 12), /* last fetched epoch */
+                KAFKA_FIXED(KAFKA_INT64, -1, .since = 5),  /* a follower's first offset */
+                KAFKA_FIELD(max_bytes))
+KAFKA_SCHEMA_OF(wanted_topic,
+                fetch_topic,
+                KAFKA_FIELD(name, .before = 13),
+                KAFKA_FIELD(id, .since = 13),
+                KAFKA_STRUCTS(partitions, wanted_partition))
+
+struct forgotten_topic {
+        const char *name;
+};
+KAFKA_SCHEMA(forgotten_topic,
+             KAFKA_FIELD(name, .before = 13),
+             KAFKA_FIXED(KAFKA_UUID, 0, .since = 13),
+             KAFKA_FIXED(KAFKA_INT32, 0, .is_array = true))
+
+struct fetch_request {
+        int32_t wait_ms;
+        int32_t min_bytes;
+        int32_t max_bytes;
+        int32_t session_epoch;
+        struct fetch_topic *topics;
+        size_t n_topics;
+        struct forgotten_topic *forgotten;
+        size_t n_forgotten;
+
+        const struct kafka_reply *reply;
+        usec_t deadline_usec;
+        bool is_refreshed;
+};
+KAFKA_SCHEMA(fetch_request,
+             KAFKA_FIXED(KAFKA_INT32, -1, .before = 15), /* replica id */
+             KAFKA_FIELD(wait_ms),
+             KAFKA_FIELD(min_bytes),
+             KAFKA_FIELD(max_bytes),
+             KAFKA_FIXED(KAFKA_INT8, 0),              /* isolation level: all is committed */
+             KAFKA_FIXED(KAFKA_INT32, 0, .since = 7), /* session id */
+             KAFKA_FIELD(session_epoch, .since = 7),
+             KAFKA_STRUCTS(topics, wanted_topic),
+             KAFKA_STRUCTS(forgotten, forgotten_topic, .since = 7),
+             KAFKA_FIXED(KAFKA_STRING, 0, .since = 11)) /* rack */
+
+KAFKA_SCHEMA(fetch_partition,
+             KAFKA_FIELD(index),
+             KAFKA_FIELD(error),
+             KAFKA_FIELD(high_watermark),
+             KAFKA_FIELD(stable_offset),
+             KAFKA_FIELD(first_offset, .since = 5),
+             KAFKA_FIXED(KAFKA_INT64, 0, .is_array = true), /* aborted transactions */
+             KAFKA_FIXED(KAFKA_INT32, -1, .since = 11),     /* preferred replica */
+             KAFKA_FIELD(records))
+KAFKA_SCHEMA(fetch_topic,
+             KAFKA_FIELD(name, .before = 13),
+             KAFKA_FIELD(id, .since = 13),
+             KAFKA_STRUCTS(partitions, fetch_partition))
+
+struct fetch_response {
+        enum kafka_error error;
+        struct fetch_topic *topics;
+        size_t n_topics;
+};
+KAFKA_SCHEMA(fetch_response,
+             KAFKA_THROTTLE(),
+             KAFKA_FIELD(error, .since = 7),
+             KAFKA_FIXED(KAFKA_INT32, 0, .since = 7), /* session id */
+             KAFKA_STRUCTS(topics, fetch_topic))
+
+#define FOREACH_PARTITION(q, p)                                                                    \
+        for (struct fetch_topic *_t = (q)->topics; _t < (q)->topics + (q)->n_topics; _t++)         \
+                for (struct fetch_partition * (p) = _t->partitions;                                \
+                     (p) < _t->partitions + _t->n_partitions;                                      \
+                     (p)++)
+
+/* Walks the native response, whose partitions and batches are in the order of the request. */
+struct cursor {
+        const struct kafka_reply *reply;
+        size_t partition;
+        size_t batch;
+        struct slice *selected; /* room for the rest of the batches */
+        struct buf *fillers;
+        size_t n_fillers;
+        int64_t n_bytes;
+        bool must_read_on;
+};
+
+static void cursor_done(struct cursor *c) {
+        buf_unref(c->fillers);
+        mem_free(c->selected);
+}
+
+/* Makes an empty batch with the offsets of @v. */
+static int make_filler(struct cursor *c, const struct batch_view *v, struct slice *ret) {
+        const Drmq__Proto__FetchResponse *native = c->reply->message;
+        uint8_t *p;
+
+        if (!c->fillers)
+                c->fillers = buf_new(native->n_partition * BATCH_HEADER_BYTES);
+        if (!c->fillers)
+                return -ENOMEM;
+
+        p = c->fillers->data + c->n_fillers++ * BATCH_HEADER_BYTES;
+        filler_make(p, MIN((uint64_t) v->last_offset_delta + 1, FILLER_MESSAGES_MAX));
+        batch_assign(p, v->base_offset, v->leader_epoch);
+        *ret = (struct slice){ .buf = c->fillers, .data = p, .size = BATCH_HEADER_BYTES };
+        return 0;
+}
+
+/* Selects the batches of @p that fit the limits, of which only the response's first may exceed them.
+ * Deleted and expired batches are left out. If they come last, an empty batch takes the client past
+ * them; for a client that cannot read one, the fetch is repeated from behind them. */
+static int
+select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_partition *p) {
+        const struct clock *clock = &call->broker->clock;
+        const int64_t now_ms = clock_is_sure(clock) ? clock_now_ms(clock) : 0;
+        const struct fetch_slice *rows = c->reply->table;
+        const struct fetch_request *q = call->body;
+        struct slice *slices = c->selected + c->batch;
+        struct batch_view v, gap = {};
+        int64_t n_bytes = 0;
+        bool is_full = false;
+
+        p->records.slices = slices;
+        for (; c->batch < c->reply->n_body && le64_get(rows[c->batch].partition_id) == p->id;
+             c->batch++) {
+                const int64_t expires_ms = (int64_t) le64_get(rows[c->batch].expires_at_ms);
+                const struct slice *batch = c->reply->body + c->batch;
+                const int64_t size = (int64_t) batch->size;
+
+                if (is_full || batch_view_init(batch->data, batch->size, &v) < 0)
+                        continue;
+                if (v.n_records == 0 || (expires_ms > 0 && expires_ms <= now_ms)) {
+                        gap = v;
+                        continue;
+                }
+                is_full = c->n_bytes > 0 &&
+                          (n_bytes + size > p->max_bytes || c->n_bytes + size > q->max_bytes);
+                if (is_full)
+                        continue;
+                slices[p->records.n++] = *batch;
+                n_bytes += size;
+                c->n_bytes += size;
+                gap.data = NULL;
+        }
+
+        if (gap.data && call->header.version >= VERSION_EMPTY_BATCHES)
+                return make_filler(c, &gap, slices + p->records.n++);
+        if (gap.data && p->records.n == 0) {
+                p->offset = batch_next_offset(&gap);
+                c->must_read_on = true;
+        }
+        return 0;
+}
+
+static int submit(struct kafka_call *call);
+
+static int respond(struct kafka_call *call) {
+        const struct fetch_request *q = call->body;
+        const Drmq__Proto__FetchResponse *native = q->reply ? q->reply->message : NULL;
+        _cleanup_(cursor_done) struct cursor c = { .reply = q->reply };
+
+        c.selected = new (struct slice, (native ? q->reply->n_body : 0) + 1);
+        if (!c.selected)
+                return -ENOMEM;
+
+        FOREACH_PARTITION(q, p) {
+                const Drmq__Proto__Error *e = NULL;
+                uint64_t first, next;
+
+                if (p->error == KAFKA_NONE && q->reply)
+                        p->error = kafka_partition_error(q->reply->error);
+                if (p->error == KAFKA_NONE && native && c.partition < native->n_partition &&
+                    native->partition[c.partition]->partition_id == p->id) {
+                        e = native->partition[c.partition++]->error;
+                        if (select_batches(call, &c, p) < 0)
+                                return -ENOMEM;
+                }
+                if (e)
+                        p->error = kafka_partition_error(e->code);
+                partition_bounds(call->broker, p->id, &first, &next);
+                /* The replica or the topic may have gone since it was read. */
+                if (p->error == KAFKA_NONE && next < (uint64_t) p->offset)
+                        p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
+                p->high_watermark = p->stable_offset = p->error ? -1 : (int64_t) next;
+                p->first_offset = p->error ? -1 : (int64_t) first;
+        }
+
+        if (c.must_read_on) {
+                kafka_free_replies(call);
+                return kafka_sleep(
+                        call, submit, 0); /* after other connections have had their turn */
+        }
+        return kafka_respond(
+                call, &(struct fetch_response){ .topics = q->topics, .n_topics = q->n_topics });
+}
+
+/* A native fetch stops after it has reached its limit, and Kafka before it passes it. A lower limit
+ * avoids reading a batch that would only be dropped. */
+static uint32_t native_limit(const struct shard *s, const struct fetch_partition *p) {
+        const struct partition *state = state_partition(s->state, p->id);
+        const uint64_t limit = (uint64_t) MAX(p->max_bytes, 2);
+        const uint64_t average =
+                state && state->n_batches > 0 ? state->n_bytes / state->n_batches : 0;
+
+        return (uint32_t) (limit - MIN(2 * average, limit / 2));
+}
+
+static int submit(struct kafka_call *call) {
+        Drmq__Proto__FetchRequest native = DRMQ__PROTO__FETCH_REQUEST__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer rows = {};
+        struct fetch_request *q = call->body;
+        bool has_error = false;
+
+        FOREACH_PARTITION(q, p) {
+                struct shard *s = NULL;
+                struct fetch_want want;
+
+                p->records.n = 0;
+                if (p->error == KAFKA_NONE)
+                        p->error = kafka_partition_error(broker_route(call->broker, p->id, &s));
+                /* A shard that cannot be written still serves its intact data. */
+                if (s && s->raft && !s->has_failed && !shard_is_writable(s))
+                        p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
+                if (!s || p->error != KAFKA_NONE) {
+                        has_error = true;
+                        continue;
+                }
+                want = (struct fetch_want){
+                        .partition_id = le64_of(p->id),
+                        .offset = le64_of((uint64_t) p->offset),
+                        .max_bytes = le32_of(native_limit(s, p)),
+                };
+                byte_writer_bytes(&rows, &want, sizeof(want));
+        }
+        if (rows.failed)
+                return -ENOMEM;
+
+        native.max_bytes = (uint32_t) MAX(q->max_bytes, 1);
+        native.min_bytes = (uint32_t) MAX(q->min_bytes, 0);
+        if (!has_error && q->min_bytes > 0 && kafka_charge_as_poll(call))
+                native.wait_ms = (uint32_t) (usec_sub(q->deadline_usec + USEC_PER_MSEC - 1,
+                                                      io_now(call->broker->io)) /
+                                             USEC_PER_MSEC);
+        q->reply = rows.size == 0
+                           ? NULL
+                           : kafka_ask(call,
+                                       &(struct kafka_ask){
+                                               .type = FRAME_FETCH,
+                                               .message = &native,
+                                               .response = &drmq__proto__fetch_response__descriptor,
+                                               .table = rows.data,
+                                               .table_bytes = rows.size,
+                                       });
+        return kafka_then(call, respond, USEC_INFINITY);
+}
+
+static int id_compare(const void *a, const void *b) {
+        return CMP(*(const uint64_t *) a, *(const uint64_t *) b);
+}
+
+/* Return: 0; -EBADMSG a partition is named twice; -ENOMEM. */
+static int check_unique(const struct fetch_request *q, size_t n_max) {
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, n_max + 1);
+        size_t n = 0;
+
+        if (!ids)
+                return -ENOMEM;
+        FOREACH_PARTITION(q, p)
+        if (p->id != 0)
+                ids[n++] = p->id;
+        qsort(ids, n, sizeof(ids[0]), id_compare);
+        for (size_t i = 1; i < n; i++)
+                if (ids[i - 1] == ids[i])
+                        return -EBADMSG;
+        return 0;
+}
+
+static int resolve(struct kafka_call *call) {
+        struct fetch_request *q = call->body;
+        bool is_unknown = false;
+        size_t n = 0;
+
+        for (size_t i = 0; i < q->n_topics; i++) {
+                const struct topic *t = kafka_find_topic(call, q->topics[i].name, &q->topics[i].id);
+
+                for (size_t k = 0; k < q->topics[i].n_partitions; k++, n++) {
+                        struct fetch_partition *p = q->topics[i].partitions + k;
+
+                        p->id = kafka_partition_id(t, p->index);
+                        p->error = p->id == 0      ? kafka_not_found(t, &q->topics[i].id)
+                                   : p->offset < 0 ? KAFKA_OFFSET_OUT_OF_RANGE
+                                                   : KAFKA_NONE;
+                        is_unknown = is_unknown || p->id == 0;
+                }
+        }
+        if (n > PARTITIONS_MAX)
+                return -E2BIG;
+        if (is_unknown && !q->is_refreshed) {
+                q->is_refreshed = true;
+                return kafka_refresh_then(call, resolve);
+        }
+        return check_unique(q, n) ?: submit(call);
+}
+
+static int handle_fetch(struct kafka_call *call) {
+        struct fetch_request *q = call->body;
+
+        if (q->session_epoch > 0)
+                return kafka_respond(
+                        call,
+                        &(struct fetch_response){ .error = KAFKA_FETCH_SESSION_ID_NOT_FOUND });
+
+        q->deadline_usec = io_now(call->broker->io) + (usec_t) MAX(q->wait_ms, 0) * USEC_PER_MSEC;
+        return resolve(call);
+}
+
+const struct kafka_api kafka_fetch_apis[] = {
+        { .wire = { "Fetch", 1, 4, 17, 12, fetch_request_schema, fetch_response_schema },
+          .handle = handle_fetch },
+        {},
+};

@@ -1,0 +1,465 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups. A group exists while it has
+ * members or committed offsets. Without members it has no protocol, and is shown as classic.
+ */
+#include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/classic.h"
+#include "drmqd/core/kafka/positions.h"
+#include "drmqd/core/node/route.h"
+
+#define NO_OPERATIONS INT32_MIN
+#define FILTERS_MAX 32u
+
+struct shown_member {
+        const char *id;
+        const char *instance;
+        const char *client_id;
+        struct kafka_bytes metadata, assignment;
+        int32_t epoch;
+        const char **topics;
+        size_t n_topics;
+        struct kafka_assignment owned, target;
+};
+
+struct shown_group {
+        enum kafka_error error;
+        const char *name;
+        const char *state, *type, *protocol_type, *protocol;
+        int32_t epoch, assignment_epoch;
+        struct shown_member *members;
+        size_t n_members;
+};
+
+/* The request and the response of all four. */
+struct groups_message {
+        const char **names, **states, **types;
+        size_t n_names, n_states, n_types;
+        enum kafka_error error;
+        struct shown_group *groups;
+        size_t n_groups;
+};
+
+struct name {
+        struct map_node node;
+        const char *text;
+};
+
+struct survey {
+        struct kafka_positions job;
+        struct map names; /* of groups that have offsets */
+};
+
+static int name_compare(const void *key, const struct map_node *n) {
+        return strcmp(key, CONTAINER_OF(n, struct name, node)->text);
+}
+
+static int note_name(struct kafka_call *call, const char *group, uint64_t partition_id) {
+        struct survey *s = call->state;
+        struct name *name;
+
+        (void) partition_id;
+        if (map_find(&s->names, group))
+                return 0;
+        name = kafka_new(call, struct name, 1);
+        if (name)
+                name->text = arena_string(&call->arena, group, strlen(group));
+        if (!name || !name->text)
+                return -ENOMEM;
+        (void) map_insert(&s->names, group, &name->node, NULL);
+        return 0;
+}
+
+/* Collects the names of the groups that have offsets, unless @group is NULL, and runs @step. */
+static int survey(struct kafka_call *call, const char *group, kafka_step_t step) {
+        struct survey *s = kafka_positions_begin(call, sizeof(*s));
+
+        if (!s)
+                return -ENOMEM;
+        map_init(&s->names, name_compare);
+        s->job.group = group;
+        s->job.on_position = note_name;
+        s->job.on_done = step;
+        return group ? kafka_positions_list(call) : step(call);
+}
+
+static bool has_members(struct kafka_call *call, const char *name) {
+        return classic_find(call->broker->classic, name) || kafka_find_group(call, name);
+}
+
+static struct shown_group summarize(struct kafka_call *call, const char *name) {
+        static const char *const phases[] = {
+                [CLASSIC_STABLE] = "Stable",
+                [CLASSIC_JOINING] = "PreparingRebalance",
+                [CLASSIC_SYNCING] = "CompletingRebalance",
+        };
+        const struct classic_group *classic = classic_find(call->broker->classic, name);
+        const struct ordered_group *g = kafka_find_group(call, name);
+        struct shown_group out = {
+                .name = name,
+                .state = "Empty",
+                .type = "classic",
+                .protocol_type = "consumer",
+        };
+
+        if (classic) {
+                out.state = phases[classic->phase];
+                out.protocol_type = classic->protocol_type;
+                out.protocol = classic->phase == CLASSIC_STABLE ? classic->protocol : "";
+        } else if (g && !ordered_is_classic(g)) {
+                out.state = "Stable";
+                out.type = "consumer";
+                out.protocol = "uniform";
+                out.epoch = out.assignment_epoch = (int32_t) g->generation;
+                MAP_FOREACH(&g->members, n)
+                        if (CONTAINER_OF(n, struct ordered_member, by_name)->n_revoked > 0)
+                                out.state = "Reconciling";
+        }
+        return out;
+}
+
+/* ---- ListGroups ---- */
+
+KAFKA_SCHEMA_OF(list_request,
+                groups_message,
+                KAFKA_ARRAY(states, .since = 4),
+                KAFKA_ARRAY(types, .since = 5))
+KAFKA_SCHEMA_OF(listed,
+                shown_group,
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(protocol_type),
+                KAFKA_FIELD(state, .since = 4),
+                KAFKA_FIELD(type, .since = 5))
+KAFKA_SCHEMA_OF(list_response,
+                groups_message,
+                KAFKA_THROTTLE(.since = 1),
+                KAFKA_FIELD(error),
+                KAFKA_STRUCTS(groups, listed))
+
+/* @word has only ASCII letters. */
+static bool is_word(const char *text, const char *word) {
+        while (*word && (*text | 0x20) == (*word | 0x20)) {
+                text++;
+                word++;
+        }
+        return !*text && !*word;
+}
+
+static bool passes(const char *const *filter, size_t n, const char *value) {
+        for (size_t i = 0; i < MIN(n, (size_t) FILTERS_MAX); i++)
+                if (is_word(filter[i], value))
+                        return true;
+        return n == 0;
+}
+
+static int on_listed(struct kafka_call *call) {
+        struct classic_coordinator *c = call->broker->classic;
+        struct groups_message *q = call->body;
+        struct survey *s = call->state;
+        int r = 0;
+
+        q->error = s->job.error;
+        if (!q->error && kafka_coordinator_error(call, "any"))
+                q->error = KAFKA_COORDINATOR_NOT_AVAILABLE;
+        if (q->error)
+                return kafka_respond(call, q);
+
+        MAP_FOREACH(&broker_metadata_state(call->broker)->ordered.by_name, n)
+                r = r ?: note_name(call, CONTAINER_OF(n, struct ordered_group, by_name)->name, 0);
+        for (struct classic_group *g = classic_next(c, NULL); g; g = classic_next(c, g))
+                r = r ?: note_name(call, g->name, 0);
+        q->groups = kafka_new(call, struct shown_group, s->names.n_nodes);
+        if (r < 0 || !q->groups)
+                return -ENOMEM;
+        MAP_FOREACH(&s->names, n) {
+                const struct shown_group g =
+                        summarize(call, CONTAINER_OF(n, struct name, node)->text);
+
+                if (passes(q->states, q->n_states, g.state) && passes(q->types, q->n_types, g.type))
+                        q->groups[q->n_groups++] = g;
+        }
+        return kafka_respond(call, q);
+}
+
+/* Clients ask every node and merge the lists, so only the coordinator lists any group. */
+static int handle_list(struct kafka_call *call) {
+        const uint64_t controller = kafka_controller(call);
+
+        if (controller != 0 && controller != datadir_identity(call->broker->datadir)->node_id)
+                return kafka_respond(call, call->body);
+        return survey(call, "", on_listed);
+}
+
+/* ---- DescribeGroups and ConsumerGroupDescribe ---- */
+
+KAFKA_SCHEMA_OF(describe_request,
+                groups_message,
+                KAFKA_ARRAY(names),
+                KAFKA_FIXED(KAFKA_BOOL, 0, .since = 3)) /* include authorized operations */
+KAFKA_SCHEMA_OF(described_member,
+                shown_member,
+                KAFKA_FIELD(id),
+                KAFKA_FIELD(instance, .since = 4, .is_nullable = true),
+                KAFKA_FIELD(client_id),
+                KAFKA_FIXED(KAFKA_STRING, 0), /* host */
+                KAFKA_FIELD(metadata),
+                KAFKA_FIELD(assignment))
+KAFKA_SCHEMA_OF(described,
+                shown_group,
+                KAFKA_FIELD(error),
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(state),
+                KAFKA_FIELD(protocol_type),
+                KAFKA_FIELD(protocol),
+                KAFKA_STRUCTS(members, described_member),
+                KAFKA_FIXED(KAFKA_INT32, NO_OPERATIONS, .since = 3))
+KAFKA_SCHEMA_OF(describe_response,
+                groups_message,
+                KAFKA_THROTTLE(.since = 1),
+                KAFKA_STRUCTS(groups, described))
+
+KAFKA_SCHEMA_OF(consumers_request, groups_message, KAFKA_ARRAY(names), KAFKA_FIXED(KAFKA_BOOL, 0))
+KAFKA_SCHEMA(kafka_assigned, KAFKA_FIELD(id), KAFKA_FIELD(name), KAFKA_ARRAY(partitions))
+KAFKA_SCHEMA(kafka_assignment, KAFKA_STRUCTS(topics, kafka_assigned))
+KAFKA_SCHEMA_OF(consumer,
+                shown_member,
+                KAFKA_FIELD(id),
+                KAFKA_FIELD(instance, .is_nullable = true),
+                KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* rack */
+                KAFKA_FIELD(epoch),
+                KAFKA_FIELD(client_id),
+                KAFKA_FIXED(KAFKA_STRING, 0), /* host */
+                KAFKA_ARRAY(topics),
+                KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* pattern */
+                KAFKA_STRUCT(owned, kafka_assignment),
+                KAFKA_STRUCT(target, kafka_assignment),
+                KAFKA_FIXED(KAFKA_INT8, 1, .since = 1)) /* it is not a classic member */
+KAFKA_SCHEMA_OF(consumer_group,
+                shown_group,
+                KAFKA_FIELD(error),
+                KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true),
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(state),
+                KAFKA_FIELD(epoch),
+                KAFKA_FIELD(assignment_epoch),
+                KAFKA_FIELD(protocol),
+                KAFKA_STRUCTS(members, consumer),
+                KAFKA_FIXED(KAFKA_INT32, NO_OPERATIONS))
+KAFKA_SCHEMA_OF(consumers_response,
+                groups_message,
+                KAFKA_THROTTLE(),
+                KAFKA_STRUCTS(groups, consumer_group))
+
+/* Reserves what the member adds to the response, so that the arena's limit bounds a request that
+ * names a large group many times. */
+static struct shown_member *add_member(struct kafka_call *call,
+                                       struct shown_group *g,
+                                       const struct kafka_member *m,
+                                       size_t size) {
+        struct shown_member *out = g->members + g->n_members++;
+
+        out->id = m->id;
+        out->instance = m->instance[0] ? m->instance : NULL;
+        out->client_id = m->client_id;
+        return kafka_new(call, char, size) ? out : NULL;
+}
+
+static int
+show_classic(struct kafka_call *call, const struct classic_group *g, struct shown_group *out) {
+        out->members = kafka_new(call, struct shown_member, g->members.n_nodes);
+        CLASSIC_FOREACH(g, m) {
+                struct shown_member *row =
+                        out->members ? add_member(call, out, &m->details, m->blob.size) : NULL;
+
+                if (!row)
+                        return -ENOMEM;
+                if (g->phase != CLASSIC_STABLE)
+                        continue;
+                row->metadata = classic_metadata(&m->details, g->protocol);
+                row->assignment = m->details.assignment;
+        }
+        return 0;
+}
+
+/* Encodes an assignment like a classic consumer, for clients that know only DescribeGroups. */
+static int encode_assignment(struct kafka_call *call, struct shown_member *m) {
+        size_t size = 2 + 4 + 4;
+        uint8_t *p;
+
+        for (size_t i = 0; i < m->owned.n_topics; i++)
+                size += 2 + strlen(m->owned.topics[i].name) + 4 +
+                        4 * m->owned.topics[i].n_partitions;
+        p = kafka_new(call, uint8_t, size);
+        if (!p)
+                return -ENOMEM;
+        m->assignment = (struct kafka_bytes){ p, size };
+        be32_store(p + 2, (uint32_t) m->owned.n_topics);
+        p += 6;
+        for (size_t i = 0; i < m->owned.n_topics; i++) {
+                const struct kafka_assigned *t = m->owned.topics + i;
+
+                be16_store(p, (uint16_t) strlen(t->name));
+                for (size_t k = 0; t->name[k]; k++)
+                        p[2 + k] = (uint8_t) t->name[k];
+                p += 2 + strlen(t->name);
+                be32_store(p, (uint32_t) t->n_partitions);
+                for (size_t k = 0; k < t->n_partitions; k++)
+                        be32_store(p + 4 + 4 * k, (uint32_t) t->partitions[k]);
+                p += 4 + 4 * t->n_partitions;
+        }
+        return 0;
+}
+
+static int
+show_ordered(struct kafka_call *call, const struct ordered_group *g, struct shown_group *out) {
+        out->members = kafka_new(call, struct shown_member, g->members.n_nodes);
+        MAP_FOREACH(&g->members, n) {
+                const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
+                const struct kafka_member details = kafka_member_of(m);
+                const size_t size = m->details.size + (m->n_topics + 1) * TOPIC_NAME_MAX;
+                struct shown_member *row =
+                        out->members ? add_member(call, out, &details, size) : NULL;
+
+                if (!row || kafka_list_assignment(call, g, m, KAFKA_OWNED, &row->owned) < 0 ||
+                    kafka_list_assignment(call, g, m, KAFKA_TARGETED, &row->target) < 0 ||
+                    encode_assignment(call, row) < 0)
+                        return -ENOMEM;
+                row->epoch = out->epoch;
+                row->topics = (const char **) m->topics;
+                row->n_topics = m->n_topics;
+        }
+        return 0;
+}
+
+/* ConsumerGroupDescribe has no survey. Its error makes a client fall back to DescribeGroups. */
+static int describe(struct kafka_call *call) {
+        const struct survey *s = call->state;
+        struct groups_message *q = call->body;
+        int r = 0;
+
+        q->groups = kafka_new(call, struct shown_group, q->n_names);
+        if (!q->groups)
+                return -ENOMEM;
+        for (; r >= 0 && q->n_groups < q->n_names; q->n_groups++) {
+                const char *name = q->names[q->n_groups];
+                const struct classic_group *classic = classic_find(call->broker->classic, name);
+                struct shown_group *out = q->groups + q->n_groups;
+
+                *out = summarize(call, name);
+                out->error = kafka_coordinator_error(call, name);
+                if (out->error)
+                        continue;
+                if (streq(out->type, "consumer"))
+                        r = show_ordered(call, kafka_find_group(call, name), out);
+                else if (!s)
+                        out->error = KAFKA_GROUP_ID_NOT_FOUND;
+                else if (classic)
+                        r = show_classic(call, classic, out);
+                else if (!map_find(&s->names, name))
+                        *out = (struct shown_group){ .error = s->job.error,
+                                                     .name = name,
+                                                     .state = "Dead" };
+        }
+        return r < 0 ? r : kafka_respond(call, q);
+}
+
+static int handle_describe(struct kafka_call *call) {
+        const struct groups_message *q = call->body;
+        const char *group = NULL;
+
+        for (size_t i = 0; i < q->n_names; i++)
+                if (!kafka_coordinator_error(call, q->names[i]) && !has_members(call, q->names[i]))
+                        group = group ? "" : q->names[i];
+        return survey(call, group, describe);
+}
+
+/* ---- DeleteGroups ---- */
+
+KAFKA_SCHEMA_OF(delete_request, groups_message, KAFKA_ARRAY(names))
+KAFKA_SCHEMA_OF(deleted, shown_group, KAFKA_FIELD(name), KAFKA_FIELD(error))
+KAFKA_SCHEMA_OF(delete_response, groups_message, KAFKA_THROTTLE(), KAFKA_STRUCTS(groups, deleted))
+
+static int delete_next(struct kafka_call *call);
+
+static int delete_end(struct kafka_call *call, enum kafka_error error) {
+        struct groups_message *q = call->body;
+
+        q->groups[q->n_groups] =
+                (struct shown_group){ .name = q->names[q->n_groups], .error = error };
+        q->n_groups++;
+        return kafka_then(call, delete_next, USEC_INFINITY);
+}
+
+static int on_deleted(struct kafka_call *call) {
+        return delete_end(call, ((struct kafka_positions *) call->state)->error);
+}
+
+static enum kafka_error delete_error(struct kafka_call *call, const char *name) {
+        return kafka_coordinator_error(call, name)
+                       ?: has_members(call, name) ? KAFKA_NON_EMPTY_GROUP
+                                                  : KAFKA_NONE;
+}
+
+static int on_found(struct kafka_call *call) {
+        struct kafka_positions *job = call->state;
+        const enum kafka_error error = job->error ?: delete_error(call, job->group);
+
+        if (error || job->n == 0)
+                return delete_end(call, error ?: KAFKA_GROUP_ID_NOT_FOUND);
+        job->op = KAFKA_POSITION_DELETE;
+        job->on_done = on_deleted;
+        return kafka_positions_run(call);
+}
+
+static int delete_next(struct kafka_call *call) {
+        struct kafka_positions *job = call->state;
+        struct groups_message *q = call->body;
+        enum kafka_error error;
+
+        if (q->n_groups == q->n_names)
+                return kafka_respond(call, q);
+        job->group = q->names[q->n_groups];
+        error = delete_error(call, job->group);
+        if (error)
+                return delete_end(call, error);
+        job->n = 0;
+        job->on_position = kafka_positions_collect;
+        job->on_done = on_found;
+        return kafka_positions_list(call);
+}
+
+static int handle_delete(struct kafka_call *call) {
+        struct groups_message *q = call->body;
+
+        q->groups = kafka_new(call, struct shown_group, q->n_names);
+        return q->groups && kafka_positions_begin(call, sizeof(struct kafka_positions))
+                       ? delete_next(call)
+                       : -ENOMEM;
+}
+
+const struct kafka_api kafka_group_admin_apis[] = {
+        { .wire = { "DescribeGroups",
+                    15,
+                    0,
+                    5,
+                    5,
+                    describe_request_schema,
+                    describe_response_schema },
+          .handle = handle_describe,
+          .is_read_only = true },
+        { .wire = { "ListGroups", 16, 0, 5, 3, list_request_schema, list_response_schema },
+          .handle = handle_list,
+          .is_read_only = true },
+        { .wire = { "DeleteGroups", 42, 0, 2, 2, delete_request_schema, delete_response_schema },
+          .handle = handle_delete },
+        { .wire = { "ConsumerGroupDescribe",
+                    69,
+                    0,
+                    1,
+                    0,
+                    consumers_request_schema,
+                    consumers_response_schema },
+          .handle = describe,
+          .is_read_only = true },
+        {},
+};

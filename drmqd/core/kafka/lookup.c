@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/kafka/lookup.h"
+
+#include <stdio.h>
+
+#include "base/parse.h"
+#include "drmqd/core/node/listeners.h"
+#include "drmqd/core/node/route.h"
+
+#define KAFKA_PORT 9092
+
+struct kafka_uuid kafka_topic_id(const struct topic *t) {
+        struct kafka_uuid id;
+
+        be64_store(id.bytes, (uint64_t) t->created_ms);
+        be64_store(id.bytes + 8, t->partitions[0]->id);
+        return id;
+}
+
+static bool is_set(const struct kafka_uuid *id) {
+        return id && !bytes_are_zero(id, sizeof(*id));
+}
+
+const struct topic *kafka_topic_by_id(const struct broker *b, const struct kafka_uuid *id) {
+        const struct topic_partition *first =
+                state_topic_partition(broker_metadata_state(b), be64_load(id->bytes + 8));
+
+        if (!first || first->number != 0 ||
+            (uint64_t) first->topic->created_ms != be64_load(id->bytes))
+                return NULL;
+        return first->topic;
+}
+
+const struct topic *
+kafka_find_topic(const struct kafka_call *call, const char *name, const struct kafka_uuid *id) {
+        if (is_set(id))
+                return kafka_topic_by_id(call->broker, id);
+        return name ? state_topic(broker_metadata_state(call->broker), name) : NULL;
+}
+
+uint64_t kafka_partition_id(const struct topic *t, int32_t index) {
+        return t && index >= 0 && (uint32_t) index < t->n_partitions ? t->partitions[index]->id : 0;
+}
+
+enum kafka_error kafka_not_found(const struct topic *t, const struct kafka_uuid *id) {
+        return !t && is_set(id) ? KAFKA_UNKNOWN_TOPIC_ID : KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+}
+
+const struct kafka_reply *kafka_refresh(struct kafka_call *call) {
+        Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+
+        q.current = true;
+        return kafka_ask(call,
+                         &(struct kafka_ask){
+                                 .type = FRAME_METADATA,
+                                 .message = &q,
+                                 .response = &drmq__proto__metadata_response__descriptor,
+                         });
+}
+
+int kafka_refresh_then(struct kafka_call *call, kafka_step_t step) {
+        (void) kafka_refresh(call);
+        return kafka_then(call, step, KAFKA_REFRESH_USEC);
+}
+
+bool kafka_is_fresh(const struct kafka_reply *refresh) {
+        return refresh->error == DRMQ_ERROR_NONE &&
+               ((const Drmq__Proto__MetadataResponse *) refresh->message)->is_current;
+}
+
+int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node *ret) {
+        _cleanup_(address_done) struct address a = {};
+        const struct broker *b = call->broker;
+        const char *address = broker_client_address(b, call->conn->listener, node_id);
+        int r;
+
+        if (!address || !peers_is_up(b->peers, node_id))
+                return -ENOENT;
+        r = parse_address(address, KAFKA_PORT, &a);
+        if (r < 0 || !a.host)
+                return r == -ENOMEM ? r : -ENOENT;
+
+        *ret = (struct kafka_node){
+                .id = (int32_t) node_id,
+                .host = arena_string(&call->arena, a.host, strlen(a.host)),
+                .port = a.port,
+        };
+        return ret->host ? 0 : -ENOMEM;
+}
+
+int kafka_list_nodes(struct kafka_call *call, struct kafka_node **ret, size_t *ret_n) {
+        const struct map *all = &broker_metadata_state(call->broker)->cluster.nodes;
+        struct kafka_node *nodes = kafka_new(call, struct kafka_node, all->n_nodes + 1);
+        size_t n = 0;
+        int r = 0;
+
+        if (!nodes)
+                return -ENOMEM;
+        MAP_FOREACH(all, i) {
+                r = kafka_find_node(
+                        call, CONTAINER_OF(i, struct cluster_node, by_id)->id, nodes + n);
+                if (r == -ENOMEM)
+                        return r;
+                n += r >= 0;
+        }
+        /* A data directory of the first format does not list its only node. */
+        if (all->n_nodes == 0) {
+                r = kafka_find_node(call, datadir_identity(call->broker->datadir)->node_id, nodes);
+                n += r >= 0;
+        }
+        *ret = nodes;
+        *ret_n = n;
+        return r == -ENOMEM ? r : 0;
+}
+
+uint64_t kafka_controller(const struct kafka_call *call) {
+        const char *address;
+
+        return broker_leader(call->broker, SHARD_METADATA, &address);
+}
+
+const char *kafka_cluster_id(struct kafka_call *call) {
+        const struct node_identity *id = datadir_identity(call->broker->datadir);
+        char *text = kafka_new(call, char, 2 * sizeof(id->cluster_id) + 1);
+
+        for (size_t i = 0; text && i < sizeof(id->cluster_id); i++)
+                (void) snprintf(text + 2 * i, 3, "%02x", id->cluster_id[i]);
+        return text;
+}
+
+enum kafka_error kafka_partition_error(enum drmq_error error) {
+        switch (error) {
+        case DRMQ_ERROR_NONE:
+        case DRMQ_ERROR_DUPLICATE:
+                return KAFKA_NONE;
+        case DRMQ_ERROR_UNKNOWN_TOPIC:
+        case DRMQ_ERROR_UNKNOWN_PARTITION:
+                return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+        case DRMQ_ERROR_OFFSET_OUT_OF_RANGE:
+                return KAFKA_OFFSET_OUT_OF_RANGE;
+        case DRMQ_ERROR_CORRUPT_BATCH:
+                return KAFKA_CORRUPT_MESSAGE;
+        case DRMQ_ERROR_MALFORMED:
+        case DRMQ_ERROR_INVALID_ARGUMENT:
+        case DRMQ_ERROR_COMPACTED:
+                return KAFKA_INVALID_RECORD;
+        case DRMQ_ERROR_TOO_LARGE:
+                return KAFKA_MESSAGE_TOO_LARGE;
+        case DRMQ_ERROR_UNKNOWN_CODEC:
+                return KAFKA_UNSUPPORTED_COMPRESSION_TYPE;
+        case DRMQ_ERROR_OUT_OF_SEQUENCE:
+                return KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER;
+        case DRMQ_ERROR_FENCED:
+                return KAFKA_INVALID_PRODUCER_EPOCH;
+        case DRMQ_ERROR_NOT_PERMITTED:
+                return KAFKA_TOPIC_AUTHORIZATION_FAILED;
+        case DRMQ_ERROR_DAMAGED:
+        case DRMQ_ERROR_DISK_FULL:
+        case DRMQ_ERROR_NOT_WRITABLE:
+        case DRMQ_ERROR_INTERNAL:
+                return KAFKA_STORAGE_ERROR;
+        default:
+                /* Every client refreshes its metadata and retries after this one. */
+                return KAFKA_NOT_LEADER_OR_FOLLOWER;
+        }
+}

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* What the group APIs share: who coordinates, and how a Kafka member is kept in an ordered group. */
+
+#include "drmqd/core/kafka/lookup.h"
+
+/* A member's details (state/ordered.h). They are encoded in this order; a string is a blob that
+ * includes its NUL, so that it can be read in place. */
+struct kafka_member {
+        const char *id;
+        const char *instance; /* empty unless the member is static */
+        const char *client_id;
+        uint32_t rebalance_ms;
+        /* Classic members only. The protocols are pairs of a string and a blob of metadata. */
+        struct kafka_bytes protocols;
+        struct kafka_bytes assignment;
+};
+
+void kafka_write_text(struct byte_writer *w, const char *text);
+/* Returns "" and fails @b if there is no string. */
+const char *kafka_read_text(struct byte_reader *b);
+struct kafka_bytes kafka_read_bytes(struct byte_reader *b);
+
+void kafka_member_write(struct byte_writer *w, const struct kafka_member *m);
+/* The result points into @data. Fields that cannot be read are empty. */
+struct kafka_member kafka_member_read(const void *data, size_t size);
+/* The same for a member of an ordered group, which may also be a native one. */
+struct kafka_member kafka_member_of(const struct ordered_member *m);
+/* Finds a member by its Kafka member id. A static KIP-848 member is stored under its instance id. */
+struct ordered_member *kafka_find_member(const struct ordered_group *g, const char *id);
+
+struct ordered_group *kafka_find_group(const struct kafka_call *call, const char *name);
+/* Whether the name is valid and the cluster's feature level allows groups. */
+enum kafka_error kafka_group_error(const struct kafka_call *call, const char *group);
+/* The same, and whether this node is the coordinator. */
+enum kafka_error kafka_coordinator_error(const struct kafka_call *call, const char *group);
+
+struct kafka_assigned {
+        struct kafka_uuid id;
+        const char *name;
+        int32_t *partitions;
+        size_t n_partitions;
+};
+
+struct kafka_assignment {
+        struct kafka_assigned *topics;
+        size_t n_topics;
+};
+
+enum kafka_selection {
+        KAFKA_OWNED,
+        KAFKA_KEPT, /* owned and not revoked */
+        KAFKA_TARGETED,
+};
+
+/* By topic, and then by number. */
+void kafka_sort_partitions(const struct topic_partition **all, size_t n);
+/* Lists a member's partitions by topic. Returns 0 or -ENOMEM. */
+int kafka_list_assignment(struct kafka_call *call,
+                          const struct ordered_group *g,
+                          const struct ordered_member *m,
+                          enum kafka_selection selection,
+                          struct kafka_assignment *ret);

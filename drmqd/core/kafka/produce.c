@@ -1,0 +1,261 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Produce and InitProducerId. The batches stay where they were received. Every setting of acks waits
+ * for the commit; with acks=0 that only serves to close the connection after an error, which makes
+ * the client refresh its metadata. */
+#include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/lookup.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/producer-ids.h"
+
+/* Earlier versions carry message formats 0 and 1. They are offered all the same, because librdkafka
+ * would otherwise silently stop compressing. */
+#define VERSION_FIRST_SERVED 3
+
+struct partition_data {
+        int32_t index;
+        struct kafka_bytes records;
+};
+KAFKA_SCHEMA(partition_data, KAFKA_FIELD(index), KAFKA_FIELD(records))
+
+struct topic_data {
+        const char *name;
+        struct kafka_uuid id;
+        struct partition_data *partitions;
+        size_t n_partitions;
+};
+KAFKA_SCHEMA(topic_data,
+             KAFKA_FIELD(name, .before = 13),
+             KAFKA_FIELD(id, .since = 13),
+             KAFKA_STRUCTS(partitions, partition_data))
+
+struct produce_request {
+        const char *transactional_id;
+        int16_t acks;
+        int32_t timeout_ms;
+        struct topic_data *topics;
+        size_t n_topics;
+};
+KAFKA_SCHEMA(produce_request,
+             KAFKA_FIELD(transactional_id, .since = 3, .is_nullable = true),
+             KAFKA_FIELD(acks),
+             KAFKA_FIELD(timeout_ms),
+             KAFKA_STRUCTS(topics, topic_data))
+
+struct partition_result {
+        int32_t index;
+        enum kafka_error error;
+        int64_t base_offset;
+        int64_t first_offset;
+        const char *message;
+};
+KAFKA_SCHEMA(partition_result,
+             KAFKA_FIELD(index),
+             KAFKA_FIELD(error),
+             KAFKA_FIELD(base_offset),
+             KAFKA_FIXED(KAFKA_INT64, -1, .since = 2), /* messages keep their own time */
+             KAFKA_FIELD(first_offset, .since = 5),
+             KAFKA_FIXED(KAFKA_INT32, 0, .since = 8, .is_array = true), /* errors of records */
+             KAFKA_FIELD(message, .since = 8, .is_nullable = true))
+
+struct topic_result {
+        const char *name;
+        struct kafka_uuid id;
+        struct partition_result *partitions;
+        size_t n_partitions;
+};
+KAFKA_SCHEMA(topic_result,
+             KAFKA_FIELD(name, .before = 13),
+             KAFKA_FIELD(id, .since = 13),
+             KAFKA_STRUCTS(partitions, partition_result))
+
+struct produce_response {
+        struct topic_result *topics;
+        size_t n_topics;
+};
+KAFKA_SCHEMA(produce_response, KAFKA_STRUCTS(topics, topic_result), KAFKA_THROTTLE(.since = 1))
+
+struct produce {
+        struct produce_response response; /* a partition without an error has a row in the reply */
+        const struct kafka_reply *reply;
+};
+
+/* Rejects what the native request would not tell apart from a corrupt batch. */
+static void check_partition(const struct kafka_call *call,
+                            const struct kafka_bytes *records,
+                            struct partition_result *result) {
+        const size_t magic = offsetof(struct batch_header, magic);
+        const struct produce_request *q = call->body;
+        struct batch_view v;
+
+        if (q->acks < -1 || q->acks > 1)
+                result->error = KAFKA_INVALID_REQUIRED_ACKS;
+        else if (q->transactional_id && q->transactional_id[0]) {
+                result->error = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+                result->message = KAFKA_NO_TRANSACTIONS;
+        } else if (call->header.version < VERSION_FIRST_SERVED ||
+                   (records->size > magic && records->data[magic] < BATCH_MAGIC)) {
+                result->error = KAFKA_UNSUPPORTED_FOR_MESSAGE_FORMAT;
+                result->message = "DRMQ accepts only message format 2 (Kafka 0.11 and later)";
+        } else if (records->size == 0 || batch_view_init(records->data, records->size, &v) > 0) {
+                result->error = KAFKA_INVALID_RECORD;
+                result->message = "Send exactly one record batch per partition";
+        }
+}
+
+static void fill_result(const struct kafka_call *call,
+                        const struct kafka_reply *reply,
+                        const struct produce_result *row,
+                        struct partition_result *result) {
+        const enum drmq_error error = row ? le32_get(row->error) : reply->error;
+        uint64_t first, next;
+
+        result->error = error == DRMQ_ERROR_TIMED_OUT ? KAFKA_REQUEST_TIMED_OUT
+                                                      : kafka_partition_error(error);
+        if (!row || result->error != KAFKA_NONE) {
+                result->message = row ? drmq_error_text(error) : reply->error_text;
+                return;
+        }
+        partition_bounds(call->broker, le64_get(row->partition_id), &first, &next);
+        result->base_offset = (int64_t) le64_get(row->base_offset);
+        result->first_offset = (int64_t) first;
+}
+
+static int respond(struct kafka_call *call) {
+        const struct produce_request *q = call->body;
+        const struct produce *p = call->state;
+        const struct produce_result *row = p->reply ? p->reply->table : NULL;
+        bool has_error = false;
+
+        for (size_t i = 0; i < p->response.n_topics; i++)
+                for (size_t k = 0; k < p->response.topics[i].n_partitions; k++) {
+                        struct partition_result *result = p->response.topics[i].partitions + k;
+
+                        if (p->reply && result->error == KAFKA_NONE)
+                                fill_result(call, p->reply, row ? row++ : NULL, result);
+                        has_error = has_error || result->error != KAFKA_NONE;
+                }
+        if (q->acks != 0)
+                return kafka_respond(call, &p->response);
+        return has_error ? -ECANCELED : kafka_respond(call, /* response= */ NULL);
+}
+
+static int submit(struct kafka_call *call) {
+        Drmq__Proto__ProduceRequest native = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        const struct produce_request *q = call->body;
+        struct produce *p = kafka_new(call, struct produce, 1);
+        struct topic_result *topics = kafka_new(call, struct topic_result, q->n_topics);
+        struct produce_slice *rows;
+        const uint8_t **batches;
+        size_t n = 0;
+
+        for (size_t i = 0; i < q->n_topics; i++)
+                n += q->topics[i].n_partitions;
+        if (n > ENTRY_SLICES_MAX)
+                return -E2BIG;
+        rows = kafka_new(call, struct produce_slice, n);
+        batches = kafka_new(call, const uint8_t *, n);
+        if (!p || !topics || !rows || !batches)
+                return -ENOMEM;
+
+        n = 0;
+        for (size_t i = 0; i < q->n_topics; i++) {
+                const struct topic_data *from = q->topics + i;
+                const struct topic *t = kafka_find_topic(call, from->name, &from->id);
+
+                topics[i] = (struct topic_result){
+                        .name = from->name,
+                        .id = from->id,
+                        .partitions = kafka_new(call, struct partition_result, from->n_partitions),
+                        .n_partitions = from->n_partitions,
+                };
+                if (!topics[i].partitions)
+                        return -ENOMEM;
+                for (size_t k = 0; k < from->n_partitions; k++) {
+                        const struct partition_data *data = from->partitions + k;
+                        const uint64_t id = kafka_partition_id(t, data->index);
+                        struct partition_result *result = topics[i].partitions + k;
+
+                        *result = (struct partition_result){
+                                .index = data->index,
+                                .error = id == 0 ? kafka_not_found(t, &from->id) : KAFKA_NONE,
+                                .base_offset = -1,
+                                .first_offset = -1,
+                        };
+                        check_partition(call, &data->records, result);
+                        if (result->error != KAFKA_NONE)
+                                continue;
+                        batches[n] = data->records.data;
+                        rows[n++] = (struct produce_slice){
+                                .partition_id = le64_of(id),
+                                .batch_bytes = le32_of((uint32_t) data->records.size),
+                        };
+                }
+        }
+
+        p->response = (struct produce_response){ topics, q->n_topics };
+        call->state = p;
+        call->may_overlap = true;
+        native.has_dated_ids = true;
+        if (n > 0)
+                p->reply = kafka_ask(call,
+                                     &(struct kafka_ask){
+                                             .type = FRAME_PRODUCE,
+                                             .message = &native,
+                                             .response = &drmq__proto__produce_response__descriptor,
+                                             .table = rows,
+                                             .table_bytes = n * sizeof(rows[0]),
+                                             .batches = batches,
+                                     });
+        return kafka_then(call,
+                          respond,
+                          q->acks != 0 && q->timeout_ms > 0 ? (usec_t) q->timeout_ms * USEC_PER_MSEC
+                                                            : USEC_INFINITY);
+}
+
+static int handle_produce(struct kafka_call *call) {
+        const struct produce_request *q = call->body;
+
+        for (size_t i = 0; i < q->n_topics; i++) {
+                const struct topic *t = kafka_find_topic(call, q->topics[i].name, &q->topics[i].id);
+
+                for (size_t k = 0; k < q->topics[i].n_partitions; k++)
+                        if (kafka_partition_id(t, q->topics[i].partitions[k].index) == 0)
+                                return kafka_refresh_then(call, submit);
+        }
+        return submit(call);
+}
+
+struct init_request {
+        const char *transactional_id;
+};
+KAFKA_SCHEMA(init_request,
+             KAFKA_FIELD(transactional_id, .is_nullable = true),
+             KAFKA_FIXED(KAFKA_INT32, 0),              /* transaction timeout */
+             KAFKA_FIXED(KAFKA_INT64, -1, .since = 3), /* previous id */
+             KAFKA_FIXED(KAFKA_INT16, -1, .since = 3)) /* previous epoch */
+
+struct init_response {
+        enum kafka_error error;
+        int64_t id;
+        int16_t epoch;
+};
+KAFKA_SCHEMA(
+        init_response, KAFKA_THROTTLE(), KAFKA_FIELD(error), KAFKA_FIELD(id), KAFKA_FIELD(epoch))
+
+static int handle_init(struct kafka_call *call) {
+        const struct init_request *q = call->body;
+        struct init_response response = { KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, -1, -1 };
+
+        if (!q->transactional_id || !q->transactional_id[0])
+                response = (struct init_response){ .id = producer_id_issue(call->broker) };
+        return kafka_respond(call, &response);
+}
+
+const struct kafka_api kafka_produce_apis[] = {
+        { .wire = { "Produce", 0, 0, 13, 9, produce_request_schema, produce_response_schema },
+          .handle = handle_produce,
+          .overlaps = true },
+        { .wire = { "InitProducerId", 22, 0, 5, 2, init_request_schema, init_response_schema },
+          .handle = handle_init },
+        {},
+};

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * A Kafka share group (KIP-932) is a DRMQ consumer group, and a share session is one of its members.
+ * The session belongs to a connection and only remembers the partitions. Leases, deliveries and
+ * failures are those of state/group.h, so native members and share consumers work off one queue.
+ *
+ * The broker pushes leases to a member up to its window, whereas a Kafka client pulls.
+ *
+ *  I1  A session's window is open only during a ShareFetch, and briefly afterwards. Messages that
+ *      were not sent by then go to other members and do not count as delivered.
+ *  I2  Sessions and subscriptions are charged to limits.poll_bytes.
+ */
+
+#include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/kafka/lookup.h"
+
+#define SHARE_PARTITIONS_MAX 16384u
+#define SHARE_GROUP_NAME_ERROR "The name of the share group is not valid: " GROUP_NAME_RULE
+
+struct share_session {
+        char *group; /* NULL: there is no session */
+        uint64_t member;
+        int32_t epoch; /* of the next request */
+        struct share_key {
+                struct kafka_uuid topic;
+                int32_t index;
+        } * keys;
+        size_t n_keys;
+        struct io_timer close_timer; /* I1 */
+        bool must_join;              /* a request that closes the window may be in flight */
+        char name[MEMBER_NAME_MAX + 1];
+};
+
+/* The share state of a connection. */
+struct share_conn {
+        struct conn *conn;
+        struct share_session session;
+        size_t session_bytes;
+        char *subscription; /* the group, the member id and the topics, each ending with NUL */
+        size_t subscription_bytes;
+};
+
+/* Returns the state of the call's connection, which it creates if necessary; NULL without memory. */
+struct share_conn *share_conn_get(struct kafka_call *call);
+void share_conn_free(struct share_conn *c);
+/* I2. Changes the charge *@charged to @n_bytes. Returns false if the budget is exhausted. */
+bool share_recharge(struct share_conn *c, size_t *charged, size_t n_bytes);
+
+/* The native id for a Kafka member id. It is the same on every node, so a member keeps its leases
+ * when it follows a new leader. */
+uint64_t share_member_id(const char *member_id);
+/* Returns 0 or -ENOMEM. */
+int share_session_open(struct share_conn *c,
+                       const char *group,
+                       const char *member_id,
+                       const char *client_id);
+/* Forgets the session. The caller has the member leave. */
+void share_session_close(struct share_conn *c);
+/* Returns the session's member in the group of a partition, or NULL. */
+struct member *
+share_find_member(const struct share_session *s, const struct shard *shard, uint64_t partition_id);
+
+/* Builds a join request for partitions of one shard. Returns 0 or -ENOMEM. */
+int share_make_join(const struct share_session *s,
+                    struct arena *arena,
+                    const uint64_t *ids,
+                    size_t n,
+                    uint32_t window,
+                    Drmq__Proto__GroupJoinRequest *ret);
+/* I1. Closes the window unless another fetch cancels close_timer soon. Returns 0 or -ENOMEM. */
+int share_close_window_soon(struct share_conn *c);

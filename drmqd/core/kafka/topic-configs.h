@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Translates between Kafka's topic configs and the topic settings of state/policy.h. */
+
+#include "drmqd/core/kafka/admin.h"
+
+enum kafka_config_operation {
+        KAFKA_CONFIG_SET = 0,
+        KAFKA_CONFIG_DELETE = 1,
+        KAFKA_CONFIG_APPEND = 2,
+        KAFKA_CONFIG_SUBTRACT = 3,
+};
+
+enum kafka_config_source {
+        KAFKA_SOURCE_TOPIC = 1,
+        KAFKA_SOURCE_CLUSTER = 3,
+        KAFKA_SOURCE_NODE = 4,
+        KAFKA_SOURCE_DEFAULT = 5,
+};
+
+enum kafka_config_type {
+        KAFKA_CONFIG_BOOLEAN = 1,
+        KAFKA_CONFIG_STRING = 2,
+        KAFKA_CONFIG_INT = 3,
+        KAFKA_CONFIG_LONG = 5,
+        KAFKA_CONFIG_LIST = 7,
+};
+
+/* A config in a request or in a response. */
+struct kafka_config {
+        const char *name;
+        const char *value; /* NULL in a request: the default */
+        int8_t operation;
+        int8_t source;
+        int8_t type;
+        bool is_read_only;
+        bool is_default;
+};
+
+/* Returns @value in decimal, or NULL without memory. */
+const char *kafka_config_number(struct kafka_call *call, int64_t value);
+/* log.max_age in milliseconds, or -1. */
+int64_t kafka_log_retention_ms(const struct kafka_call *call);
+
+/* Lists the configs of a topic with the settings @policy. @t is NULL if the topic does not exist
+ * yet. Returns 0 or -ENOMEM. */
+int kafka_describe_topic_configs(struct kafka_call *call,
+                                 const struct topic *t,
+                                 const struct policy *policy,
+                                 struct kafka_config **ret,
+                                 size_t *ret_n);
+/* Applies @configs to @policy, or fails the item. @t: as above. */
+void kafka_apply_topic_configs(struct kafka_call *call,
+                               struct kafka_item *item,
+                               const struct topic *t,
+                               const struct kafka_config *configs,
+                               size_t n,
+                               struct policy *policy);
+/* Lists the native settings that turn @from into @to, or fails the item if they are not valid or the
+ * cluster cannot store them. Returns 0 or -ENOMEM. */
+int kafka_policy_changes(struct kafka_call *call,
+                         struct kafka_item *item,
+                         const struct policy *from,
+                         const struct policy *to,
+                         Drmq__Proto__TopicSetting ***ret,
+                         size_t *ret_n);

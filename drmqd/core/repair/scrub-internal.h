@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Shared by the files of the scrubber. The invariants are those of scrub.h. */
+
+#include "drmqd/core/repair/scrub.h"
+#include "log/file-check.h"
+
+#define SCRUB_FINDINGS_MAX 1024u
+/* How soon the scrubber looks again while it waits for something that sends no event. */
+#define SCRUB_POLL_USEC (100 * USEC_PER_MSEC)
+
+/* Entry indices identify data files, because the cleaner renames and merges them. */
+struct scrub_place {
+        uint64_t shard;
+        enum file_kind kind;
+        uint64_t first_index, last_index;
+};
+
+struct finding {
+        struct list link;
+        struct scrub_place place;
+        bool is_confirmed; /* otherwise only suspected */
+        bool is_fresh;     /* a requested run waits for its next attempt */
+        bool is_lost;      /* I2 */
+        bool is_from_reader;
+        char *path;                    /* NULL until it has been checked */
+        struct message_ranges *ranges; /* the messages affected; NULL: unknown */
+        uint64_t searched_first,
+                searched_last; /* the corrupt entries that they were determined for */
+        bool has_logged_ranges;
+        usec_t tried_usec, due_usec, backoff_usec;
+};
+
+/* Runs one file_check. */
+struct probe {
+        struct io_job job;
+        struct scrubber *scrubber;
+        struct shard *shard; /* NULL: idle */
+        struct file_check *check;
+        uint64_t counted_bytes;
+        /* After each step. @r: 1 submit the next; 0 done; -ESTALE check the place again; an error. */
+        void (*on_step)(struct scrubber *x, int r, uint64_t n_bytes);
+};
+
+struct scrubber {
+        struct broker *broker;
+        usec_t interval_usec;      /* 0: no scheduled passes */
+        uint64_t bytes_per_second; /* of a requested pass; 0: no limit */
+        struct scrub_stats stats;
+        uint64_t *corrupt_nodes; /* other nodes */
+        size_t n_corrupt_nodes, n_corrupt_nodes_allocated;
+
+        /* The pass. */
+        struct io_timer timer;
+        struct probe probe;
+        bool is_requested;
+        struct scrub_place place; /* last_index: where the shard's part ends; 0: not known yet */
+        int64_t started_ms;
+        usec_t next_usec; /* of the next pass, or of the next step */
+        uint64_t done_bytes, total_bytes;
+        int error; /* of a file that this or the last pass could not check */
+
+        /* The file "scrub". */
+        struct io_job save_job;
+        struct byte_writer saved;
+        bool must_save;
+        usec_t saved_usec;
+
+        /* The repair. */
+        struct list findings;
+        size_t n_findings;
+        struct io_timer repair_timer;
+        struct probe repair_probe;
+        struct finding *current;
+        uint64_t tried;   /* identifies the corruption that the last repair was started for */
+        int repair_error; /* of that repair */
+        usec_t wait_usec; /* the shard is given until then to finish it; 0: nothing is awaited */
+        struct refill *refill;
+        struct loss_search *search;
+};
+
+/* scrub.c */
+/* Return: as file_check_new(). */
+int probe_begin(struct probe *p, struct shard *s, const struct scrub_place *place, bool uses_cache);
+void probe_end(struct probe *p);
+
+/* scrub-progress.c */
+void scrub_progress_load(struct scrubber *x);
+void scrub_progress_save(struct scrubber *x);
+
+/* scrub-repair.c */
+void scrub_repair_init(struct scrubber *x);
+/* Returns the finding for a place, which may be new; NULL if there is no room. */
+struct finding *scrub_suspect(struct scrubber *x, const struct scrub_place *place);
+void scrub_repair_wake(struct scrubber *x, usec_t usec);
+/* @s: NULL: of all shards. */
+void scrub_repair_forget(struct scrubber *x, const struct shard *s);

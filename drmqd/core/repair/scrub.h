@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The scrubber verifies every file of the node once per log.scrub_interval (log/file-check.h), and has
+ * what is corrupt repaired. It does two things side by side, each with one file at a time:
+ *
+ *     the pass      (scrub.c) walks through the shards at a set pace, and notes suspect files
+ *     the repair    (scrub-repair.c) checks a suspect file again, repairs it, and checks the result
+ *
+ * Readers and the cleaner note suspect packs too. The file "scrub" in the data directory keeps the position
+ * of the pass and the list of corrupt files over a restart. Without it, the pass starts over.
+ *
+ *  I1  A finding ends only if a check shows that its file is intact or gone.
+ *  I2  Readers are told that messages are lost only if every other replica has said that it lacks them.
+ *  I3  Between passes, a node without findings has one timer and does no I/O.
+ */
+
+#include "drmqd/core/conn/request.h"
+
+#define SCRUB_INTERVAL_USEC_DEFAULT (14 * USEC_PER_DAY)
+#define SCRUB_RATE_DEFAULT (UINT64_C(64) << 20)
+
+struct scrubber;
+
+struct scrub_stats {
+        bool is_running;
+        int64_t finished_ms; /* of the last complete pass; 0: there was none */
+        /* Since the node started. */
+        uint64_t read_bytes, n_found, n_repaired;
+};
+
+/* Reads the saved progress, and so blocks. Return: 0; -ENOMEM. */
+int scrubber_new(struct broker *b, const struct broker_config *config, struct scrubber **ret);
+/* Call it before the links and the shards are freed. */
+struct scrubber *scrubber_free(struct scrubber *x);
+void scrubber_set_config(struct scrubber *x, const struct broker_config *config);
+/* A shard is about to be freed. */
+void scrubber_forget(struct scrubber *x, const struct shard *s);
+/* Notes what a start or the cleaner has found in a shard's store. Does no I/O. */
+void scrubber_notice(struct scrubber *x, const struct shard *s);
+/* Has a pack checked, unless it is known to be corrupt already. */
+void scrubber_doubt(struct scrubber *x, const struct shard *s, const struct pack *p);
+/* A read has failed in a pack. Returns true if the reader should try again or elsewhere (I2). */
+bool scrubber_on_bad_read(struct scrubber *x,
+                          const struct shard *s,
+                          uint64_t partition_id,
+                          const struct log_read *read);
+/* Another node has reported whether it has corrupt files. */
+void scrubber_on_ping(struct scrubber *x, uint64_t node_id, bool has_corruption);
+
+/* The number of files of a shard that are known to be corrupt. The file "node" counts for shard 0. */
+unsigned scrubber_n_corrupt(const struct scrubber *x, uint64_t shard);
+/* Whether this node has a corrupt file or log. */
+bool scrubber_has_corruption(const struct scrubber *x);
+struct scrub_stats scrubber_stats(const struct scrubber *x);
+/* Starts a pass at log.scrub_rate, and tries all outstanding repairs again. */
+void scrubber_request(struct scrubber *x);
+/* Whether that pass or one of those attempts is unfinished. */
+bool scrubber_is_busy(const struct scrubber *x);
+
+void handle_scrub(struct request *r);

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/report/usage.h"
+
+#include "base/alloc.h"
+
+/* Returns what the group is doing with its oldest unfinished message. */
+static const char *oldest_state(const struct group *g) {
+        const struct waiting *w = group_waiting(g, g->first_offset);
+        struct offsets *pending = delays_pending(&g->groups->delays, g->partition->id);
+
+        if (group_lease(g, g->first_offset))
+                return "leased";
+        if (w && w->state != WAITING_READY)
+                return w->state == WAITING_DYING ? "dying"
+                       : w->n_failures > 0       ? "backing-off"
+                                                 : "delayed";
+        if (pending && offsets_has(pending, g->first_offset))
+                return "delayed";
+        if (g->pause != GROUP_RUNS)
+                return "paused";
+        return w ? "waiting" : "new";
+}
+
+struct listing {
+        Drmq__Proto__PartitionStatus *status;
+        size_t n_allocated;
+        uint64_t lowest_offset;
+};
+
+static int add_reader(struct listing *l, char *name, uint64_t offset, const char *state) {
+        if (!grow(l->status->reader, l->n_allocated, l->status->n_reader + 1))
+                return -ENOMEM;
+        l->status->reader[l->status->n_reader++] = name;
+        if (offset < l->lowest_offset) {
+                l->lowest_offset = offset;
+                l->status->slowest_reader = name;
+                l->status->slowest_offset = offset;
+                l->status->slowest_state = (char *) state;
+        }
+        return 0;
+}
+
+int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionStatus *status) {
+        const struct partition *p = state_partition(s->state, status->partition_id);
+        struct listing l = { .status = status, .lowest_offset = status->next_offset };
+        int r = 0;
+
+        status->has_usage = true;
+        if (p) {
+                status->n_live_messages = partition_live_messages(p);
+                status->live_bytes = partition_live_bytes(s->state, p);
+        }
+        if (!with_readers)
+                return 0;
+
+        status->has_readers = shard_knows_its_end(s);
+        for (const struct group *g = p ? groups_first_of(&s->state->groups, p) : NULL; g && r >= 0;
+             g = group_next_of(g))
+                r = add_reader(&l, g->name, g->first_offset, oldest_state(g));
+        for (struct map_node *n = state_position_from(s->state, status->partition_id, "");
+             n && r >= 0;
+             n = map_next(n)) {
+                const struct position *x = CONTAINER_OF(n, struct position, by_key);
+
+                if (x->partition_id != status->partition_id)
+                        break;
+                r = add_reader(&l, x->group, MAX(x->offset, status->first_offset), "uncommitted");
+        }
+        return r;
+}

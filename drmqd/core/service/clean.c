@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/clean.h"
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/topic-policy.h"
+#include "proto/message.h"
+
+/* Whether a topic has been deleted, and the shard has yet to log that. */
+static bool has_deleted_partition(const struct shard *s, const struct state *metadata) {
+        MAP_FOREACH(&s->state->partitions, n) {
+                const uint64_t id = CONTAINER_OF(n, struct partition, by_id)->id;
+
+                if (id != PARTITION_OUTCOMES && id < metadata->next_partition_id &&
+                    !state_topic_partition(metadata, id))
+                        return true;
+        }
+        return false;
+}
+
+/* Whether a topic has become compacted, and the shard has yet to log that. */
+static bool has_new_compaction(const struct shard *s, const struct state *metadata) {
+        MAP_FOREACH(&metadata->topic_partitions, n) {
+                const struct topic_partition *tp = CONTAINER_OF(n, struct topic_partition, by_id);
+                const struct partition *p = state_partition(s->state, tp->id);
+
+                if (p && tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT &&
+                    !partition_is_compacted(p))
+                        return true;
+        }
+        return false;
+}
+
+/* Topics that were deleted before feature level 6 have not woken the cleaner. Returns true if the shard has
+ * yet to log the entry that does. */
+static bool enable_cleaner(struct shard *s, const struct state *metadata) {
+        if (s->state->policies.is_enabled || !shard_is_writable(s) ||
+            metadata->topic_partitions.n_nodes + 1 >= metadata->next_partition_id)
+                return false;
+
+        cleaner_log_entry(s->cleaner);
+        return true;
+}
+
+/* Returns false if it has failed the request. */
+static bool start_cleaners(struct request *r) {
+        struct broker *b = r->broker;
+        const struct state *metadata = broker_metadata_state(b);
+
+        if (!policies_are_known(r))
+                return false;
+
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct shard *s = b->shards[i];
+
+                if (s->number != SHARD_METADATA &&
+                    (has_deleted_partition(s, metadata) || has_new_compaction(s, metadata) ||
+                     enable_cleaner(s, metadata))) {
+                        request_fail(r,
+                                     DRMQ_ERROR_BUSY,
+                                     "Shard %" PRIu64 " has not logged a change to a topic yet",
+                                     s->number);
+                        return false;
+                }
+        }
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (b->shards[i]->number != SHARD_METADATA)
+                        cleaner_request(b->shards[i]->cleaner);
+        return true;
+}
+
+static void fill_status(const struct shard *s, Drmq__Proto__CleanerStatus *a) {
+        struct shard_log_stats log;
+        struct cleaner_status c;
+
+        shard_log_stats(s->log, &log);
+        cleaner_status(s->cleaner, &c);
+        drmq__proto__cleaner_status__init(a);
+        a->shard = s->number;
+        a->is_cleaning = c.is_cleaning;
+        a->is_overdue = c.is_overdue;
+        a->failure = (char *) (c.error < 0 ? cleaner_error_text(c.error) : "");
+        a->n_packs = log.n_packs;
+        a->store_bytes = log.store_bytes;
+        a->log_bytes = log.n_bytes - log.store_bytes;
+        a->dead_bytes = c.dead_bytes;
+        a->pending_bytes = c.pending_bytes;
+        a->read_bytes = c.read_bytes;
+        a->written_bytes = c.written_bytes;
+        a->freed_bytes = c.freed_bytes;
+}
+
+void handle_clean(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__CleanRequest *q = NULL;
+        Drmq__Proto__CleanResponse answer = DRMQ__PROTO__CLEAN_RESPONSE__INIT;
+        _cleanup_(mem_freep) Drmq__Proto__CleanerStatus *shards = NULL;
+        _cleanup_(mem_freep) Drmq__Proto__CleanerStatus **pointers = NULL;
+        struct broker *b = r->broker;
+
+        if (!request_unpack(r, &drmq__proto__clean_request__descriptor, (void **) &q))
+                return;
+        if (q->start && (request_await_news(r, handle_clean) || !start_cleaners(r)))
+                return;
+
+        shards = new (Drmq__Proto__CleanerStatus, b->n_shards + 1);
+        pointers = new (Drmq__Proto__CleanerStatus *, b->n_shards + 1);
+        if (!shards || !pointers) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (b->shards[i]->number != SHARD_METADATA) {
+                        fill_status(b->shards[i], shards + i);
+                        pointers[answer.n_shard++] = shards + i;
+                }
+        answer.shard = pointers;
+        answer.node_id = datadir_identity(b->datadir)->node_id;
+        request_answer(r, &answer, NULL, 0, NULL, 0);
+}

@@ -1,0 +1,530 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Schedules partitions and runs the rounds of enforcer.h. What to delete in one partition is decided in
+ * trim.c. */
+#include "drmqd/core/service/enforcer.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/heap.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/trim.h"
+#include "drmqd/core/shard/compactor.h"
+
+/* Rounds that are not urgent begin at most this often. */
+#define ROUND_USEC USEC_PER_SEC
+/* These limit the length of one event, and of one entry. */
+#define SCHEDULED_PER_ROUND_MAX 4096u
+#define SYNCED_PER_ROUND_MAX 4096u
+#define DUE_PER_ROUND_MAX 256u
+
+/* A partition that has live messages, and a rule that will delete them. */
+struct candidate {
+        struct map_node by_id;
+        struct heap_node by_due; /* enforcer.due, by wall-clock time in ms */
+        struct trim_notes notes;
+};
+
+struct enforcer {
+        struct broker *broker;
+        struct shard *shard;
+        struct io_timer timer;
+        usec_t timer_usec; /* USEC_INFINITY: not set */
+        usec_t round_usec; /* the earliest start of the next round */
+        struct map candidates;
+        struct heap due;
+
+        /* A change of any of these starts a pass over all partitions. */
+        uint64_t term; /* 0: this replica does not lead */
+        uint64_t n_cluster_changes;
+        usec_t max_age_usec;
+        bool must_rescan;
+
+        uint64_t n_synced_changes; /* shard 0's policies.n_changes, as far as it is logged here */
+        bool must_sync_all;
+        bool limits_wait, limits_may_act; /* enforcer_defers_limits() */
+
+        /* I3 */
+        int64_t clock_ms;   /* the wall clock minus the monotonic clock; 0: not read yet */
+        usec_t steady_usec; /* since when it has not jumped */
+
+        /* The round. */
+        bool is_busy;
+        struct shard_read barrier;
+        struct waiter waiter;
+        bool is_waiting;
+        struct trim *trim;
+        struct byte_writer ops;
+        struct trim_task tasks[DUE_PER_ROUND_MAX];
+        size_t n_tasks, at;
+};
+
+static int candidate_compare(const void *key, const struct map_node *n) {
+        return CMP(*(const uint64_t *) key,
+                   CONTAINER_OF(n, struct candidate, by_id)->notes.partition_id);
+}
+
+static void candidate_free(struct enforcer *e, struct candidate *c) {
+        heap_remove(&e->due, &c->by_due);
+        map_remove(&e->candidates, &c->by_id);
+        mem_free(c);
+}
+
+static void forget_candidates(struct enforcer *e) {
+        MAP_FOREACH(&e->candidates, n)
+                candidate_free(e, CONTAINER_OF(n, struct candidate, by_id));
+}
+
+static const struct state *metadata_of(const struct enforcer *e) {
+        return broker_metadata_state(e->broker);
+}
+
+static bool has_level(const struct enforcer *e) {
+        return metadata_of(e)->cluster.feature_level >= FEATURE_LEVEL_POLICIES;
+}
+
+static bool may_act(const struct enforcer *e) {
+        return e->broker->stage == BROKER_SERVING && shard_is_writable(e->shard) &&
+               !e->shard->is_stopping;
+}
+
+/* ---- Time ---- */
+
+static void watch_clock(struct enforcer *e) {
+        const usec_t now = io_now(e->broker->io);
+        const int64_t clock_ms = shard_now_ms(e->shard) - (int64_t) (now / USEC_PER_MSEC);
+
+        if (!clock_is_sure(&e->broker->clock))
+                return;
+        if (e->clock_ms == 0 ||
+            MAX(clock_ms, e->clock_ms) - MIN(clock_ms, e->clock_ms) > RETENTION_JUMP_MS_MAX) {
+                e->steady_usec = now;
+                e->must_rescan = true; /* the due times came from the old clock */
+        }
+        e->clock_ms = clock_ms;
+}
+
+/* Returns how long it will take until an age of @age_ms can be trusted (I3). */
+static int64_t doubt_left_ms(const struct enforcer *e, uint64_t age_ms) {
+        const uint64_t needed_ms = MIN(age_ms, RETENTION_DOUBT_USEC / USEC_PER_MSEC);
+        const uint64_t passed_ms = (io_now(e->broker->io) - e->steady_usec) / USEC_PER_MSEC;
+
+        if (e->clock_ms == 0 || !clock_is_sure(&e->broker->clock))
+                return (int64_t) (ROUND_USEC / USEC_PER_MSEC);
+        return passed_ms < needed_ms ? (int64_t) (needed_ms - passed_ms) : 0;
+}
+
+/* Returns the longest age that can be trusted (I3). */
+static uint64_t trusted_ms(const struct enforcer *e) {
+        if (e->clock_ms == 0 || !clock_is_sure(&e->broker->clock))
+                return 0;
+        return doubt_left_ms(e, UINT64_MAX) == 0
+                       ? UINT64_MAX
+                       : (io_now(e->broker->io) - e->steady_usec) / USEC_PER_MSEC;
+}
+
+/* Returns the maximum age of the partition's messages; 0 if there is none. */
+static uint64_t retention_ms(const struct enforcer *e, const struct partition *p) {
+        const uint64_t ms = policy_is_set(&p->policy.policy)
+                                    ? p->policy.policy.values[POLICY_RETENTION_MS]
+                                    : e->max_age_usec / USEC_PER_MSEC;
+
+        return ms < RETENTION_FOREVER / 2 ? ms : 0;
+}
+
+/* Returns when the expiry horizon should move; INT64_MAX if it need not. */
+static int64_t expiry_due_ms(const struct enforcer *e, int64_t now_ms) {
+        const struct policies *ps = &e->shard->state->policies;
+
+        return ps->n_expiry_times == 0
+                       ? INT64_MAX
+                       : MAX(ps->expiry_times[0], now_ms + doubt_left_ms(e, UINT64_MAX));
+}
+
+/* ---- Scheduling (I2) ---- */
+
+/* Return: 0; -ENOMEM. */
+static int schedule(struct enforcer *e, const struct partition *p, int64_t now_ms) {
+        struct map_node *n = map_find(&e->candidates, &p->id);
+        struct candidate *c = n ? CONTAINER_OF(n, struct candidate, by_id) : NULL;
+        const struct topic_partition *tp = state_topic_partition(metadata_of(e), p->id);
+        const uint64_t age_ms = retention_ms(e, p);
+        const bool is_due = trim_is_due(e->shard->state, p);
+        int64_t due_ms;
+
+        if (p->first_offset == p->next_offset || p->id == PARTITION_OUTCOMES ||
+            (age_ms == 0 && !is_due)) {
+                if (c)
+                        candidate_free(e, c);
+                return 0;
+        }
+
+        if (!c) {
+                c = new0(struct candidate, 1);
+                if (!c)
+                        return -ENOMEM;
+                c->notes.partition_id = p->id;
+                c->notes.oldest_ms = p->n_batches == 1 ? p->last_append_ms
+                                     : tp ? MIN(tp->topic->created_ms, p->last_append_ms)
+                                          : 0;
+                (void) map_insert(&e->candidates, &p->id, &c->by_id, NULL);
+        }
+
+        due_ms = is_due ? now_ms
+                        : MAX(MAX(c->notes.oldest_ms + (int64_t) age_ms + 1, c->notes.search_ms),
+                              now_ms + doubt_left_ms(e, age_ms));
+        heap_remove(&e->due, &c->by_due);
+        return heap_push(&e->due, &c->by_due, (uint64_t) MAX(due_ms, INT64_C(0)));
+}
+
+static bool has_touched(const struct enforcer *e) {
+        const struct policies *ps = &e->shard->state->policies;
+
+        return (ps->n_exempt > 0 || e->max_age_usec > 0) && !list_is_empty(&ps->touched);
+}
+
+static void schedule_touched(struct enforcer *e, int64_t now_ms) {
+        struct state *state = e->shard->state;
+
+        if (e->must_rescan) {
+                e->must_rescan = false;
+                forget_candidates(e);
+                MAP_FOREACH(&state->partitions, n)
+                        policies_touch(state, CONTAINER_OF(n, struct partition, by_id));
+        }
+        for (unsigned i = 0; i < SCHEDULED_PER_ROUND_MAX && has_touched(e); i++) {
+                const struct partition *p =
+                        list_pop(&state->policies.touched, struct partition, policy.touched);
+
+                if (schedule(e, p, now_ms) < 0)
+                        e->must_rescan = true;
+        }
+        if (has_touched(e))
+                e->round_usec = 0;
+}
+
+static int64_t next_due_ms(const struct enforcer *e, int64_t now_ms) {
+        return MIN((int64_t) MIN(e->due.first_priority, (uint64_t) INT64_MAX),
+                   expiry_due_ms(e, now_ms));
+}
+
+static bool must_sync(const struct enforcer *e) {
+        return e->must_sync_all || e->n_synced_changes != metadata_of(e)->policies.n_changes;
+}
+
+static bool must_begin(const struct enforcer *e) {
+        return must_sync(e) || e->limits_wait ||
+               compactor_is_due(cleaner_compactor(e->shard->cleaner));
+}
+
+/* ---- The round ---- */
+
+static void round_end(struct enforcer *e, int error) {
+        if (error < 0) {
+                e->must_rescan = e->must_sync_all = true;
+                e->round_usec = usec_add(io_now(e->broker->io), ROUND_USEC);
+        }
+        byte_writer_done(&e->ops);
+        e->n_tasks = 0;
+        e->is_busy = false;
+}
+
+static void on_logged(struct waiter *w, int error) {
+        struct enforcer *e = CONTAINER_OF(w, struct enforcer, waiter);
+
+        e->is_waiting = false;
+        round_end(e, error);
+}
+
+static void round_log(struct enforcer *e) {
+        _cleanup_(proposal_freep) struct proposal *p = NULL;
+
+        if (e->ops.size == 0) {
+                round_end(e, byte_writer_result(&e->ops));
+                return;
+        }
+        p = proposal_new(ENTRY_ADMIN, 0);
+        if (!p || proposal_take_body(p, &e->ops) < 0) {
+                round_end(e, -ENOMEM);
+                return;
+        }
+        e->is_waiting = true;
+        shard_propose(e->shard, TAKE_PTR(p), shard_append_time_ms(e->shard), &e->waiter, on_logged);
+}
+
+/* Writes the settings of the topic's partitions on this shard, if they differ from the logged ones. */
+static size_t sync_topic(struct enforcer *e, const struct topic *t) {
+        static const struct policy none;
+        size_t n = 0;
+
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const struct topic_partition *tp = t->partitions[i];
+                const struct partition *p = state_partition(e->shard->state, tp->id);
+
+                if (tp->shard != e->shard->number ||
+                    policy_equal(&t->policy.policy, p ? &p->policy.policy : &none))
+                        continue;
+                policy_write_partition(&e->ops, tp->id, &t->policy.policy);
+                n++;
+        }
+        return n;
+}
+
+/* If there are too many, the next round continues, and finds that the first ones are equal by then. */
+static void sync_settings(struct enforcer *e) {
+        const struct state *metadata = metadata_of(e);
+        const struct list *changed = &metadata->policies.topics;
+        size_t n = 0;
+
+        if (!e->must_sync_all)
+                for (const struct list *l = changed->prev; l != changed && n < SYNCED_PER_ROUND_MAX;
+                     l = l->prev) {
+                        const struct topic *t = list_entry(l, struct topic, policy.by_change);
+
+                        if (t->policy.change <= e->n_synced_changes)
+                                break;
+                        n += sync_topic(e, t);
+                }
+        else if (metadata->policies.is_enabled || e->shard->state->policies.is_enabled)
+                for (struct map_node *i = map_first(&metadata->topics);
+                     i && n < SYNCED_PER_ROUND_MAX;
+                     i = map_next(i))
+                        n += sync_topic(e, CONTAINER_OF(i, struct topic, by_name));
+
+        if (n < SYNCED_PER_ROUND_MAX) {
+                e->n_synced_changes = metadata->policies.n_changes;
+                e->must_sync_all = false;
+        }
+}
+
+static int task_compare(const void *a, const void *b) {
+        return CMP(((const struct trim_task *) a)->notes->partition_id,
+                   ((const struct trim_task *) b)->notes->partition_id);
+}
+
+static void take_due(struct enforcer *e, int64_t now_ms) {
+        e->at = 0;
+        while (e->n_tasks < DUE_PER_ROUND_MAX && e->due.first_priority <= (uint64_t) now_ms) {
+                struct candidate *c = CONTAINER_OF(heap_pop(&e->due), struct candidate, by_due);
+                const struct partition *p = state_partition(e->shard->state, c->notes.partition_id);
+                const uint64_t age_ms = p ? retention_ms(e, p) : 0;
+
+                if (!p) {
+                        candidate_free(e, c);
+                        continue;
+                }
+                e->tasks[e->n_tasks++] = (struct trim_task){
+                        .notes = &c->notes,
+                        .now_ms = now_ms,
+                        .age_ms = doubt_left_ms(e, age_ms) == 0 ? age_ms : 0,
+                        .end_offset = p->next_offset,
+                };
+        }
+        if (e->n_tasks == DUE_PER_ROUND_MAX)
+                e->round_usec = 0;
+
+        /* The partitions of a topic then follow each other, and share one search for its groups. */
+        qsort(e->tasks, e->n_tasks, sizeof(e->tasks[0]), task_compare);
+        trim_forget(e->trim);
+}
+
+/* Puts a partition that was examined back into the schedule. Return: 0; -ENOMEM. */
+static int reschedule(struct enforcer *e, const struct trim_task *t) {
+        struct candidate *c = CONTAINER_OF(t->notes, struct candidate, notes);
+        const struct partition *p = state_partition(e->shard->state, c->notes.partition_id);
+        int64_t due_ms = t->retry_ms > 0 ? t->retry_ms : INT64_MAX;
+
+        if (!p) {
+                candidate_free(e, c);
+                return 0;
+        }
+        if (t->has_more)
+                e->round_usec = 0;
+        if (retention_ms(e, p) > 0)
+                due_ms = MIN(due_ms,
+                             MAX(MAX(c->notes.oldest_ms + (int64_t) retention_ms(e, p) + 1,
+                                     c->notes.search_ms),
+                                 t->now_ms + doubt_left_ms(e, retention_ms(e, p))));
+        return due_ms == INT64_MAX ? 0 : heap_push(&e->due, &c->by_due, (uint64_t) due_ms);
+}
+
+static bool round_is_valid(const struct enforcer *e) {
+        return may_act(e) && e->term == e->shard->led_term && !e->must_rescan && !must_sync(e);
+}
+
+static void round_continue(struct enforcer *e) {
+        for (; e->at < e->n_tasks && round_is_valid(e); e->at++) {
+                if (!trim_run(e->trim, e->tasks + e->at, &e->ops))
+                        return;
+                if (reschedule(e, e->tasks + e->at) < 0)
+                        e->must_rescan = true;
+        }
+
+        if (round_is_valid(e))
+                round_log(e);
+        else
+                round_end(e, -ECANCELED);
+}
+
+static void on_trim_ready(void *userdata) {
+        struct enforcer *e = userdata;
+
+        round_continue(e);
+}
+
+static void release_limits(struct enforcer *e) {
+        if (!e->limits_wait)
+                return;
+        e->limits_wait = false;
+        e->limits_may_act = true;
+        retention_check(e->shard->retention);
+        e->limits_may_act = false;
+}
+
+static void on_barrier(struct shard_read *read, int error) {
+        struct enforcer *e = CONTAINER_OF(read, struct enforcer, barrier);
+        int64_t now_ms;
+
+        if (!may_act(e) || e->term != e->shard->led_term || (error < 0 && has_level(e))) {
+                round_end(e, -ECANCELED);
+                return;
+        }
+        if (!has_level(e)) {
+                e->must_sync_all = false;
+                release_limits(e);
+                round_end(e, 0);
+                return;
+        }
+
+        /* I1 */
+        e->must_sync_all |= e->n_cluster_changes != metadata_of(e)->cluster.n_changes;
+        sync_settings(e);
+        if (e->ops.size > 0 || e->ops.failed) {
+                e->round_usec = 0;
+                round_log(e);
+                return;
+        }
+        release_limits(e);
+
+        watch_clock(e);
+        now_ms = shard_now_ms(e->shard);
+        if (expiry_due_ms(e, now_ms) <= now_ms)
+                policy_write_expire(&e->ops, now_ms);
+        compactor_decide(cleaner_compactor(e->shard->cleaner), trusted_ms(e), &e->ops);
+        take_due(e, now_ms);
+        round_continue(e);
+}
+
+static void on_timer(struct io_timer *t, void *userdata) {
+        struct enforcer *e = userdata;
+        const int64_t now_ms = shard_now_ms(e->shard);
+
+        (void) t;
+        e->timer_usec = USEC_INFINITY;
+        if (may_act(e) && !e->is_busy) {
+                e->round_usec = usec_add(io_now(e->broker->io), ROUND_USEC);
+                watch_clock(e);
+                schedule_touched(e, now_ms);
+                if (must_begin(e) || next_due_ms(e, now_ms) <= now_ms) {
+                        e->is_busy = true;
+                        shard_read_barrier(broker_metadata(e->broker), &e->barrier, on_barrier);
+                }
+        }
+        broker_settle(e->broker);
+}
+
+/* ---- Events ---- */
+
+static void notice_changes(struct enforcer *e) {
+        const struct state *metadata = metadata_of(e);
+        const usec_t max_age_usec =
+                has_level(e) ? e->broker->shard_config.retention.max_age_usec : 0;
+
+        if (e->term == e->shard->led_term && e->n_cluster_changes == metadata->cluster.n_changes &&
+            e->max_age_usec == max_age_usec)
+                return;
+
+        e->term = e->shard->led_term;
+        e->n_cluster_changes = metadata->cluster.n_changes;
+        e->n_synced_changes = metadata->policies.n_changes;
+        e->max_age_usec = max_age_usec;
+        e->must_sync_all = metadata->policies.is_enabled || e->shard->state->policies.is_enabled;
+        e->must_rescan = e->must_sync_all || max_age_usec > 0 || e->candidates.n_nodes > 0;
+        watch_clock(e);
+}
+
+void enforcer_settle(struct enforcer *e) {
+        usec_t due_usec;
+
+        if (!e || e->is_busy)
+                return;
+        if (e->clock_ms == 0)
+                watch_clock(e);
+        if (!may_act(e)) {
+                forget_candidates(e);
+                e->term = 0;
+                return;
+        }
+
+        notice_changes(e);
+        if (e->must_rescan || must_begin(e) || has_touched(e))
+                due_usec = e->round_usec;
+        else if (e->timer_usec == USEC_INFINITY &&
+                 (e->due.n_nodes > 0 || e->shard->state->policies.n_expiry_times > 0)) {
+                const int64_t now_ms = shard_now_ms(e->shard);
+                const int64_t left_ms = MIN(MAX(next_due_ms(e, now_ms) - now_ms, INT64_C(0)),
+                                            (int64_t) (RETENTION_LOOK_USEC / USEC_PER_MSEC));
+
+                due_usec = MAX(e->round_usec,
+                               usec_add(io_now(e->broker->io), (usec_t) left_ms * USEC_PER_MSEC));
+        } else
+                return;
+
+        /* Without memory for the timer, the next event tries again. */
+        if (due_usec < e->timer_usec && io_timer_set(e->broker->io, &e->timer, due_usec) >= 0)
+                e->timer_usec = due_usec;
+}
+
+bool enforcer_defers_limits(struct enforcer *e) {
+        if (!e || e->limits_may_act)
+                return false;
+        if (!e->limits_wait)
+                e->round_usec = 0;
+        e->limits_wait = true;
+        enforcer_settle(e);
+        return true;
+}
+
+int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret) {
+        struct enforcer *e = new0(struct enforcer, 1);
+
+        if (!e || trim_new(b, s, on_trim_ready, e, &e->trim) < 0) {
+                mem_free(e);
+                return -ENOMEM;
+        }
+
+        e->broker = b;
+        e->shard = s;
+        e->timer = (struct io_timer){ .on_timer = on_timer, .userdata = e };
+        e->timer_usec = USEC_INFINITY;
+        map_init(&e->candidates, candidate_compare);
+        heap_init(&e->due);
+        *ret = e;
+        return 0;
+}
+
+struct enforcer *enforcer_free(struct enforcer *e) {
+        if (!e)
+                return NULL;
+
+        io_timer_cancel(e->broker->io, &e->timer);
+        shard_read_cancel(&e->barrier);
+        if (e->is_waiting)
+                list_remove(&e->waiter.link);
+        trim_free(e->trim);
+        forget_candidates(e);
+        heap_done(&e->due);
+        byte_writer_done(&e->ops);
+        return mem_free(e);
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The enforcer runs on the leader of each data shard. It copies topic settings from shard 0 into the
+ * shard's log, and logs what they delete (state/policy.h). It also enforces log.max_age to the message,
+ * which works on a quiet log; shard/retention.h handles the limits that go by whole files.
+ *
+ * It works in rounds. A round waits until shard 0 is current here, logs the settings that differ, examines
+ * the partitions that are due, and logs its decisions as one entry.
+ *
+ *  I1  Nothing is deleted by settings that were replaced before the round began. That includes
+ *      log.max_bytes, so a topic is exempt from the moment of its creation.
+ *  I2  A partition is examined only after it has changed, or when its oldest message is due. A shard with
+ *      nothing to delete writes nothing.
+ *  I3  After a start or a jump of the clock, an age is trusted only when that much
+ *      time has passed on the monotonic clock, or RETENTION_DOUBT_USEC if that is less.
+ */
+
+#include "drmqd/core/node/core.h"
+
+struct enforcer;
+
+/* @b, @s: borrowed; they outlive it. Return: 0; -ENOMEM. */
+int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret);
+struct enforcer *enforcer_free(struct enforcer *e);
+
+/* Call it after every event. It takes constant time, and only sets a timer. */
+void enforcer_settle(struct enforcer *e);
+/* Implements shard_events.awaits_policies. */
+bool enforcer_defers_limits(struct enforcer *e);

@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * FRAME_GROUP_HOLD: gives leased messages a deadline of their own, so that they need no member and no
+ * connection (see "held" in state/group.h). The same request extends a lease that is already held.
+ */
+#include "base/alloc.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
+
+#define HOLD_ROWS_MAX 4096u
+
+static void hold_on_done(struct group_ask *ask, int error, const uint8_t *results) {
+        _cleanup_(group_call_freep) struct group_call *call =
+                CONTAINER_OF(ask, struct group_call, ask);
+        Drmq__Proto__GroupSettleResponse answer = DRMQ__PROTO__GROUP_SETTLE_RESPONSE__INIT;
+
+        if (error < 0) {
+                group_call_fail(call, error);
+                return;
+        }
+        for (size_t i = 0; i < call->n; i++)
+                call->results[i].error = le32_of(results[i] == GROUP_DONE ? DRMQ_ERROR_NONE
+                                                                          : DRMQ_ERROR_STALE_LEASE);
+        request_answer(
+                call->request, &answer, call->results, call->n * sizeof(call->results[0]), NULL, 0);
+}
+
+static bool hold_row_is_valid(const struct settle_row *row) {
+        const uint32_t lease_ms = le32_get(row->delay_ms);
+
+        return settle_row_is_valid(row) && row->kind == SETTLE_EXTEND && lease_ms > 0 &&
+               lease_ms <= GROUP_LEASE_MS_MAX &&
+               le64_get(row->first_offset) == le64_get(row->last_offset);
+}
+
+/* Returns the shard of the rows, or NULL if the request has been answered or deferred. */
+static struct shard *hold_route(struct request *r, const struct settle_row *rows, size_t n) {
+        _cleanup_(mem_freep) uint64_t *ids = NULL;
+        bool is_valid = r->frame.table.size % sizeof(*rows) == 0 && n > 0 && n <= HOLD_ROWS_MAX;
+        struct shard *s = NULL;
+
+        for (size_t i = 0; is_valid && i < n; i++)
+                is_valid = hold_row_is_valid(rows + i);
+        if (!is_valid) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to hold leases is malformed");
+                return NULL;
+        }
+        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_HOLDS) {
+                if (!request_await_metadata(r, handle_group_hold))
+                        request_fail(r,
+                                     DRMQ_ERROR_NOT_PERMITTED,
+                                     "Leases without a member are not available until the cluster "
+                                     "is at feature level 6 (see drmqctl nodes)");
+                return NULL;
+        }
+
+        ids = new (uint64_t, n);
+        if (!ids) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return NULL;
+        }
+        for (size_t i = 0; i < n; i++)
+                ids[i] = le64_get(rows[i].partition_id);
+        return group_route(r, ids, n, handle_group_hold, &s) ? s : NULL;
+}
+
+void handle_group_hold(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__GroupHoldRequest *q = NULL;
+        const struct settle_row *rows = (const void *) r->frame.table.data;
+        const size_t n = r->frame.table.size / sizeof(*rows);
+        struct group_call *call;
+        struct shard *s;
+
+        if (!request_unpack(r, &drmq__proto__group_hold_request__descriptor, (void **) &q))
+                return;
+        s = hold_route(r, rows, n);
+        if (!s)
+                return;
+        call = mem_alloc0(sizeof(*call) + n * sizeof(call->results[0]));
+        if (!call) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        call->request = r;
+        call->shard = s;
+        call->coordinator = s->coordinator;
+        call->n = n;
+        coordinator_ask(s->coordinator, &call->ask, hold_on_done);
+        for (size_t i = 0; i < n; i++)
+                group_write_hold(coordinator_write(s->coordinator),
+                                 &(struct group_settle){
+                                         .group_id = le64_get(rows[i].group_id),
+                                         .n_resets = le32_get(rows[i].n_resets),
+                                         .first = le64_get(rows[i].first_offset),
+                                         .delivery = le32_get(rows[i].delivery),
+                                         .delay_ms = le32_get(rows[i].delay_ms),
+                                 },
+                                 q->member);
+}

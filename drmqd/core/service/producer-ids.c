@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/producer-ids.h"
+
+/* An id is 41 bits of milliseconds since 2020, and a counter that starts at a random value. */
+#define EPOCH_MS INT64_C(1577836800000)
+#define COUNTER_BITS 22u
+#define TIME_MAX_MS (INT64_MAX >> COUNTER_BITS)
+
+int64_t producer_id_issue(struct broker *b) {
+        const int64_t time_ms =
+                MIN(MAX(clock_now_ms(&b->clock) - EPOCH_MS, INT64_C(0)), TIME_MAX_MS);
+
+        if (b->producer_counter == 0)
+                b->producer_counter = io_random_u64(b->io);
+        return time_ms << COUNTER_BITS | (int64_t) (b->producer_counter++ % (1u << COUNTER_BITS));
+}
+
+bool producer_id_may_be_forgotten(const struct state *state, int64_t id) {
+        const int64_t issued_ms = (id >> COUNTER_BITS) + EPOCH_MS;
+        const struct producer *oldest =
+                list_first(&state->producers_by_age, struct producer, by_age);
+
+        if (issued_ms < state->time_ms - PRODUCER_AGE_MS_MAX)
+                return true;
+        /* A full table drops the producer that has been silent for longest. Deleting a topic may
+         * have made room since. */
+        return oldest && state->producers.n_nodes >= state->n_producers_max / 2 &&
+               issued_ms <= oldest->last_append_ms;
+}

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Producer ids that the broker issues. A shard forgets a producer that has been silent for long, and
+ * most Kafka clients cannot recover if their next batch is then rejected. These ids therefore contain
+ * their time of issue. A producer that is old enough to have been forgotten may continue with any
+ * sequence number. A younger one must begin with 0, so that the loss of its first batch is noticed.
+ */
+
+#include "drmqd/core/node/core.h"
+
+int64_t producer_id_issue(struct broker *b);
+/* Whether @state may have known the producer once. */
+bool producer_id_may_be_forgotten(const struct state *state, int64_t id);

@@ -1,0 +1,370 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/trim.h"
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/readers.h"
+
+/* Messages outlive their retention by at most 1% of it, within these bounds. */
+#define SEARCH_MS_MIN INT64_C(1000)
+#define SEARCH_MS_MAX INT64_C(60000)
+#define MEASURE_BYTES_MAX (UINT64_C(8) << 20)
+#define RANGES_PER_TASK_MAX 128u
+#define RANGES_SCANNED_MAX 4096u
+
+enum step {
+        STEP_AGE,
+        STEP_AGE_FOUND,
+        STEP_AGE_VERIFIED,
+        STEP_SIZE,
+        STEP_SIZE_MEASURED,
+        STEP_ACKED,
+        STEP_DONE,
+};
+
+struct trim {
+        struct broker *broker;
+        struct shard *shard;
+        void (*on_ready)(void *userdata);
+        void *userdata;
+        struct readers *readers;
+
+        struct io_job job;
+        struct log_read *read;
+        int read_result;
+
+        uint64_t found_offset; /* the first batch that is young enough, and its append time */
+        int64_t found_ms;
+        struct size_mark mark; /* where the measuring began */
+        uint64_t target_bytes;
+};
+
+static void retry_later(struct trim_task *task) {
+        task->retry_ms =
+                task->now_ms + MIN(SEARCH_MS_MIN << MIN(task->notes->n_retries, 6u), SEARCH_MS_MAX);
+        task->notes->n_retries++;
+}
+
+/* ---- Reading ---- */
+
+static int read_run(struct io_job *job) {
+        return log_read_run(CONTAINER_OF(job, struct trim, job)->read, /* may_block= */ true);
+}
+
+static void read_done(struct io_job *job, int r) {
+        struct trim *t = CONTAINER_OF(job, struct trim, job);
+
+        t->read_result = r;
+        t->on_ready(t->userdata);
+        broker_settle(t->broker);
+}
+
+/* Runs the read that was just prepared with the result @r. */
+static enum step read_then(struct trim *t, int r, enum step next) {
+        t->read_result = r;
+        if (r >= 0)
+                io_submit(t->broker->io, IO_LANE_READ, &t->job);
+        return next;
+}
+
+static enum step read_at(struct trim *t,
+                         const struct partition *p,
+                         struct offset_range range,
+                         size_t max_bytes,
+                         enum step next) {
+        t->read = log_read_free(t->read);
+        return read_then(
+                t,
+                shard_log_read(
+                        t->shard->log, p->id, range.first, range.end, max_bytes, NULL, &t->read),
+                next);
+}
+
+/* ---- By age ---- */
+
+static enum step
+step_age(struct trim *t, struct trim_task *task, const struct partition *p, struct byte_writer *w) {
+        struct trim_notes *notes = task->notes;
+        const int64_t cutoff_ms =
+                task->now_ms - (int64_t) task->age_ms / (BUG(RETAIN_HALF) ? 2 : 1);
+
+        if (task->age_ms == 0 || notes->oldest_ms >= cutoff_ms || task->now_ms < notes->search_ms)
+                return STEP_SIZE;
+
+        notes->search_ms =
+                task->now_ms + MIN(MAX((int64_t) task->age_ms / 100, SEARCH_MS_MIN), SEARCH_MS_MAX);
+        if (p->last_append_ms < cutoff_ms) {
+                policy_write_trim(w, p->id, p->next_offset, p->n_bytes);
+                return STEP_DONE;
+        }
+        t->read = log_read_free(t->read);
+        return read_then(
+                t,
+                shard_log_find_time(t->shard->log, p->id, cutoff_ms, p->next_offset, &t->read),
+                STEP_AGE_FOUND);
+}
+
+static enum step step_age_found(struct trim *t, struct trim_task *task, const struct partition *p) {
+        const struct log_read_slice *found;
+        size_t n;
+
+        if (t->read_result <= 0) {
+                /* The newest batches are unreadable or were removed. They age out with the last one. */
+                if (t->read_result == 0)
+                        task->notes->search_ms = task->now_ms + SEARCH_MS_MAX;
+                return STEP_SIZE;
+        }
+
+        found = log_read_slices(t->read, &n);
+        t->found_offset = found->base_offset;
+        t->found_ms = found->append_time_ms;
+        if (t->found_offset == 0 || partition_next_live(p, t->found_offset - 1) >= t->found_offset)
+                return STEP_AGE_VERIFIED;
+
+        /* The search passes over corrupt batches, which may be young. Read the one before. */
+        return read_at(t,
+                       p,
+                       (struct offset_range){ t->found_offset - 1, t->found_offset },
+                       /* max_bytes= */ 1,
+                       STEP_AGE_VERIFIED);
+}
+
+static enum step step_age_verified(struct trim *t,
+                                   struct trim_task *task,
+                                   const struct partition *p,
+                                   struct byte_writer *w) {
+        if (t->read_result <= 0 &&
+            (t->read_result == -ENOMEM ||
+             broker_unreadable(t->broker, p->id, t->read) != DRMQ_ERROR_DAMAGED))
+                return STEP_SIZE; /* it is being repaired */
+
+        task->notes->oldest_ms = t->found_ms;
+        if (t->found_offset > p->first_offset)
+                policy_write_trim(w, p->id, t->found_offset, /* n_bytes= */ 0);
+        return STEP_SIZE;
+}
+
+/* ---- By size ---- */
+
+/* Returns the bytes above retention_bytes, or 0. */
+static uint64_t excess_bytes(const struct partition *p) {
+        const uint64_t limit = p->policy.policy.values[POLICY_RETENTION_BYTES];
+
+        return limit > 0 && p->policy.exempt_bytes > limit ? p->policy.exempt_bytes - limit : 0;
+}
+
+/* Keeps at least retention_bytes. The size marks are usually close enough; otherwise, the batches after
+ * the last suitable mark are read and measured. */
+static enum step step_size(struct trim *t, const struct partition *p, struct byte_writer *w) {
+        const struct partition_policy *pp = &p->policy;
+        const struct offset_range *dead;
+        uint64_t end;
+        size_t i = 0;
+
+        if (excess_bytes(p) == 0)
+                return STEP_ACKED;
+
+        t->target_bytes = pp->first_bytes + excess_bytes(p);
+        t->mark = (struct size_mark){ p->first_offset, pp->first_bytes };
+        while (i < pp->n_marks && pp->marks[i].n_bytes <= t->target_bytes)
+                t->mark = pp->marks[i++];
+        if (i > 0) {
+                policy_write_trim(w, p->id, t->mark.offset, t->mark.n_bytes);
+                return STEP_ACKED;
+        }
+        if (excess_bytes(p) <= pp->policy.values[POLICY_RETENTION_BYTES] / 16)
+                return STEP_ACKED;
+
+        dead = partition_dead_from(p, p->first_offset);
+        end = MIN(pp->n_marks > 0 ? pp->marks[0].offset : p->next_offset,
+                  dead ? dead->first : UINT64_MAX);
+        return read_at(t,
+                       p,
+                       (struct offset_range){ p->first_offset, end },
+                       (size_t) MIN(excess_bytes(p), MEASURE_BYTES_MAX),
+                       STEP_SIZE_MEASURED);
+}
+
+static enum step step_size_measured(struct trim *t,
+                                    struct trim_task *task,
+                                    const struct partition *p,
+                                    struct byte_writer *w) {
+        const struct log_read_slice *slices;
+        struct size_mark mark = t->mark;
+        uint64_t index, next_good = 0;
+        size_t n = 0;
+
+        if (t->read_result <= 0) {
+                /* What no replica can read must not keep the partition above its limit. */
+                if (t->read_result == -EBADMSG &&
+                    broker_unreadable(t->broker, p->id, t->read) == DRMQ_ERROR_DAMAGED)
+                        log_read_damage(t->read, &index, &next_good);
+                if (next_good > p->first_offset)
+                        policy_write_trim(w, p->id, next_good, /* n_bytes= */ 0);
+                else
+                        retry_later(task);
+                return STEP_ACKED;
+        }
+
+        slices = log_read_slices(t->read, &n);
+        for (size_t i = 0; i < n && mark.n_bytes + slices[i].batch.size <= t->target_bytes; i++) {
+                struct batch_view v;
+
+                if (batch_view_init(slices[i].batch.data, slices[i].batch.size, &v) < 0)
+                        break;
+                mark.offset = slices[i].base_offset + (uint64_t) v.last_offset_delta + 1;
+                mark.n_bytes += slices[i].batch.size;
+        }
+        if (mark.offset > t->mark.offset) {
+                policy_write_trim(w, p->id, mark.offset, mark.n_bytes);
+                task->has_more = t->target_bytes - mark.n_bytes >
+                                 p->policy.policy.values[POLICY_RETENTION_BYTES] / 16;
+        }
+        return STEP_ACKED;
+}
+
+/* ---- Acknowledged messages ---- */
+
+/* Whether logging the range would delete something. */
+static bool range_is_useful(const struct partition *p, struct offset_range r) {
+        const struct offset_range *dead;
+
+        if (r.first <= p->first_offset)
+                return true;
+        dead = partition_dead_from(p, r.first - 1);
+        if (dead && dead->first <= r.end)
+                return r.first < dead->first || r.end > dead->end;
+        return r.end - r.first >= partition_dead_length_min(p);
+}
+
+/* Looks at the start of the partition, and then continues from *@offset, which it advances. It is 0 if
+ * the end was reached. Returns the number of ranges. */
+static size_t find_acked(const struct state *state,
+                         const struct partition *p,
+                         uint64_t end_offset,
+                         uint64_t *offset,
+                         struct offset_range ret[static RANGES_PER_TASK_MAX]) {
+        uint64_t at = p->first_offset;
+        size_t n = 0;
+
+        for (unsigned i = 0; i < RANGES_SCANNED_MAX && n < RANGES_PER_TASK_MAX; i++) {
+                if (!partition_next_acked(state, p, at, ret + n) || ret[n].first >= end_offset) {
+                        *offset = 0;
+                        return n;
+                }
+                ret[n].end = MIN(ret[n].end, end_offset);
+                at = MAX(ret[n].end, *offset);
+                n += range_is_useful(p, ret[n]);
+        }
+        *offset = at;
+        return n;
+}
+
+static enum step step_acked(struct trim *t,
+                            struct trim_task *task,
+                            const struct partition *p,
+                            struct byte_writer *w) {
+        struct offset_range ranges[RANGES_PER_TASK_MAX];
+        uint64_t offset = task->notes->scan_offset;
+        size_t n;
+
+        if (p->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED)
+                return STEP_DONE;
+
+        n = find_acked(t->shard->state, p, task->end_offset, &offset, ranges);
+        if (n > 0) {
+                const int r = BUG(FORGET_READER) ? 1 : readers_are_all_on(t->readers, p);
+
+                if (r == -EINPROGRESS)
+                        return STEP_ACKED;
+                if (r <= 0) {
+                        retry_later(task);
+                        return STEP_DONE;
+                }
+                policy_write_acked(w, p->id, ranges, n);
+                task->notes->n_retries = 0;
+        }
+
+        /* A scan that was continued has not seen the latest changes before its starting point. */
+        if (offset > 0 || (task->notes->scan_offset > 0 && n > 0))
+                task->retry_ms = task->now_ms;
+        task->notes->scan_offset = offset;
+        return STEP_DONE;
+}
+
+/* ---- Interface ---- */
+
+bool trim_is_due(const struct state *state, const struct partition *p) {
+        struct offset_range r;
+
+        return excess_bytes(p) > 0 || (p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
+                                       partition_next_acked(state, p, p->first_offset, &r));
+}
+
+static enum step
+step_run(struct trim *t, struct trim_task *task, const struct partition *p, struct byte_writer *w) {
+        switch (task->step) {
+        case STEP_AGE:
+                return step_age(t, task, p, w);
+        case STEP_AGE_FOUND:
+                return step_age_found(t, task, p);
+        case STEP_AGE_VERIFIED:
+                return step_age_verified(t, task, p, w);
+        case STEP_SIZE:
+                return step_size(t, p, w);
+        case STEP_SIZE_MEASURED:
+                return step_size_measured(t, task, p, w);
+        default:
+                return step_acked(t, task, p, w);
+        }
+}
+
+bool trim_run(struct trim *t, struct trim_task *task, struct byte_writer *ops) {
+        const struct partition *p = state_partition(t->shard->state, task->notes->partition_id);
+
+        while (p && p->first_offset < p->next_offset && task->step != STEP_DONE) {
+                task->step = step_run(t, task, p, ops);
+                if (io_job_is_pending(&t->job) || readers_are_awaited(t->readers))
+                        return false;
+        }
+        t->read = log_read_free(t->read);
+        return true;
+}
+
+void trim_forget(struct trim *t) {
+        t->read = log_read_free(t->read);
+        readers_forget(t->readers);
+}
+
+int trim_new(struct broker *b,
+             struct shard *s,
+             void (*on_ready)(void *userdata),
+             void *userdata,
+             struct trim **ret) {
+        struct trim *t = new0(struct trim, 1);
+
+        if (!t || readers_new(b, s, on_ready, userdata, &t->readers) < 0) {
+                mem_free(t);
+                return -ENOMEM;
+        }
+
+        t->broker = b;
+        t->shard = s;
+        t->on_ready = on_ready;
+        t->userdata = userdata;
+        t->job = (struct io_job){ .run = read_run, .done = read_done };
+        *ret = t;
+        return 0;
+}
+
+struct trim *trim_free(struct trim *t) {
+        if (!t)
+                return NULL;
+
+        io_cancel(t->broker->io, &t->job);
+        log_read_free(t->read);
+        readers_free(t->readers);
+        return mem_free(t);
+}

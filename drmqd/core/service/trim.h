@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Decides what the settings of one partition delete now, and writes that as operations of
+ * state/policy.h. A decision may have to read the log, or to learn which groups the topic has on other
+ * shards. Whatever cannot be found out is kept, and examined again later.
+ */
+
+#include "drmqd/core/node/core.h"
+
+struct trim;
+
+/* What the leader remembers about a partition between decisions. Times are wall-clock times. */
+struct trim_notes {
+        uint64_t partition_id;
+        int64_t oldest_ms;    /* no live message was appended earlier */
+        int64_t search_ms;    /* the earliest time for the next search by age */
+        uint64_t scan_offset; /* the search for acknowledged ranges continues here */
+        unsigned n_retries;
+};
+
+struct trim_task {
+        struct trim_notes *notes;
+        int64_t now_ms;
+        uint64_t age_ms;     /* delete what is older; 0: nothing */
+        uint64_t end_offset; /* the partition's next offset, before any other shard was asked */
+
+        /* Results. */
+        int64_t retry_ms; /* examine it again at this time, even if it does not change; 0: no need */
+        bool has_more;    /* more can be deleted at once */
+
+        unsigned step; /* internal; starts at 0 */
+};
+
+/* @on_ready is called when trim_run() can continue. Return: 0; -ENOMEM. */
+int trim_new(struct broker *b,
+             struct shard *s,
+             void (*on_ready)(void *userdata),
+             void *userdata,
+             struct trim **ret);
+struct trim *trim_free(struct trim *t);
+
+/* Whether the partition may have something to delete, regardless of age. */
+bool trim_is_due(const struct state *state, const struct partition *p);
+/* Forgets what earlier tasks have found out. Call it before each series of tasks. */
+void trim_forget(struct trim *t);
+/* Returns true when the task is complete. Otherwise, call it again after on_ready(). */
+bool trim_run(struct trim *t, struct trim_task *task, struct byte_writer *ops);

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Shared by cleaner.c, which runs tasks, and cleaner-work.c, which has the cleaner's own tasks and decides
+ * when they are due. The invariants are those of cleaner.h. */
+
+#include "drmqd/core/shard/cleaner-plan.h"
+#include "drmqd/core/shard/cleaner.h"
+#include "drmqd/core/shard/shard-internal.h"
+
+/* How often the cleaner looks again while it waits for something that sends no event. */
+#define CLEANER_POLL_USEC USEC_PER_SEC
+#define CLEANER_POLL_FAST_USEC (20 * USEC_PER_MSEC)
+
+enum cleaner_phase {
+        CLEANER_IDLE,
+        CLEANER_STEPPING, /* in a step, or pausing before the next */
+        CLEANER_SYNCING,  /* I3 */
+        CLEANER_SAVING,
+        CLEANER_SWEEPING,
+};
+
+struct cleaner {
+        struct shard *shard;
+        struct cleaner_config config;
+        uint64_t segment_bytes;
+        struct cleaner_status status;
+        struct compactor *compactor;
+        bool has_key_map; /* if the configuration shares none */
+        struct io_timer timer;
+        usec_t wake_usec; /* when the timer fires; USEC_INFINITY: it is not set */
+
+        /* The current task. Its jobs use only task, next, rules, kept and step_bytes. */
+        enum cleaner_phase phase;
+        struct io_job job;
+        struct cleaner_task *task;
+        struct store *next;
+        struct store_rules rules;
+        uint64_t rules_index; /* the state had applied this entry */
+        uint64_t step_bytes;
+        uint64_t *kept; /* ids of the retired packs that a sweep leaves */
+        size_t n_kept;
+        usec_t pace_usec;       /* the next step does not start earlier */
+        uint64_t adopted_bytes; /* read by adoptions without a pause */
+
+        struct list tasks; /* of other modules */
+        unsigned turn;
+        struct pack **retired; /* no longer in the manifest (I2) */
+        size_t n_retired, n_retired_allocated;
+        bool must_sweep;
+        struct store *replaced; /* the store before an installation */
+
+        /* What is due. */
+        uint64_t seen_deletions, seen_erasures;
+        uint64_t enabled_index; /* I5; 0: not noticed yet */
+        bool must_survey;
+        usec_t survey_usec;  /* not before */
+        usec_t deleted_usec; /* the first deletion since the last probe; 0: none */
+        bool has_erasures;   /* among those deletions */
+        usec_t probe_usec;   /* when the last probe began */
+        uint64_t probed_index, surveyed_index; /* what the state had applied for the last of each */
+        uint64_t seen_checkpoint_failures;
+        uint64_t flush_index;  /* the entries up to here are to become adoptable; 0: none */
+        uint64_t erase_index;  /* the entries up to here include purged messages */
+        uint64_t urgent_index; /* the entries up to here are not kept for a lagging member */
+        uint64_t lone_index;   /* the single checkpoint that a follower may rely on (I4) */
+        usec_t erase_usec;     /* since when purged messages have been on disk; 0: there are none */
+        uint64_t request_index;                      /* cleaner_request(); 0: none */
+        uint64_t bad_index;                          /* the last adoption failed at this entry */
+        usec_t adopt_usec, rewrite_usec, flush_usec; /* not before, after a failure */
+        struct shard_read barrier; /* a request first waits for earlier deletions */
+        bool awaits_barrier;
+        int barrier_error;
+        struct waiter waiter;
+        bool is_proposing;
+
+        /* The cleaner's own task. */
+        struct cleaner_task work;
+        struct store_adoption *adoption;
+        int adoption_error;
+        struct pack_usage *usages;
+        size_t n_surveyed;
+        struct clean_plan plan;
+        struct store_rewrite *rewrite;
+        bool has_checked_space;
+        struct log_scan *scan;
+        usec_t probed_usec; /* deleted_usec and has_erasures when the probe began */
+        bool probes_erasures, found_dead, found_purged;
+};
+
+/* cleaner.c */
+void cleaner_wake(struct cleaner *c, usec_t usec);
+void cleaner_start(struct cleaner *c, struct cleaner_task *t);
+bool cleaner_is_blocked(const struct shard *s);
+/* Records a failure for status and the journal. */
+void cleaner_note_failure(struct cleaner *c, int error);
+
+/* cleaner-work.c */
+/* Starts the next task, or sets the timer for when one will be due. */
+void cleaner_choose(struct cleaner *c);
+/* Whether the bytes that the last step has read are exempt from log.clean_rate. */
+bool cleaner_may_hurry(struct cleaner *c, uint64_t n_bytes);

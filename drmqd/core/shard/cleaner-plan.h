@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Chooses the packs that the cleaner rewrites next, from their last survey (pack.usage). Pure.
+ *
+ *  - A pack with purged messages is always rewritten.
+ *  - A pack that is at least half dead is rewritten once it has stayed so for as long as it took to write.
+ *    Retention by time would have deleted all of it by then, so uniform retention rewrites nothing. It does
+ *    not wait if such packs waste several segments together, or if space is short.
+ *  - A run of small packs is merged, so that the number of files follows the live bytes.
+ */
+
+#include "log/store.h"
+
+struct clean_situation {
+        uint64_t segment_bytes; /* the size to aim for */
+        usec_t now_usec;
+        usec_t settle_usec;     /* the shortest wait for a half-dead pack */
+        uint64_t request_index; /* drmqctl clean: packs that begin at or before it do not wait */
+        bool is_short;          /* of disk space: one pack at a time, and no merging */
+};
+
+struct clean_plan {
+        size_t at, n_packs;  /* n_packs 0: nothing is due */
+        uint64_t live_bytes; /* of those packs */
+        bool is_requested;   /* something is due that request_index covers */
+        bool has_purged; /* a pack in the store holds purged messages, or has not been surveyed */
+        uint64_t pending_bytes; /* live in all packs that are due */
+        uint64_t dead_bytes;    /* in the whole store */
+        usec_t due_usec;        /* when the next waiting pack is due; USEC_INFINITY: none waits */
+};
+
+/* The part of a pack's files that a rewrite would keep; all of them if nothing in it is deleted. */
+uint64_t pack_live_bytes(const struct pack *p);
+bool pack_is_half_dead(const struct pack *p);
+void clean_plan(const struct store *s, const struct clean_situation *x, struct clean_plan *ret);

@@ -1,0 +1,661 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The cleaner's own tasks, and when each of them is due. */
+#include "drmqd/core/shard/cleaner-internal.h"
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/messages.h"
+#include "batch/batch-format.h"
+#include "drmqd/core/shard/compactor.h"
+
+#define RETRY_USEC (10 * USEC_PER_SEC)
+/* Segments per manifest. */
+#define ADOPT_SEGMENTS_MAX 16u
+/* A rewrite leaves this much of the disk for the manifest and the log. */
+#define SPARE_BYTES (UINT64_C(1) << 20)
+#define SURVEY_EXTENTS_PER_STEP 100000u
+
+static struct cleaner *cleaner_of(struct cleaner_task *t) {
+        return CONTAINER_OF(t, struct cleaner, work);
+}
+
+static usec_t now_usec(const struct cleaner *c) {
+        return MAX(io_now(c->shard->io), (usec_t) 1);
+}
+
+static bool is_short(const struct cleaner *c) {
+        return shard_log_is_below_reserve(c->shard->log);
+}
+
+/* Returns whether @usec has come, and sets the timer if not. */
+static bool has_come(struct cleaner *c, usec_t usec) {
+        if (now_usec(c) >= usec)
+                return true;
+
+        cleaner_wake(c, usec);
+        return false;
+}
+
+static void poll_soon(struct cleaner *c) {
+        cleaner_wake(c,
+                     usec_add(now_usec(c),
+                              c->status.is_cleaning ? CLEANER_POLL_FAST_USEC : CLEANER_POLL_USEC));
+}
+
+/* A failure ends a request, which then reports it. Returns when to try again. */
+static usec_t note_result(struct cleaner *c, int error) {
+        if (error >= 0 || error == -ECANCELED)
+                return 0;
+
+        cleaner_note_failure(c, error);
+        c->status.is_cleaning = false;
+        return usec_add(now_usec(c), MIN(RETRY_USEC, c->config.within_usec / 8));
+}
+
+static bool start(struct cleaner *c, const struct cleaner_task *t) {
+        c->work = *t;
+        cleaner_start(c, &c->work);
+        return true;
+}
+
+bool cleaner_may_hurry(struct cleaner *c, uint64_t n_bytes) {
+        if (is_short(c) || (c->erase_usec > 0 &&
+                            now_usec(c) >= usec_add(c->erase_usec, c->config.within_usec / 4 * 3)))
+                return true;
+
+        /* Adoption must keep up with the log, however fast that grows. */
+        if (!c->adoption || c->adopted_bytes >= shard_log_bytes_since_open(c->shard->log))
+                return false;
+        c->adopted_bytes += n_bytes;
+        return true;
+}
+
+/* ---- Adoption ---- */
+
+/* The last index of the closed segment that holds @index; 0 if that entry is in the open segment. */
+static uint64_t segment_end(const struct shard_log *log, uint64_t index) {
+        for (size_t i = 0; i < shard_log_n_segments(log); i++) {
+                struct shard_log_segment g;
+
+                shard_log_segment(log, i, &g);
+                if (g.first_index > index)
+                        return index; /* it has left the log */
+                if (g.last_index >= index)
+                        return g.is_closed ? g.last_index : 0;
+        }
+        return 0;
+}
+
+/* I4 */
+static uint64_t checkpointed_index(const struct cleaner *c) {
+        const struct shard *s = c->shard;
+
+        return MAX(s->previous_checkpoint_index, MIN(c->lone_index, s->checkpoint_index));
+}
+
+/* The last entry that the leader does not keep for a lagging member. */
+static uint64_t unneeded_index(const struct cleaner *c) {
+        const struct shard *s = c->shard;
+        uint64_t index = UINT64_MAX, n_bytes = 0;
+
+        if (!shard_is_leader(s) || is_short(c))
+                return index;
+
+        for (unsigned i = 0; i < raft_n_members(s->raft); i++) {
+                struct raft_member_status m;
+
+                raft_member_status(s->raft, i, &m);
+                if (m.member.node_id != s->node_id)
+                        index = MIN(index, m.match_index);
+        }
+        for (size_t i = shard_log_n_segments(s->log); i > 0; i--) {
+                struct shard_log_segment g;
+
+                shard_log_segment(s->log, i - 1, &g);
+                n_bytes += g.is_closed ? g.n_bytes : 0;
+                if (n_bytes > c->config.lag_bytes) {
+                        index = MAX(index, g.last_index);
+                        break;
+                }
+        }
+        return MAX(MAX(index, s->state->log_start_index),
+                   segment_end(s->log, MAX(c->erase_index, c->urgent_index)));
+}
+
+static uint64_t adoptable_index(const struct cleaner *c) {
+        return MIN(MIN(checkpointed_index(c), unneeded_index(c)),
+                   shard_log_commit_index(c->shard->log));
+}
+
+/* The size of the segments that end at or before @to_index and are not in the store yet. */
+static uint64_t unadopted_bytes(const struct cleaner *c, uint64_t to_index) {
+        const struct shard_log *log = c->shard->log;
+        uint64_t n_bytes = 0;
+
+        for (size_t i = 0; i + 1 < shard_log_n_segments(log); i++) {
+                struct shard_log_segment g;
+
+                shard_log_segment(log, i, &g);
+                if (g.last_index > to_index)
+                        break;
+                if (g.last_index > shard_log_store(log)->last_index)
+                        n_bytes += g.n_bytes;
+        }
+        return n_bytes;
+}
+
+static int
+adopt_begin(struct cleaner_task *t, struct store *next, const struct store_rules *rules) {
+        struct cleaner *c = cleaner_of(t);
+        struct shard *s = c->shard;
+        const bool is_first = shard_log_store(s->log)->sequence == 0;
+
+        /* The first manifest is empty (I4 of log/store.h). Corruption is accepted only if it has been met
+         * before, and no other replica can help. */
+        c->adoption_error = 0;
+        return store_adoption_new(s->log,
+                                  is_first ? 0 : adoptable_index(c),
+                                  ADOPT_SEGMENTS_MAX,
+                                  next,
+                                  rules,
+                                  c->bad_index > 0 && !shard_has_others(s),
+                                  &c->adoption);
+}
+
+static int adopt_step(struct cleaner_task *t, uint64_t *io_bytes) {
+        struct cleaner *c = cleaner_of(t);
+        const int r = store_adoption_step(c->adoption, io_bytes);
+
+        if (r >= 0 || r == -ENOMEM || r == -EIO)
+                return r;
+
+        /* The segments before this one are adopted all the same, which may free space. */
+        c->adoption_error = r;
+        return 0;
+}
+
+static int adopt_commit(struct cleaner_task *t, struct store *next) {
+        struct cleaner *c = cleaner_of(t);
+        size_t n = 0;
+
+        for (size_t i = 0; i < next->n_partitions; i++)
+                if (store_rule(&c->rules, next->partitions[i].id))
+                        next->partitions[n++] = next->partitions[i];
+        next->n_partitions = n;
+
+        return c->adoption_error == 0 ||
+               next->last_index > shard_log_store(c->shard->log)->last_index;
+}
+
+static void adopt_done(struct cleaner_task *t, int error) {
+        struct cleaner *c = cleaner_of(t);
+        struct shard *s = c->shard;
+        const uint64_t bad_index = c->adoption ? store_adoption_bad_index(c->adoption) : 0;
+
+        c->adoption = store_adoption_free(c->adoption);
+        if (error == 0)
+                error = c->adoption_error;
+        c->must_sweep |= error < 0;
+        c->adopt_usec = note_result(c, error);
+        c->bad_index = error == -EBADMSG ? bad_index : 0;
+
+        if (error == -EBADMSG)
+                (void) shard_on_unreadable(s, bad_index, io_now(s->io));
+        else if (error == 0 && bad_index > 0)
+                trace(s->tracer,
+                      LOG_ERR,
+                      DRMQ_MESSAGE_CORRUPTION_FOUND,
+                      FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(bad_index)),
+                      "Entry %" PRIu64 " of shard %" PRIu64
+                      " is corrupt, and the store records its messages as lost",
+                      bad_index,
+                      s->number);
+}
+
+static bool try_adopt(struct cleaner *c) {
+        struct shard *s = c->shard;
+
+        if (unadopted_bytes(c, adoptable_index(c)) == 0) {
+                if (unadopted_bytes(c, checkpointed_index(c)) > 0)
+                        poll_soon(c); /* until a member has caught up */
+                return false;
+        }
+        if (!has_come(c, c->adopt_usec))
+                return false;
+        if (shard_log_store(s->log)->sequence == 0 && s->checkpoint_index < c->enabled_index) {
+                (void) shard_checkpoint(s); /* I5 */
+                c->adopt_usec = usec_add(now_usec(c), CLEANER_POLL_USEC / 4);
+                cleaner_wake(c, c->adopt_usec);
+                return false;
+        }
+
+        return start(c,
+                     &(struct cleaner_task){ .begin = adopt_begin,
+                                             .step = adopt_step,
+                                             .commit = adopt_commit,
+                                             .done = adopt_done });
+}
+
+/* Unlinks the segments that the store has taken over. Returns true if none is left. */
+static bool drop_adopted(struct cleaner *c) {
+        struct shard *s = c->shard;
+        const uint64_t index = shard_log_store(s->log)->last_index;
+        struct shard_log_segment g;
+
+        shard_log_segment(s->log, 0, &g);
+        if (!shard_log_is_dropping(s->log)) {
+                if (!g.is_closed || g.last_index > index)
+                        return true;
+                if (s->checkpoint_index >= index)
+                        (void) shard_log_drop(s->log, index); /* or the log has failed */
+        }
+        poll_soon(c);
+        return false;
+}
+
+/* ---- Survey ---- */
+
+static int
+survey_begin(struct cleaner_task *t, struct store *next, _unused_ const struct store_rules *rules) {
+        struct cleaner *c = cleaner_of(t);
+
+        c->n_surveyed = 0;
+        c->usages = new (struct pack_usage, next->n_packs + 1);
+        if (!c->usages)
+                return -ENOMEM;
+
+        for (size_t i = 0; i < next->n_packs; i++)
+                c->usages[i] = next->packs[i]->usage;
+        return 0;
+}
+
+static int survey_step(struct cleaner_task *t, uint64_t *io_bytes) {
+        struct cleaner *c = cleaner_of(t);
+        size_t n_extents = 0;
+
+        for (; c->n_surveyed < c->next->n_packs; c->n_surveyed++) {
+                const struct pack *p = c->next->packs[c->n_surveyed];
+                _cleanup_(pack_cursor_done) struct pack_cursor cursor = { .io = c->job.io,
+                                                                          .pack = p };
+                int r;
+
+                if (*io_bytes >= STORE_STEP_BYTES || n_extents >= SURVEY_EXTENTS_PER_STEP)
+                        return 1;
+                if (p->health == PACK_UNREADABLE)
+                        continue;
+
+                r = pack_count_usage(&cursor, &c->rules, c->usages + c->n_surveyed);
+                if (r < 0)
+                        return r;
+                *io_bytes += cursor.n_bytes_read;
+                n_extents += p->n_extents;
+        }
+        return 0;
+}
+
+static int survey_commit(struct cleaner_task *t, struct store *next) {
+        struct cleaner *c = cleaner_of(t);
+        const size_t n_before = next->n_packs;
+
+        for (size_t i = n_before; i > 0; i--) {
+                struct pack *p = next->packs[i - 1];
+
+                p->usage = c->usages[i - 1];
+                if (p->usage.dying_usec == 0 && pack_is_half_dead(p))
+                        p->usage.dying_usec = now_usec(c);
+                if (p->usage.must_erase && c->erase_usec == 0)
+                        c->erase_usec = now_usec(c);
+                if (p->usage.is_known && p->usage.live_rows == 0 &&
+                    store_replace(next, i - 1, 1, NULL) < 0)
+                        return -ENOMEM;
+        }
+        return next->n_packs < n_before || shard_log_store(c->shard->log)->has_bad_copy;
+}
+
+static void survey_done(struct cleaner_task *t, int error) {
+        struct cleaner *c = cleaner_of(t);
+
+        c->usages = mem_free(c->usages);
+        if (error < 0) {
+                c->must_survey = true;
+                c->survey_usec = note_result(c, error);
+                return;
+        }
+
+        c->surveyed_index = c->rules_index;
+        retention_check(c->shard->retention); /* it counts live bytes */
+}
+
+static bool try_survey(struct cleaner *c) {
+        const struct store *store = shard_log_store(c->shard->log);
+
+        if (store->n_packs == 0 && !store->has_bad_copy) {
+                c->must_survey = false;
+                c->surveyed_index = c->shard->state->index;
+        }
+        if (!c->must_survey) {
+                c->survey_usec = usec_add(now_usec(c), CLEANER_POLL_USEC / 10);
+                return false;
+        }
+        if (!has_come(c, c->survey_usec))
+                return false;
+
+        c->must_survey = false;
+        c->survey_usec = usec_add(now_usec(c), MIN(CLEANER_POLL_USEC, c->config.within_usec / 8));
+        return start(c,
+                     &(struct cleaner_task){ .begin = survey_begin,
+                                             .step = survey_step,
+                                             .commit = survey_commit,
+                                             .done = survey_done });
+}
+
+/* ---- Rewriting ---- */
+
+static int
+rewrite_begin(struct cleaner_task *t, struct store *next, const struct store_rules *rules) {
+        struct cleaner *c = cleaner_of(t);
+        bool may_lose = false;
+
+        /* A pack that failed before is chosen only because it holds purged messages. */
+        for (size_t i = 0; i < c->plan.n_packs; i++)
+                may_lose = may_lose || next->packs[c->plan.at + i]->usage.is_corrupt;
+
+        c->has_checked_space = false;
+        return store_rewrite_new(c->shard->io,
+                                 &(struct store_rewrite_order){
+                                         .dir = c->shard->dir,
+                                         .shard = c->shard->number,
+                                         .packs = next->packs + c->plan.at,
+                                         .n_packs = c->plan.n_packs,
+                                         .rules = rules,
+                                         .may_lose = may_lose,
+                                 },
+                                 &c->rewrite);
+}
+
+static int rewrite_step(struct cleaner_task *t, uint64_t *io_bytes) {
+        struct cleaner *c = cleaner_of(t);
+        uint64_t free_bytes, total_bytes;
+
+        if (!c->has_checked_space &&
+            io_space(c->job.io, c->shard->dir, &free_bytes, &total_bytes) >= 0 &&
+            free_bytes < c->plan.live_bytes + SPARE_BYTES)
+                return -ENOSPC;
+
+        c->has_checked_space = true;
+        return store_rewrite_step(c->rewrite, io_bytes);
+}
+
+static int rewrite_commit(struct cleaner_task *t, struct store *next) {
+        struct cleaner *c = cleaner_of(t);
+        const int r =
+                store_replace(next, c->plan.at, c->plan.n_packs, store_rewrite_result(c->rewrite));
+
+        return r < 0 ? r : 1;
+}
+
+static void rewrite_done(struct cleaner_task *t, int error) {
+        struct cleaner *c = cleaner_of(t);
+        struct pack_row row;
+        struct pack *bad = c->rewrite ? store_rewrite_bad_pack(c->rewrite, &row) : NULL;
+
+        if (bad) {
+                bad->usage.is_corrupt = true;
+                trace(c->shard->tracer,
+                      LOG_ERR,
+                      DRMQ_MESSAGE_CORRUPTION_FOUND,
+                      FIELDS(FIELD_SHARD(c->shard->number), FIELD_FILE(bad->data_path)),
+                      "Offsets %" PRIu64 " to %" PRIu64 " of the partition with id %" PRIu64
+                      " in shard %" PRIu64 " are corrupt",
+                      row.base_offset,
+                      row.next_offset - 1,
+                      row.partition_id,
+                      c->shard->number);
+        }
+        c->rewrite = store_rewrite_free(c->rewrite);
+        c->rewrite_usec = note_result(c, error);
+}
+
+static bool try_rewrite(struct cleaner *c) {
+        if (c->plan.n_packs == 0) {
+                cleaner_wake(c, c->plan.due_usec);
+                return false;
+        }
+        if (!has_come(c, c->rewrite_usec))
+                return false;
+
+        return start(c,
+                     &(struct cleaner_task){ .begin = rewrite_begin,
+                                             .step = rewrite_step,
+                                             .commit = rewrite_commit,
+                                             .done = rewrite_done });
+}
+
+/* ---- Probe: are there deleted messages in the Raft log? ---- */
+
+static int
+probe_begin(struct cleaner_task *t, struct store *next, _unused_ const struct store_rules *rules) {
+        struct cleaner *c = cleaner_of(t);
+        struct shard_log *log = c->shard->log;
+
+        return shard_log_scan(log,
+                              MAX(next->last_index + 1, shard_log_first_index(log)),
+                              MIN(c->rules_index, shard_log_written_index(log)),
+                              ENTRY_VERIFY_HEADER,
+                              &c->scan);
+}
+
+static void probe_slice(struct cleaner *c, const struct entry_slice *slice) {
+        const struct batch_header *h = (const struct batch_header *) slice->batch;
+        const struct store_rule *rule = store_rule(&c->rules, slice->partition_id);
+        const struct pack_row row = {
+                .partition_id = slice->partition_id,
+                .base_offset = slice->base_offset,
+                .next_offset = slice->base_offset + be32_get(h->last_offset_delta) + 1,
+                .expires_at_ms = slice->expires_at_ms,
+        };
+
+        if (slice->partition_id == PARTITION_OUTCOMES || store_rules_keep(&c->rules, &row))
+                return;
+
+        c->found_dead = true;
+        c->found_purged |= !rule || row.base_offset < rule->purge_offset;
+}
+
+static int probe_step(struct cleaner_task *t, uint64_t *io_bytes) {
+        struct cleaner *c = cleaner_of(t);
+        const uint64_t n_before = log_scan_bytes_read(c->scan);
+
+        while (!(c->probes_erasures ? c->found_purged : c->found_dead)) {
+                struct entry e;
+                int r;
+
+                if (*io_bytes >= STORE_STEP_BYTES)
+                        return 1;
+                r = log_scan_next(c->scan, &e);
+                *io_bytes = log_scan_bytes_read(c->scan) - n_before;
+                if (r == -EBADMSG)
+                        continue;
+                if (r <= 0)
+                        return r;
+                for (unsigned i = 0; i < e.n_slices; i++)
+                        probe_slice(c, e.slices + i);
+        }
+        return 0;
+}
+
+static void probe_done(struct cleaner_task *t, int error) {
+        struct cleaner *c = cleaner_of(t);
+
+        c->scan = log_scan_free(c->scan);
+        if (error < 0) {
+                c->probe_usec = note_result(c, error);
+                c->deleted_usec = c->probed_usec;
+                c->has_erasures |= c->probes_erasures;
+                return;
+        }
+
+        if (c->found_dead)
+                c->flush_index = c->rules_index;
+        if (c->found_purged) {
+                c->erase_index = c->rules_index;
+                if (c->erase_usec == 0)
+                        c->erase_usec = c->probed_usec;
+        }
+}
+
+static bool is_probe_requested(const struct cleaner *c) {
+        return c->status.is_cleaning && c->probed_index < c->request_index;
+}
+
+static bool try_probe(struct cleaner *c) {
+        usec_t due_usec = usec_add(c->deleted_usec, c->config.within_usec / 2);
+
+        /* A flush ends, and segments that can be adopted go, before the next probe. */
+        if (c->deleted_usec == 0 || c->flush_index > 0 ||
+            unadopted_bytes(c, adoptable_index(c)) > ADOPT_SEGMENTS_MAX * c->segment_bytes)
+                return false;
+        if (is_short(c))
+                due_usec = 0;
+        if (!is_probe_requested(c) && !has_come(c, MAX(due_usec, c->probe_usec)))
+                return false;
+
+        c->probe_usec = usec_add(now_usec(c), MIN(2 * USEC_PER_SEC, c->config.within_usec / 2));
+        c->probed_index = c->shard->state->index;
+        c->probed_usec = c->deleted_usec;
+        c->probes_erasures = c->has_erasures;
+        c->deleted_usec = 0;
+        c->has_erasures = c->found_dead = c->found_purged = false;
+        return start(c,
+                     &(struct cleaner_task){
+                             .begin = probe_begin, .step = probe_step, .done = probe_done });
+}
+
+/* ---- Flush ---- */
+
+static void on_proposed(struct waiter *w, int error) {
+        struct cleaner *c = CONTAINER_OF(w, struct cleaner, waiter);
+
+        c->is_proposing = false;
+        if (error >= 0)
+                cleaner_wake(c, 0);
+}
+
+void cleaner_log_entry(struct cleaner *c) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+
+        policy_write_enable(&w);
+        if (c->is_proposing || !p || proposal_take_body(p, &w) < 0)
+                return;
+
+        c->is_proposing = true;
+        shard_propose(
+                c->shard, TAKE_PTR(p), shard_append_time_ms(c->shard), &c->waiter, on_proposed);
+}
+
+/* Takes the next step toward making flush_index adoptable. */
+static void continue_flush(struct cleaner *c) {
+        struct shard *s = c->shard;
+        const uint64_t end = segment_end(s->log, c->flush_index);
+        const bool has_news = s->state->index > s->checkpoint_index;
+
+        if (end > 0 && s->checkpoint_index >= end && !has_news && !shard_is_leader(s) &&
+            shard_has_others(s) && s->previous_checkpoint_index < end)
+                c->lone_index = s->checkpoint_index; /* I4 */
+        if (end > 0 && checkpointed_index(c) >= end) {
+                c->flush_index = 0;
+                return;
+        }
+
+        poll_soon(c);
+        if (s->n_checkpoint_failures != c->seen_checkpoint_failures) {
+                c->seen_checkpoint_failures = s->n_checkpoint_failures;
+                c->flush_usec = usec_add(now_usec(c), MIN(RETRY_USEC, c->config.within_usec / 8));
+        }
+        if (now_usec(c) < c->flush_usec || c->is_proposing)
+                return;
+
+        /* Whatever fails here is tried again at the next poll. */
+        if (end == 0) {
+                if (shard_log_roll_anyway(s->log) == -ENOSPC)
+                        c->flush_usec = note_result(c, -ENOSPC);
+        } else if (s->state->index >= end && has_news)
+                (void) shard_checkpoint(s);
+        else if (s->state->index >= end && shard_is_writable(s))
+                cleaner_log_entry(c); /* the second checkpoint needs an entry of its own */
+}
+
+/* ---- Choosing ---- */
+
+static bool try_submitted(struct cleaner *c) {
+        struct cleaner_task *t = list_pop(&c->tasks, struct cleaner_task, link);
+
+        if (t)
+                cleaner_start(c, t);
+        return t;
+}
+
+/* Notes the end of a request, and of the removal of purged messages. */
+static void note_progress(struct cleaner *c, bool is_dropped) {
+        struct shard *s = c->shard;
+        const struct store *store = shard_log_store(s->log);
+        const uint64_t adoptable = adoptable_index(c);
+        const bool is_unlinked = is_dropped && c->n_retired == 0;
+
+        c->status.dead_bytes = c->plan.dead_bytes;
+        c->status.pending_bytes = c->plan.pending_bytes + unadopted_bytes(c, adoptable);
+
+        if (c->erase_usec > 0 && is_unlinked && !c->plan.has_purged &&
+            shard_log_first_index(s->log) > c->erase_index) {
+                c->erase_usec = 0;
+                trace(s->tracer,
+                      LOG_INFO,
+                      DRMQ_MESSAGE_ERASED,
+                      FIELDS(FIELD_SHARD(s->number)),
+                      "Purged messages and deleted topics have been removed from the files of shard %" PRIu64,
+                      s->number);
+        }
+
+        if (!c->status.is_cleaning)
+                return;
+        poll_soon(c);
+        /* Under load there is always more to do, so only entries up to the request count. */
+        if (!is_probe_requested(c) && c->flush_index == 0 && is_unlinked && !c->plan.is_requested &&
+            !c->plan.has_purged && c->surveyed_index >= c->request_index &&
+            list_is_empty(&c->tasks) && !compactor_has_request(c->compactor) &&
+            (store->last_index >= c->probed_index || unadopted_bytes(c, adoptable) == 0))
+                c->status.is_cleaning = false;
+}
+
+void cleaner_choose(struct cleaner *c) {
+        static bool (*const tries[])(struct cleaner * c) = {
+                try_adopt, try_survey, try_rewrite, try_probe, try_submitted,
+        };
+
+        cleaner_on_applied(c);
+        if (c->flush_index > 0)
+                continue_flush(c);
+        if (c->shard->has_failed)
+                return;
+        clean_plan(shard_log_store(c->shard->log),
+                   &(struct clean_situation){
+                           .segment_bytes = c->segment_bytes,
+                           .now_usec = now_usec(c),
+                           .settle_usec = c->config.within_usec / 2,
+                           .request_index = c->status.is_cleaning ? c->probed_index : 0,
+                           .is_short = is_short(c),
+                   },
+                   &c->plan);
+        note_progress(c, drop_adopted(c));
+
+        /* In turn, so that none starves. */
+        for (size_t i = 0; i < ELEMENTSOF(tries); i++)
+                if (tries[c->turn++ % ELEMENTSOF(tries)](c))
+                        return;
+
+        /* Nothing tells the cleaner that the disk has filled up while it waits. */
+        if (c->deleted_usec > 0 || c->plan.due_usec != USEC_INFINITY)
+                cleaner_wake(c, usec_add(now_usec(c), RETRY_USEC));
+}

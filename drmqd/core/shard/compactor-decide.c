@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The leader's decisions about the horizons. The invariants are those of compactor.h. */
+#include "drmqd/core/shard/compactor-internal.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+
+/* The other partitions wait for the next entry. */
+#define OPS_BYTES_MAX ((size_t) 64 << 10)
+
+/* What the store holds of a compacted partition. */
+struct tally {
+        const struct partition *partition;
+        uint64_t n_messages, n_bytes;
+};
+
+/* ---- Reports ---- */
+
+static bool is_member(const struct shard *s, const struct compactor_report *r) {
+        return membership_find(raft_membership(s->raft), r->node_id, r->incarnation) ||
+               membership_find(raft_committed_membership(s->raft), r->node_id, r->incarnation);
+}
+
+static const struct compactor_report *
+find_report(const struct compactor *k, uint64_t node_id, uint64_t incarnation) {
+        for (unsigned i = 0; i < k->n_reports; i++)
+                if (k->reports[i].node_id == node_id && k->reports[i].incarnation == incarnation)
+                        return k->reports + i;
+        return NULL;
+}
+
+void compactor_on_report(struct compactor *k, const struct compactor_report *report) {
+        const struct compactor_report *old = find_report(k, report->node_id, report->incarnation);
+        unsigned n = 0;
+
+        if (!k->shard->raft || !is_member(k->shard, report))
+                return;
+        if (report->wanted_index > 0 && shard_is_leader(k->shard))
+                compactor_wake(k, 0);
+
+        for (unsigned i = 0; i < k->n_reports; i++)
+                if (k->reports + i != old && is_member(k->shard, k->reports + i))
+                        k->reports[n++] = k->reports[i];
+        if (n < ELEMENTSOF(k->reports))
+                k->reports[n++] = *report;
+        k->n_reports = n;
+}
+
+/* I1 */
+static uint64_t compacted_by_all(const struct compactor *k, const struct raft_membership *m) {
+        uint64_t index = k->compacted_index;
+
+        for (const struct raft_member *x = m->members; x < m->members + m->n; x++) {
+                const struct compactor_report *r = find_report(k, x->node_id, x->incarnation);
+
+                if (x->node_id != k->shard->node_id || x->incarnation != k->shard->incarnation)
+                        index = MIN(index, r ? r->compacted_index : 0);
+        }
+        return index;
+}
+
+static bool is_wanted(const struct compactor *k) {
+        uint64_t index = compactor_wanted_index(k);
+
+        for (unsigned i = 0; i < k->n_reports; i++)
+                index = MAX(index, k->reports[i].wanted_index);
+        return index > 0 && index >= k->shard->state->policies.compact_index;
+}
+
+/* ---- Counting ---- */
+
+static int tally_compare(const void *key, const void *tally) {
+        return CMP(*(const uint64_t *) key, ((const struct tally *) tally)->partition->id);
+}
+
+/* Returns the number of compacted partitions. @ret has room for all partitions that have a policy. */
+static size_t count_store(const struct shard *s, struct tally *ret) {
+        const struct store *store = shard_log_store(s->log);
+        size_t n = 0;
+
+        MAP_FOREACH(&s->state->partitions, node) {
+                const struct partition *p = CONTAINER_OF(node, struct partition, by_id);
+
+                if (partition_is_compacted(p))
+                        ret[n++] = (struct tally){ .partition = p };
+        }
+        for (size_t i = 0; i < store->n_packs && n > 0; i++)
+                for (size_t j = 0; j < store->packs[i]->n_extents; j++) {
+                        const struct pack_extent *e = store->packs[i]->extents + j;
+                        struct tally *t =
+                                bsearch(&e->partition_id, ret, n, sizeof(*t), tally_compare);
+
+                        if (t) {
+                                t->n_messages += e->n_records;
+                                t->n_bytes += e->n_bytes;
+                        }
+                }
+        return n;
+}
+
+static bool may_count(const struct compactor *k) {
+        const struct store *store = shard_log_store(k->shard->log);
+
+        for (size_t i = 0; i < store->n_packs; i++)
+                if (store->packs[i]->health == PACK_UNREADABLE)
+                        return false;
+        return !k->pass && k->shard->state->index >= store->last_index;
+}
+
+static void write_removed(const struct shard *s, const struct tally *t, struct byte_writer *w) {
+        const struct partition *p = t->partition;
+        const struct horizons *h = &p->policy.horizons;
+        const uint64_t end = store_next_offset(shard_log_store(s->log), p->id);
+        uint64_t n_bytes;
+
+        if (h->offset == 0 || end < p->first_offset || end > p->next_offset ||
+            t->n_messages + p->next_offset - end >= partition_live_messages(p))
+                return;
+
+        n_bytes = end == h->offset ? h->n_bytes : partition_bytes_below(p, end);
+        horizons_write_removed(w, p->id, end - t->n_messages, n_bytes - MIN(n_bytes, t->n_bytes));
+}
+
+/* ---- Horizons ---- */
+
+static uint64_t tombstone_ms(const struct partition *p) {
+        return p->policy.policy.values[POLICY_TOMBSTONE_MS] ?: TOMBSTONE_RETENTION_MS_DEFAULT;
+}
+
+static bool is_dirty_enough(const struct compactor *k, const struct tally *tallies, size_t n) {
+        const usec_t within_usec = k->cleaner->config.within_usec;
+        const usec_t waited_usec = io_now(k->shard->io) - k->dirty_usec;
+        const uint64_t dirty_bytes = k->status.dirty_bytes;
+        const struct store *store = shard_log_store(k->shard->log);
+        uint64_t clean_bytes = 0;
+
+        for (const struct tally *t = tallies; t < tallies + n; t++) {
+                const struct partition *p = t->partition;
+                const struct horizons *h = &p->policy.horizons;
+                const uint64_t end = MIN(store_next_offset(store, p->id), p->next_offset);
+                uint64_t stored_dirty_bytes = 0;
+
+                if (p->next_offset == h->offset)
+                        continue;
+                if (waited_usec >= within_usec && waited_usec / USEC_PER_MSEC >= tombstone_ms(p))
+                        return true;
+                if (end > MAX(h->offset, p->first_offset))
+                        stored_dirty_bytes =
+                                MAX(partition_bytes_below(p, end), h->n_bytes) - h->n_bytes;
+                clean_bytes += t->n_bytes - MIN(t->n_bytes, stored_dirty_bytes);
+        }
+        return !k->has_work && dirty_bytes >= clean_bytes &&
+               (dirty_bytes >= k->cleaner->segment_bytes || waited_usec >= within_usec / 2 ||
+                shard_log_is_below_reserve(k->shard->log));
+}
+
+static void write_tombstones(const struct compactor *k,
+                             const struct tally *tallies,
+                             size_t n,
+                             uint64_t trusted_ms,
+                             struct byte_writer *w) {
+        const struct shard *s = k->shard;
+        const uint64_t index = MIN(compacted_by_all(k, raft_membership(s->raft)),
+                                   compacted_by_all(k, raft_committed_membership(s->raft)));
+        const int64_t now_ms = shard_now_ms(s);
+        bool has_news = false;
+
+        for (const struct tally *t = tallies; t < tallies + n && w->size < OPS_BYTES_MAX; t++) {
+                const struct horizons *h = &t->partition->policy.horizons;
+
+                if (h->mark_index == 0 || h->mark_index > index) /* I1 */
+                        continue;
+                if (h->mark_ms == 0)
+                        has_news = true;
+                else if (now_ms > h->mark_ms && MIN((uint64_t) (now_ms - h->mark_ms), trusted_ms) >=
+                                                        tombstone_ms(t->partition))
+                        horizons_write_tombstones(w, t->partition->id, h->mark_offset);
+        }
+        if (has_news)
+                horizons_write_compacted(w, index);
+}
+
+/* Returns true if it has written new counts. Without memory, it writes nothing. */
+static bool decide(const struct compactor *k, uint64_t trusted_ms, struct byte_writer *w) {
+        _cleanup_(mem_freep) struct tally *tallies = NULL;
+        const struct shard *s = k->shard;
+        const size_t size_before = w->size;
+        bool has_counts;
+        size_t n;
+
+        if (!shard_is_writable(s) || s->state->policies.n_exempt == 0)
+                return false;
+        tallies = new (struct tally, s->state->policies.n_exempt);
+        if (!tallies)
+                return false;
+
+        n = count_store(s, tallies);
+        if (may_count(k))
+                for (size_t i = 0; i < n && w->size < OPS_BYTES_MAX; i++)
+                        write_removed(s, tallies + i, w);
+        has_counts = w->size > size_before;
+
+        if (k->is_dirty && (is_wanted(k) || is_dirty_enough(k, tallies, n)))
+                horizons_write_compact(w);
+        write_tombstones(k, tallies, n, trusted_ms, w);
+        return has_counts;
+}
+
+bool compactor_foresee(struct compactor *k) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        const bool has_counts = decide(k, /* trusted_ms= */ UINT64_MAX, &w);
+
+        k->is_due = w.size > 0;
+        return has_counts;
+}
+
+bool compactor_is_due(const struct compactor *k) {
+        return k->is_due;
+}
+
+void compactor_decide(struct compactor *k, uint64_t trusted_ms, struct byte_writer *ops) {
+        if (!k->is_due)
+                return;
+
+        k->is_due = false;
+        compactor_survey(k);
+        (void) decide(k, trusted_ms, ops);
+}

@@ -1,0 +1,467 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * Operations: requests that keep no state in the client once they have finished. Each wraps one of
+ * client/once.h, client/receiver.h and client/receipts.h.
+ *
+ * I1: A receive that is freed early stays in client.operations, without a reference to the client, until its
+ *     member has left the group.
+ */
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "api/api.h"
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "client/once.h"
+#include "client/receiver.h"
+
+#define LEASE_USEC_DEFAULT (30 * USEC_PER_SEC)
+#define LEASE_USEC_MAX (12 * USEC_PER_HOUR)
+#define DELAY_USEC_MAX (30 * USEC_PER_DAY)
+
+static_assert(DRMQ_RECEIPTS_MAX == RECEIPTS_MAX, "the header states the limit");
+static_assert(DRMQ_IDEMPOTENCY_KEY_MAX == PRODUCE_KEY_BYTES_MAX, "the header states the limit");
+
+struct drmq_operation {
+        struct list link;
+        drmq_client *client;
+        drmq_ready_callback on_ready; /* NULL once it has been called */
+        void *userdata;
+        bool is_orphan; /* I1 */
+        size_t n;       /* messages that are sent, or receipts */
+        /* Exactly one of these is set. */
+        struct once *once;
+        struct receiver *receiver;
+        struct receipts *receipts;
+};
+
+static void operation_destroy(drmq_operation *op) {
+        list_remove(&op->link);
+        once_free(op->once);
+        receiver_free(op->receiver);
+        receipts_free(op->receipts);
+        mem_free(op);
+}
+
+static int operation_new(drmq_client *c, size_t n, drmq_operation **ret) {
+        const int r = client_check_idle(c);
+
+        if (r < 0)
+                return r;
+        *ret = new0(drmq_operation, 1);
+        if (!*ret)
+                return client_no_memory(c);
+        (*ret)->client = c;
+        (*ret)->n = n;
+        list_append(&c->operations, &(*ret)->link);
+        return 0;
+}
+
+/* @r: the result of starting the operation's request. */
+static int operation_publish(drmq_operation *op, int r, drmq_operation **ret) {
+        drmq_client *c = op->client;
+
+        if (r < 0) {
+                operation_destroy(op);
+                return client_no_memory(c);
+        }
+        client_ref(c);
+        *ret = op;
+        return 0;
+}
+
+static int operation_result(const drmq_operation *op) {
+        if (op->once)
+                return once_result(op->once);
+        return op->receiver ? receiver_result(op->receiver) : receipts_result(op->receipts);
+}
+
+static const char *operation_error(const drmq_operation *op) {
+        if (op->once)
+                return once_error(op->once);
+        return op->receiver ? receiver_error(op->receiver) : receipts_error(op->receipts);
+}
+
+static drmq_operation *operation_to_call(const drmq_client *c) {
+        LIST_FOREACH(&c->operations, op, struct drmq_operation, link)
+                if ((op->receiver && receiver_has_work(op->receiver)) ||
+                    ((op->on_ready || op->is_orphan) && operation_result(op) != -EINPROGRESS))
+                        return op;
+        return NULL;
+}
+
+bool operations_have_call(const drmq_client *c) {
+        return operation_to_call(c);
+}
+
+bool operations_call(drmq_client *c) {
+        drmq_operation *op = operation_to_call(c);
+
+        if (!op)
+                return false;
+        if (op->receiver)
+                receiver_step(op->receiver);
+        if (operation_result(op) == -EINPROGRESS)
+                return true;
+        if (op->is_orphan)
+                operation_destroy(op);
+        else if (op->on_ready) {
+                const drmq_ready_callback on_ready = op->on_ready;
+
+                op->on_ready = NULL;
+                on_ready(op->userdata);
+        }
+        return true;
+}
+
+void operations_free_orphans(drmq_client *c) {
+        LIST_FOREACH(&c->operations, op, struct drmq_operation, link)
+                operation_destroy(op);
+}
+
+_public_ int drmq_operation_set_ready_callback(drmq_operation *op,
+                                               drmq_ready_callback callback,
+                                               void *userdata) {
+        assert_return(op, -EINVAL);
+
+        op->on_ready = callback;
+        op->userdata = userdata;
+        return 0;
+}
+
+/* Runs the client until @op has finished. Every request has a deadline of its own. */
+static int operation_run(drmq_operation *op) {
+        for (;;) {
+                int r;
+
+                LIST_FOREACH(&op->client->operations, other, struct drmq_operation, link)
+                        if (other->receiver)
+                                receiver_step(other->receiver);
+                if (operation_result(op) != -EINPROGRESS)
+                        return 0;
+                r = client_run(op->client, USEC_INFINITY);
+                if (r < 0)
+                        return r;
+        }
+}
+
+_public_ int drmq_operation_wait(drmq_operation *op) {
+        int r;
+
+        assert_return(op, -EINVAL);
+
+        r = client_check_idle(op->client);
+        if (r >= 0 && !op->client->is_nonblocking)
+                r = operation_run(op);
+        if (r < 0)
+                return r;
+        r = operation_result(op);
+        if (r < 0)
+                client_say(op->client,
+                           "%s",
+                           r == -EINPROGRESS ? "the operation has not finished"
+                                             : operation_error(op));
+        return r;
+}
+
+_public_ drmq_operation *drmq_operation_free(drmq_operation *op) {
+        drmq_client *c;
+
+        if (!op)
+                return NULL;
+
+        c = op->client;
+        op->on_ready = NULL;
+        if (op->receiver) {
+                receiver_cancel(op->receiver);
+                if (!c->is_nonblocking && !c->is_running)
+                        (void) operation_run(op); /* after an interruption it stays as an orphan */
+        }
+        if (op->receiver && operation_result(op) == -EINPROGRESS)
+                op->is_orphan = true; /* I1 */
+        else
+                operation_destroy(op);
+        client_unref(c);
+        return NULL;
+}
+
+/* ---- Sending with an idempotency key ---- */
+
+/* Checks the messages, and counts their headers. */
+static int outgoing_check(drmq_client *c,
+                          const struct drmq_outgoing *messages,
+                          size_t n,
+                          size_t *ret_n_headers) {
+        *ret_n_headers = 0;
+        for (const struct drmq_outgoing *m = messages; m < messages + n; m++) {
+                assert_return(m->topic, -EINVAL);
+                assert_return(m->key || m->key_size == 0, -EINVAL);
+                assert_return(m->value || m->value_size == 0, -EINVAL);
+                assert_return(m->headers || m->n_headers == 0, -EINVAL);
+                assert_return(m->deliver_at_ms >= 0 && m->expires_at_ms >= 0, -EINVAL);
+
+                if (!streq(m->topic, messages->topic)) {
+                        client_say(
+                                c,
+                                "all messages under one idempotency key must have the same topic");
+                        return -EINVAL;
+                }
+                for (size_t i = 0; i < m->n_headers; i++) {
+                        assert_return(m->headers[i].name, -EINVAL);
+                        assert_return(m->headers[i].value || m->headers[i].value_size == 0,
+                                      -EINVAL);
+                }
+                *ret_n_headers += m->n_headers;
+        }
+        return 0;
+}
+
+static void outgoing_convert(const struct drmq_outgoing *m,
+                             int64_t now_ms,
+                             struct record_header *headers,
+                             struct producer_message *ret) {
+        for (size_t i = 0; i < m->n_headers; i++)
+                headers[i] = (struct record_header){
+                        .key = (const uint8_t *) m->headers[i].name,
+                        .key_size = strlen(m->headers[i].name),
+                        .value = m->headers[i].value,
+                        .value_size = m->headers[i].value_size,
+                };
+        *ret = (struct producer_message){
+                .topic = m->topic,
+                .partition = m->partition,
+                .key = m->key,
+                .key_size = m->key_size,
+                .value = m->value,
+                .value_size = m->value_size,
+                .headers = headers,
+                .n_headers = m->n_headers,
+                .timestamp_ms = m->timestamp_ms != 0 ? m->timestamp_ms : now_ms,
+                .not_before_ms = m->deliver_at_ms,
+                .expires_at_ms = m->expires_at_ms,
+        };
+}
+
+_public_ int drmq_send_once(drmq_client *c,
+                            const char *idempotency_key,
+                            const struct drmq_outgoing *messages,
+                            size_t n,
+                            drmq_operation **ret) {
+        _cleanup_(mem_freep) struct producer_message *converted = NULL;
+        _cleanup_(mem_freep) struct record_header *headers = NULL;
+        drmq_operation *op;
+        size_t n_headers;
+        int64_t now_ms;
+        int r;
+
+        assert_return(c && idempotency_key && messages && n > 0 && ret, -EINVAL);
+
+        r = outgoing_check(c, messages, n, &n_headers);
+        if (r < 0)
+                return r;
+        converted = new (struct producer_message, n);
+        headers = new (struct record_header, n_headers + 1);
+        if (!converted || !headers)
+                return client_no_memory(c);
+        now_ms = io_wall_ms(c->io);
+        for (size_t i = 0, k = 0; i < n; k += messages[i++].n_headers)
+                outgoing_convert(messages + i, now_ms, headers + k, converted + i);
+
+        r = operation_new(c, n, &op);
+        if (r < 0)
+                return r;
+        r = once_new(c->roster,
+                     &(struct once_config){
+                             .key = idempotency_key,
+                             .messages = converted,
+                             .n_messages = n,
+                             .deadline_usec = client_deadline(c),
+                     },
+                     &op->once);
+        return operation_publish(op, r, ret);
+}
+
+_public_ int drmq_operation_position(const drmq_operation *op,
+                                     size_t i,
+                                     uint32_t *ret_partition,
+                                     uint64_t *ret_offset) {
+        assert_return(op && op->once && once_result(op->once) == 0 && i < op->n, -EINVAL);
+        assert_return(ret_partition && ret_offset, -EINVAL);
+
+        once_position(op->once, i, ret_partition, ret_offset);
+        return once_is_duplicate(op->once);
+}
+
+/* ---- Receiving ---- */
+
+static bool lease_is_valid(drmq_client *c, uint64_t usec) {
+        if (usec >= USEC_PER_SEC && usec <= LEASE_USEC_MAX)
+                return true;
+        client_say(c, "the lease time must be between 1 second and 12 hours");
+        return false;
+}
+
+static bool count_is_valid(drmq_client *c, size_t n) {
+        if (n > 0 && n <= RECEIPTS_MAX)
+                return true;
+        client_say(c, "the number of messages must be between 1 and %u", RECEIPTS_MAX);
+        return false;
+}
+
+_public_ int
+drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operation **ret) {
+        char name[SHARER_NAME_MAX + 1], host[65] = "";
+        drmq_operation *op;
+        usec_t lease_usec;
+        int r;
+
+        assert_return(c && q && q->group && q->topic && ret, -EINVAL);
+
+        lease_usec = q->lease_usec ?: LEASE_USEC_DEFAULT;
+        if (!group_name_is_valid(q->group)) {
+                client_say(c, "\"%.249s\" is not a valid group name: " GROUP_NAME_RULE, q->group);
+                return -EINVAL;
+        }
+        if (q->name && strlen(q->name) > SHARER_NAME_MAX) {
+                client_say(c, "the consumer's name is longer than %u bytes", SHARER_NAME_MAX);
+                return -EINVAL;
+        }
+        if (!lease_is_valid(c, lease_usec) || !count_is_valid(c, q->n_max))
+                return -EINVAL;
+        (void) gethostname(host, sizeof(host) - 1); /* the name then lacks it */
+        (void) snprintf(name, sizeof(name), "%s:%d", host, (int) getpid());
+
+        r = operation_new(c, 0, &op);
+        if (r < 0)
+                return r;
+        r = receiver_new(c->roster,
+                         &(struct receiver_config){
+                                 .group = q->group,
+                                 .topic = q->topic,
+                                 .name = q->name ?: name,
+                                 .n_max = q->n_max,
+                                 .lease_ms = (uint32_t) (lease_usec / USEC_PER_MSEC),
+                                 .tries = q->n_tries,
+                                 .wait_usec = q->wait_usec,
+                                 .timeout_usec = c->timeout_usec,
+                         },
+                         &op->receiver);
+        return operation_publish(op, r, ret);
+}
+
+_public_ const drmq_message *
+drmq_operation_message(const drmq_operation *op, size_t i, struct drmq_receipt *ret_receipt) {
+        const int n = op && op->receiver ? receiver_result(op->receiver) : 0;
+        const struct receipt *t;
+
+        if (n <= 0 || i >= (size_t) n)
+                return NULL;
+        t = receiver_receipt(op->receiver, i);
+        if (ret_receipt)
+                *ret_receipt = (struct drmq_receipt){
+                        .shard = t->shard,
+                        .lease = {
+                                .partition_id = t->run.partition_id,
+                                .group_id = t->run.group_id,
+                                .offset = t->run.first_offset,
+                                .n_resets = t->run.n_resets,
+                                .delivery = t->run.delivery,
+                        },
+                };
+        return (const drmq_message *) receiver_message(op->receiver, i);
+}
+
+/* ---- Receipts ---- */
+
+static int receipts_start(drmq_client *c,
+                          enum settle_kind kind,
+                          const struct drmq_receipt *receipts,
+                          size_t n,
+                          uint64_t usec,
+                          drmq_operation **ret) {
+        _cleanup_(mem_freep) struct receipt *converted = NULL;
+        drmq_operation *op;
+        int r;
+
+        if (!count_is_valid(c, n))
+                return -EINVAL;
+        converted = new (struct receipt, n);
+        if (!converted)
+                return client_no_memory(c);
+        for (size_t i = 0; i < n; i++) {
+                const struct drmq_lease *l = &receipts[i].lease;
+
+                if (receipts[i].shard == 0 || receipts[i].shard >= ROSTER_SHARDS_MAX) {
+                        client_say(c, "receipt %zu is not valid", i);
+                        return -EINVAL;
+                }
+                converted[i] = (struct receipt){
+                        .shard = receipts[i].shard,
+                        .run = {
+                                .partition_id = l->partition_id,
+                                .group_id = l->group_id,
+                                .first_offset = l->offset,
+                                .last_offset = l->offset,
+                                .n_resets = l->n_resets,
+                                .delivery = l->delivery,
+                        },
+                };
+        }
+
+        r = operation_new(c, n, &op);
+        if (r < 0)
+                return r;
+        r = receipts_new(c->roster,
+                         &(struct receipts_config){
+                                 .receipts = converted,
+                                 .n = n,
+                                 .kind = kind,
+                                 .time_ms = (uint32_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC),
+                                 .deadline_usec = client_deadline(c),
+                         },
+                         &op->receipts);
+        return operation_publish(op, r, ret);
+}
+
+_public_ int drmq_receipts_settle(drmq_client *c,
+                                  enum drmq_outcome outcome,
+                                  const struct drmq_receipt *receipts,
+                                  size_t n,
+                                  uint64_t delay_usec,
+                                  drmq_operation **ret) {
+        static const enum settle_kind kinds[] = {
+                [DRMQ_OUTCOME_ACK] = SETTLE_ACK,
+                [DRMQ_OUTCOME_NACK] = SETTLE_NACK,
+                [DRMQ_OUTCOME_RELEASE] = SETTLE_RELEASE,
+                [DRMQ_OUTCOME_REJECT] = SETTLE_REJECT,
+        };
+
+        assert_return(c && receipts && ret, -EINVAL);
+        assert_return((unsigned) outcome < ELEMENTSOF(kinds), -EINVAL);
+
+        if (delay_usec > DELAY_USEC_MAX) {
+                client_say(c, "the delay must be at most 30 days");
+                return -EINVAL;
+        }
+        return receipts_start(c, kinds[outcome], receipts, n, delay_usec, ret);
+}
+
+_public_ int drmq_receipts_extend(drmq_client *c,
+                                  const struct drmq_receipt *receipts,
+                                  size_t n,
+                                  uint64_t lease_usec,
+                                  drmq_operation **ret) {
+        assert_return(c && receipts && ret, -EINVAL);
+
+        if (!lease_is_valid(c, lease_usec))
+                return -EINVAL;
+        return receipts_start(c, SETTLE_EXTEND, receipts, n, lease_usec, ret);
+}
+
+_public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {
+        assert_return(op && op->receipts && i < op->n, -EINVAL);
+
+        return receipts_result_of(op->receipts, i);
+}

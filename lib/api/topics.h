@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* What drmq-admin.c and drmq-policy.c both need. Results are kept by the client (client_keep()), and errors
+ * are recorded with client_say(). */
+
+#include "api/api.h"
+
+struct topics {
+        drmq_client *client;
+        struct drmq_topic_info *topics;
+        uint64_t (*settings)[DRMQ_SETTINGS_MAX]; /* of each topic */
+        size_t n;
+        bool is_current;
+};
+
+int client_check_topic_name(drmq_client *c, const char *name);
+/* Looks up one topic, or all of them if @name is NULL. */
+int client_ask_topics(drmq_client *c, const char *name, struct topics *ret);
+void client_take_partition(drmq_client *c,
+                           const Drmq__Proto__PartitionStatus *s,
+                           struct drmq_partition_info *p);
+/* As drmq_topic_offsets(). */
+int client_topic_offsets(drmq_client *c,
+                         const struct drmq_topic_info *topic,
+                         enum drmq_from from,
+                         int64_t value,
+                         struct drmq_offset_info **ret);
+/* Converts settings for a request. If there are any, it also checks that the cluster supports them. */
+int client_pack_settings(drmq_client *c,
+                         const struct drmq_topic_setting *settings,
+                         size_t n,
+                         Drmq__Proto__TopicSetting ***ret);

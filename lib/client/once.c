@@ -1,0 +1,533 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of once.h. */
+#include "client/once.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "batch/builder.h"
+
+#define FNV_OFFSET UINT64_C(0xcbf29ce484222325)
+#define FNV_PRIME UINT64_C(0x100000001b3)
+#define ONCE_BATCH_BYTES ((size_t) 256 << 10)
+/* Leaves room in a request for its header. */
+#define ONCE_BYTES_MAX (REQUEST_BYTES_MAX - 4096u)
+#define ONCE_BATCHES_MAX 10000u
+
+struct item {
+        struct producer_message message; /* points into once.bytes and once.headers */
+        uint32_t partition;
+        uint64_t offset;
+};
+
+struct place {
+        uint64_t id, shard;
+};
+
+struct once {
+        struct roster *roster;
+        struct call call;
+        usec_t deadline_usec;
+        char *topic, *key;
+        uint64_t fingerprint;
+        struct item *items;
+        struct item **sorted; /* by partition, then in the caller's order */
+        size_t n_items;
+        uint8_t *bytes;
+        struct record_header *headers;
+
+        struct place *places; /* by partition number */
+        uint32_t n_places;
+        bool is_current;       /* the places come from the leader of shard 0 */
+        uint32_t n_partitions; /* the count that the messages are placed by */
+        uint64_t shard;        /* of the request in flight */
+        struct byte_writer table;
+        struct slice body;
+
+        bool is_duplicate;
+        int result;
+        char text[CALL_TEXT_MAX];
+};
+
+static void once_send(struct once *o, uint64_t shard);
+
+_printf_(3, 4) static void once_fail(struct once *o, int error, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(o->text, sizeof(o->text), format, ap);
+        va_end(ap);
+        o->result = error;
+}
+
+static void once_fail_locally(struct once *o, int error) {
+        once_fail(o,
+                  error,
+                  error == -ENOMEM   ? "out of memory"
+                  : error == -EPROTO ? "invalid response from the node"
+                                     : "a request with an idempotency key is limited to 16 MiB in "
+                                       "10000 batches, and a message to 8 MiB");
+}
+
+/* ---- The messages ---- */
+
+static uint64_t fnv(uint64_t h, const void *p, size_t n) {
+        for (size_t i = 0; i < n; i++)
+                h = (h ^ ((const uint8_t *) p)[i]) * FNV_PRIME;
+        return h;
+}
+
+static void fingerprint_number(struct once *o, uint64_t v) {
+        const le64_t bytes = le64_of(v);
+
+        o->fingerprint = fnv(o->fingerprint, &bytes, sizeof(bytes));
+}
+
+/* Copies a field to *@at, adds it to the fingerprint, and returns the copy. NULL differs from empty. */
+static const void *take_field(struct once *o, uint8_t **at, const void *p, size_t n) {
+        uint8_t *copy = *at;
+
+        fingerprint_number(o, p ? n : UINT64_MAX);
+        if (!p)
+                return NULL;
+        o->fingerprint = fnv(o->fingerprint, p, n);
+        *at += n;
+        return memcpy(copy, p, n);
+}
+
+/* Returns the size of the message's fields, or SIZE_MAX if the message is too large. */
+static size_t message_bytes(const struct producer_message *m) {
+        const size_t max = MESSAGE_BYTES_MAX + 1;
+        size_t n = MIN(m->key_size, max) + MIN(m->value_size, max);
+
+        for (size_t i = 0; i < m->n_headers && n < max; i++)
+                n += MIN(m->headers[i].key_size, max) + MIN(m->headers[i].value_size, max);
+        return n < max ? n : SIZE_MAX;
+}
+
+static int once_copy(struct once *o, const struct producer_message *messages, size_t n) {
+        size_t n_bytes = 0, n_headers = 0;
+        struct record_header *h;
+        uint8_t *at;
+
+        for (size_t i = 0; i < n; i++) {
+                const size_t size = message_bytes(messages + i);
+
+                if (size == SIZE_MAX || n_bytes + size > ONCE_BYTES_MAX)
+                        return -EMSGSIZE;
+                n_bytes += size;
+                n_headers += messages[i].n_headers;
+        }
+        o->items = new0(struct item, n);
+        o->sorted = new (struct item *, n);
+        o->bytes = at = new (uint8_t, n_bytes + 1);
+        o->headers = h = new (struct record_header, n_headers + 1);
+        if (!o->items || !o->sorted || !at || !h)
+                return -ENOMEM;
+
+        o->n_items = n;
+        o->fingerprint = FNV_OFFSET;
+        for (size_t i = 0; i < n; i++) {
+                struct producer_message *m = &o->items[i].message;
+
+                *m = messages[i];
+                m->topic = o->topic;
+                m->headers = h;
+                fingerprint_number(o, m->partition);
+                m->key = take_field(o, &at, m->key, m->key_size);
+                m->value = take_field(o, &at, m->value, m->value_size);
+                fingerprint_number(o, m->n_headers);
+                for (size_t k = 0; k < m->n_headers; k++, h++) {
+                        *h = messages[i].headers[k];
+                        h->key = take_field(o, &at, h->key, h->key_size);
+                        h->value = take_field(o, &at, h->value, h->value_size);
+                }
+        }
+        return 0;
+}
+
+/* ---- Placement ---- */
+
+static int item_compare(const void *a, const void *b) {
+        const struct item *x = *(struct item *const *) a, *y = *(struct item *const *) b;
+        const int r = CMP(x->partition, y->partition);
+
+        return r != 0 ? r : CMP(x, y); /* both are in one array */
+}
+
+/* I1. Returns a message whose explicit partition does not exist, or NULL. */
+static const struct item *once_place(struct once *o) {
+        const uint32_t keyless =
+                partitioner_pick(PARTITIONER_MURMUR2, o->key, strlen(o->key), o->n_partitions);
+
+        for (size_t i = 0; i < o->n_items; i++) {
+                struct item *item = o->sorted[i] = o->items + i;
+                const struct producer_message *m = &item->message;
+
+                if (m->partition != PRODUCER_PARTITION_ANY)
+                        item->partition = m->partition;
+                else if (m->key)
+                        item->partition = partitioner_pick(
+                                PARTITIONER_MURMUR2, m->key, m->key_size, o->n_partitions);
+                else
+                        item->partition = keyless;
+                if (item->partition >= o->n_partitions)
+                        return item;
+        }
+        qsort(o->sorted, o->n_items, sizeof(o->sorted[0]), item_compare);
+        return NULL;
+}
+
+static void once_ask_metadata(struct once *o, bool is_current) {
+        Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        int r;
+
+        m.topic = &o->topic;
+        m.n_topic = 1;
+        m.create = true;
+        m.current = o->is_current = is_current;
+        r = call_start(&o->call,
+                       o->roster,
+                       is_current ? ROSTER_SHARD_METADATA : ROSTER_ANY,
+                       FRAME_METADATA,
+                       &m,
+                       &drmq__proto__metadata_response__descriptor,
+                       o->deadline_usec);
+        if (r < 0)
+                once_fail_locally(o, r);
+}
+
+/* Places the messages by @n_partitions and starts at the home. */
+static void once_begin(struct once *o, uint32_t n_partitions) {
+        const struct item *misplaced = NULL;
+
+        o->n_partitions = n_partitions;
+        if (n_partitions <= o->n_places)
+                misplaced = once_place(o);
+        if (n_partitions <= o->n_places && !misplaced)
+                once_send(o, o->places[0].shard);
+        else if (!o->is_current)
+                once_ask_metadata(o, /* is_current= */ true);
+        else if (misplaced)
+                once_fail(o,
+                          -ENXIO,
+                          "topic \"%s\" has no partition %u",
+                          o->topic,
+                          misplaced->partition);
+        else
+                once_fail(o, -EAGAIN, "topic \"%s\" is gaining partitions; try again", o->topic);
+}
+
+static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse *m) {
+        const Drmq__Proto__Topic *t = m->n_topic == 1 ? m->topic[0] : NULL;
+        const uint32_t code = t && t->error ? t->error->code : DRMQ_ERROR_NONE;
+
+        if (code != DRMQ_ERROR_NONE && (!o->is_current || roster_error_is_leadership(code))) {
+                if (roster_error_is_leadership(code))
+                        roster_on_refused(
+                                o->roster, ROSTER_SHARD_METADATA, o->call.session, t->error);
+                once_ask_metadata(o, /* is_current= */ true);
+                return;
+        }
+        if (code != DRMQ_ERROR_NONE) {
+                once_fail(o,
+                          drmq_error_to_errno(code),
+                          "topic \"%s\": %s",
+                          o->topic,
+                          t->error->text[0] ? t->error->text : drmq_error_text(code));
+                return;
+        }
+        if (!t || t->n_partition == 0 || t->n_partition > UINT32_MAX / 2) {
+                once_fail_locally(o, -EPROTO);
+                return;
+        }
+
+        mem_free(o->places);
+        o->places = new (struct place, t->n_partition);
+        if (!o->places) {
+                once_fail_locally(o, -ENOMEM);
+                return;
+        }
+        o->n_places = (uint32_t) t->n_partition;
+        for (uint32_t i = 0; i < o->n_places; i++)
+                o->places[i] = (struct place){ t->partition[i]->id, t->partition[i]->shard };
+        once_begin(o, o->n_places);
+}
+
+/* ---- One shard's part ---- */
+
+/* Seals the open batch, whose last message is @last, and adds it to the request. */
+static int
+once_seal(struct once *o, struct builder *b, const struct item *last, struct byte_writer *body) {
+        _cleanup_(slice_done) struct slice batch = {};
+        struct produce_slice row;
+        const int r = builder_seal(b, &SEAL_INIT, &batch);
+
+        if (r < 0)
+                return r;
+        row = (struct produce_slice){
+                .partition_id = le64_of(o->places[last->partition].id),
+                .not_before_ms = le64_of((uint64_t) last->message.not_before_ms),
+                .expires_at_ms = le64_of((uint64_t) last->message.expires_at_ms),
+                .batch_bytes = le32_of((uint32_t) batch.size),
+        };
+        byte_writer_bytes(&o->table, &row, sizeof(row));
+        byte_writer_bytes(body, batch.data, batch.size);
+        if (o->table.failed || body->failed)
+                return -ENOMEM;
+        return o->table.size > ONCE_BATCHES_MAX * sizeof(row) ? -EMSGSIZE : 0;
+}
+
+static int item_append(struct builder *b, const struct item *item) {
+        const struct producer_message *m = &item->message;
+
+        return builder_append(b,
+                              m->key,
+                              m->key_size,
+                              m->value,
+                              m->value_size,
+                              m->headers,
+                              m->n_headers,
+                              m->timestamp_ms);
+}
+
+static bool items_share_batch(const struct item *a, const struct item *b) {
+        return a->partition == b->partition &&
+               a->message.not_before_ms == b->message.not_before_ms &&
+               a->message.expires_at_ms == b->message.expires_at_ms;
+}
+
+/* Builds the table and the body for o->shard. */
+static int once_pack(struct once *o) {
+        _cleanup_(byte_writer_done) struct byte_writer body = { 0 };
+        _cleanup_(builder_done) struct builder b;
+        const struct item *last = NULL;
+        struct buf *buf;
+        int r = 0;
+
+        builder_init(&b, ONCE_BATCH_BYTES, BATCH_BYTES_MAX);
+        byte_writer_done(&o->table);
+        slice_done(&o->body);
+        for (size_t i = 0; r >= 0 && i < o->n_items; i++) {
+                const struct item *item = o->sorted[i];
+
+                if (o->places[item->partition].shard != o->shard)
+                        continue;
+                r = last && !items_share_batch(last, item) ? -ENOBUFS : item_append(&b, item);
+                if (last && (r == -ENOBUFS || r == -ERANGE)) {
+                        r = once_seal(o, &b, last, &body);
+                        if (r >= 0)
+                                r = item_append(&b, item);
+                }
+                last = item;
+        }
+        if (r >= 0 && last)
+                r = once_seal(o, &b, last, &body);
+        if (r < 0 || !last)
+                return r;
+
+        buf = buf_new(body.size);
+        if (!buf)
+                return -ENOMEM;
+        memcpy(buf->data, body.data, body.size);
+        o->body = slice_of(buf, buf->data, body.size);
+        buf_unref(buf);
+        return 0;
+}
+
+static void once_send(struct once *o, uint64_t shard) {
+        Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
+        int r;
+
+        key.key = (ProtobufCBinaryData){ .data = (uint8_t *) o->key, .len = strlen(o->key) };
+        key.topic_id = o->places[0].id;
+        key.fingerprint = o->fingerprint;
+        key.n_partitions = o->n_partitions;
+        m.atomic = true;
+        m.once = &key;
+        o->shard = shard;
+        r = once_pack(o);
+        o->call.sent_body = o->body;
+        if (r >= 0)
+                r = call_start_with(&o->call,
+                                    o->roster,
+                                    shard,
+                                    FRAME_PRODUCE_ONCE,
+                                    &m,
+                                    (struct slice){ .data = o->table.data, .size = o->table.size },
+                                    &drmq__proto__produce_once_response__descriptor,
+                                    o->deadline_usec);
+        if (r < 0)
+                once_fail_locally(o, r);
+}
+
+/* Gives the messages of o->shard their offsets. Returns false if the response does not cover them. */
+static bool once_take_offsets(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
+        const struct item *last = NULL;
+        size_t k = 0;
+
+        for (size_t i = 0; i < o->n_items; i++) {
+                struct item *item = o->sorted[i];
+                const struct place *p = o->places + item->partition;
+
+                if (p->shard != o->shard)
+                        continue;
+                if (last && last->partition == item->partition)
+                        item->offset = last->offset + 1;
+                else if (k < MIN(m->n_partition_id, m->n_offset) && m->partition_id[k] == p->id)
+                        item->offset = m->offset[k++];
+                else
+                        return false;
+                last = item;
+        }
+        return true;
+}
+
+/* The shards other than the home follow in ascending order. Returns UINT64_MAX after the last. */
+static uint64_t once_next_shard(const struct once *o) {
+        const uint64_t home = o->places[0].shard;
+        uint64_t next = UINT64_MAX;
+
+        for (size_t i = 0; i < o->n_items; i++) {
+                const uint64_t shard = o->places[o->items[i].partition].shard;
+
+                if (shard != home && (o->shard == home || shard > o->shard))
+                        next = MIN(next, shard);
+        }
+        return next;
+}
+
+static void once_on_produced(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
+        uint64_t next;
+
+        if (m->n_partitions != o->n_partitions && m->n_partitions > 0 &&
+            o->shard == o->places[0].shard) {
+                once_begin(o, m->n_partitions); /* I2 */
+                return;
+        }
+        if (m->n_partitions != o->n_partitions || !once_take_offsets(o, m)) {
+                once_fail(o,
+                          -EEXIST,
+                          "the idempotency key has expired on only some shards of topic \"%s\"; "
+                          "use a new key",
+                          o->topic);
+                return;
+        }
+        if (!m->is_duplicate && m->n_offset > 0)
+                o->is_duplicate = false;
+
+        next = once_next_shard(o);
+        if (next == UINT64_MAX)
+                o->result = 0;
+        else
+                once_send(o, next);
+}
+
+static void on_call_done(
+        struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
+        struct once *o = userdata;
+
+        c->sent_body = (struct slice){};
+        if (r >= 0 && c->type == FRAME_METADATA)
+                once_on_metadata(o, (const void *) answer);
+        else if (r >= 0)
+                once_on_produced(o, (const void *) answer);
+        else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION && !o->is_current)
+                once_ask_metadata(o, /* is_current= */ true);
+        else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
+                once_fail(o, -ENOENT, "topic \"%s\" was deleted", o->topic);
+        else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
+                once_fail(o, r, "the node does not support idempotency keys; upgrade drmqd");
+        else
+                once_fail(o, r, "%s", text);
+}
+
+/* ---- Life cycle ---- */
+
+static void once_start(struct once *o, const struct once_config *config) {
+        const size_t n_key = strlen(o->key);
+        int r;
+
+        if (n_key == 0 || n_key > PRODUCE_KEY_BYTES_MAX) {
+                once_fail(o,
+                          -EINVAL,
+                          "an idempotency key must have 1 to %u bytes",
+                          PRODUCE_KEY_BYTES_MAX);
+                return;
+        }
+        if (!topic_name_is_valid(o->topic)) {
+                once_fail(o,
+                          -EINVAL,
+                          "\"%.249s\" is not a valid topic name: " TOPIC_NAME_RULE,
+                          o->topic);
+                return;
+        }
+        r = once_copy(o, config->messages, config->n_messages);
+        if (r < 0)
+                once_fail_locally(o, r);
+        else
+                once_ask_metadata(o, /* is_current= */ false);
+}
+
+int once_new(struct roster *c, const struct once_config *config, struct once **ret) {
+        struct once *o = new0(struct once, 1);
+
+        assert(config->n_messages > 0);
+
+        if (!o)
+                return -ENOMEM;
+        o->roster = c;
+        o->deadline_usec = config->deadline_usec;
+        o->is_duplicate = true;
+        o->result = -EINPROGRESS;
+        call_init(&o->call, on_call_done, o);
+        o->topic = mem_strdup(config->messages[0].topic);
+        o->key = mem_strdup(config->key);
+        if (!o->topic || !o->key) {
+                once_free(o);
+                return -ENOMEM;
+        }
+        once_start(o, config);
+        *ret = o;
+        return 0;
+}
+
+struct once *once_free(struct once *o) {
+        if (!o)
+                return NULL;
+
+        call_done(&o->call);
+        byte_writer_done(&o->table);
+        slice_done(&o->body);
+        mem_free(o->places);
+        mem_free(o->headers);
+        mem_free(o->bytes);
+        mem_free(o->sorted);
+        mem_free(o->items);
+        mem_free(o->key);
+        mem_free(o->topic);
+        return mem_free(o);
+}
+
+int once_result(const struct once *o) {
+        return o->result;
+}
+
+const char *once_error(const struct once *o) {
+        return o->text;
+}
+
+bool once_is_duplicate(const struct once *o) {
+        return o->is_duplicate;
+}
+
+void once_position(const struct once *o, size_t i, uint32_t *ret_partition, uint64_t *ret_offset) {
+        assert(o->result == 0 && i < o->n_items);
+
+        *ret_partition = o->items[i].partition;
+        *ret_offset = o->items[i].offset;
+}

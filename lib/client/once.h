@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Sends messages to one topic under an idempotency key, so that any client can repeat the request without
+ * appending them again. Each shard stores the key in the same entry as its part of the messages
+ * (state/keys.h).
+ *
+ * A repetition must reach the same shards, even if the topic has gained partitions. The request therefore
+ * goes first to the key's home, the shard of the topic's partition 0, even if no message belongs there. The
+ * home stores the partition count of the first attempt and a fingerprint of the messages. Only then do the
+ * other shards get their parts.
+ *
+ *  I1  The placement of messages depends only on the key, the messages and the partition count.
+ *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
+ */
+
+#include "client/producer.h"
+
+struct once;
+
+struct once_config {
+        const char *key; /* 1 to PRODUCE_KEY_BYTES_MAX bytes */
+        /* All for one topic, at least one. Their times are not part of the fingerprint. */
+        const struct producer_message *messages;
+        size_t n_messages;
+        usec_t deadline_usec;
+};
+
+/* Starts the request. All of @config is copied. @c is borrowed until once_free(). Return: 0; -ENOMEM. Every
+ * other error is reported by once_result(). */
+int once_new(struct roster *c, const struct once_config *config, struct once **ret);
+/* Cancels the request, which may still take effect. Takes NULL, returns NULL. */
+struct once *once_free(struct once *o);
+
+/* Return: -EINPROGRESS; 0 all messages are committed; -EEXIST the key was used for other messages; another
+ * negative errno. once_error() has the error message. */
+int once_result(const struct once *o);
+const char *once_error(const struct once *o);
+
+/* After success: whether all messages had been appended before, and where message @i is. */
+bool once_is_duplicate(const struct once *o);
+void once_position(const struct once *o, size_t i, uint32_t *ret_partition, uint64_t *ret_offset);

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/receipts.h"
+
+#include <stdio.h>
+
+#include "base/alloc.h"
+
+/* The request to one shard. */
+struct part {
+        struct list link;
+        struct receipts *receipts;
+        struct call call;
+        size_t first, n; /* in receipts.rows and receipts.numbers */
+};
+
+struct receipts {
+        struct list parts;
+        enum settle_kind kind;
+        struct settle_row *rows; /* grouped by shard */
+        size_t *numbers;         /* for each row, the index of its receipt */
+        int *results;            /* by receipt */
+        size_t n_rows;
+        size_t n_pending;
+        int error;
+        char text[CALL_TEXT_MAX];
+};
+
+static int result_of_code(enum settle_kind kind, uint32_t code) {
+        switch (code) {
+        case DRMQ_ERROR_DUPLICATE: /* the message is finished, which only an acknowledgement asks for */
+                return kind == SETTLE_ACK ? 0 : -ESTALE;
+        case DRMQ_ERROR_UNKNOWN_GROUP:
+        case DRMQ_ERROR_UNKNOWN_PARTITION:
+                return -ESTALE;
+        default:
+                return drmq_error_to_errno(code);
+        }
+}
+
+static void on_part_done(
+        struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
+        const struct settle_result *results = (const void *) c->table.data;
+        struct part *p = userdata;
+        struct receipts *t = p->receipts;
+
+        (void) answer;
+        if (r >= 0 && c->table.size != p->n * sizeof(*results)) {
+                r = -EPROTO;
+                text = "invalid response from the node";
+        } else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
+                text = "the node does not support leases without a member; upgrade drmqd";
+        else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
+                r = -ESTALE;
+
+        for (size_t i = 0; i < p->n; i++)
+                t->results[t->numbers[p->first + i]] =
+                        r < 0 ? r : result_of_code(t->kind, le32_get(results[i].error));
+        if (r < 0 && r != -ESTALE && t->error == 0) {
+                t->error = r;
+                (void) snprintf(t->text, sizeof(t->text), "%s", text);
+        }
+        t->n_pending--;
+}
+
+/* Sends all receipts of @shard. */
+static int part_start(struct receipts *t,
+                      struct roster *c,
+                      const struct receipts_config *config,
+                      uint64_t shard) {
+        Drmq__Proto__GroupSettleRequest settle = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+        Drmq__Proto__GroupHoldRequest hold = DRMQ__PROTO__GROUP_HOLD_REQUEST__INIT;
+        const bool is_hold = config->kind == SETTLE_EXTEND;
+        struct part *p = new0(struct part, 1);
+
+        if (!p)
+                return -ENOMEM;
+        p->receipts = t;
+        p->first = t->n_rows;
+        call_init(&p->call, on_part_done, p);
+        list_append(&t->parts, &p->link);
+
+        for (size_t i = 0; i < config->n; i++) {
+                const struct sharer_run *run = &config->receipts[i].run;
+
+                if (config->receipts[i].shard != shard)
+                        continue;
+                t->results[i] = -EINPROGRESS;
+                t->numbers[t->n_rows] = i;
+                t->rows[t->n_rows++] = (struct settle_row){
+                        .partition_id = le64_of(run->partition_id),
+                        .group_id = le64_of(run->group_id),
+                        .first_offset = le64_of(run->first_offset),
+                        .last_offset = le64_of(run->first_offset),
+                        .n_resets = le32_of(run->n_resets),
+                        .delivery = le32_of(run->delivery),
+                        .delay_ms = le32_of(config->time_ms),
+                        .kind = (uint8_t) config->kind,
+                };
+        }
+        p->n = t->n_rows - p->first;
+        t->n_pending++;
+        hold.member = config->member;
+        return call_start_with(&p->call,
+                               c,
+                               shard,
+                               is_hold ? FRAME_GROUP_HOLD : FRAME_GROUP_SETTLE,
+                               is_hold ? (const void *) &hold : &settle,
+                               (struct slice){ .data = (void *) (t->rows + p->first),
+                                               .size = p->n * sizeof(t->rows[0]) },
+                               &drmq__proto__group_settle_response__descriptor,
+                               config->deadline_usec);
+}
+
+int receipts_new(struct roster *c, const struct receipts_config *config, struct receipts **ret) {
+        struct receipts *t = new0(struct receipts, 1);
+        int r;
+
+        assert(config->n > 0 && config->n <= RECEIPTS_MAX);
+
+        if (!t)
+                return -ENOMEM;
+        list_init(&t->parts);
+        t->kind = config->kind;
+        t->rows = new (struct settle_row, config->n);
+        t->numbers = new (size_t, config->n);
+        t->results = new0(int, config->n);
+        r = t->rows && t->numbers && t->results ? 0 : -ENOMEM;
+        for (size_t i = 0; r >= 0 && i < config->n; i++)
+                if (t->results[i] != -EINPROGRESS)
+                        r = part_start(t, c, config, config->receipts[i].shard);
+        if (r < 0) {
+                receipts_free(t);
+                return r;
+        }
+        *ret = t;
+        return 0;
+}
+
+struct receipts *receipts_free(struct receipts *t) {
+        if (!t)
+                return NULL;
+
+        LIST_FOREACH(&t->parts, p, struct part, link) {
+                call_done(&p->call);
+                mem_free(p);
+        }
+        mem_free(t->rows);
+        mem_free(t->numbers);
+        mem_free(t->results);
+        return mem_free(t);
+}
+
+int receipts_result(const struct receipts *t) {
+        return t->n_pending > 0 ? -EINPROGRESS : t->error;
+}
+
+const char *receipts_error(const struct receipts *t) {
+        return t->text;
+}
+
+int receipts_result_of(const struct receipts *t, size_t i) {
+        assert(i < t->n_rows);
+
+        return t->results[i];
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Settles, holds or extends leases by their tokens, without being a member of the group. A receipt is a token
+ * together with its shard, so that no metadata is needed. The shards are contacted in parallel, and each
+ * receipt has a result of its own.
+ */
+
+#include "client/sharer.h"
+
+#define RECEIPTS_MAX 1000u
+
+struct receipt {
+        uint64_t shard;
+        struct sharer_run run; /* one message */
+};
+
+struct receipts_config {
+        const struct receipt *receipts; /* 1 to RECEIPTS_MAX */
+        size_t n;
+        enum settle_kind kind; /* SETTLE_EXTEND holds the leases (state/group.h) */
+        uint32_t time_ms;      /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND */
+        uint64_t member; /* that has the messages, if they are to be held for the first time */
+        usec_t deadline_usec;
+};
+
+struct receipts;
+
+/* Starts the requests. @config is copied. @c is borrowed until receipts_free(). Return: 0; -ENOMEM. */
+int receipts_new(struct roster *c, const struct receipts_config *config, struct receipts **ret);
+/* Cancels the requests, which may still take effect. Takes NULL, returns NULL. */
+struct receipts *receipts_free(struct receipts *t);
+
+/* Return: -EINPROGRESS; 0 every shard has responded; the error of a shard that has not, which
+ * receipts_error() describes. */
+int receipts_result(const struct receipts *t);
+const char *receipts_error(const struct receipts *t);
+/* The result for receipt @i. Return: 0; -ESTALE the lease has ended; the error of its shard. */
+int receipts_result_of(const struct receipts *t, size_t i);

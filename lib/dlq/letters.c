@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "dlq/letters.h"
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "base/time.h"
+
+#define POLL_USEC (500 * USEC_PER_MSEC)
+#define POLL_MESSAGES 1000u
+
+void dead_topic_done(struct dead_topic *t) {
+        mem_free(t->name);
+        mem_free(t->group);
+        mem_free(t->first);
+        mem_free(t->end);
+        *t = (struct dead_topic){};
+}
+
+int dead_topic_init(struct dead_topic *t, const char *name) {
+        const char *group = name + strlen(DEAD_LETTER_PREFIX), *dot;
+
+        *t = (struct dead_topic){};
+        if (strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
+                return -EINVAL;
+        dot = strchr(group, '.');
+        if (!dot || dot == group || !dot[1])
+                return -EINVAL;
+        t->name = mem_strdup(name);
+        t->group = mem_strndup(group, (size_t) (dot - group));
+        if (!t->name || !t->group) {
+                dead_topic_done(t);
+                return -ENOMEM;
+        }
+        t->topic = t->name + (dot + 1 - name);
+        return 0;
+}
+
+int dead_topic_init_for(struct dead_topic *t, const char *group, const char *topic) {
+        _cleanup_(mem_freep) char *name = mem_asprintf(DEAD_LETTER_PREFIX "%s.%s", group, topic);
+
+        *t = (struct dead_topic){};
+        return name ? dead_topic_init(t, name) : -ENOMEM;
+}
+
+int dead_topic_look(drmq_client *c, struct dead_topic *t) {
+        const struct drmq_group_info *groups;
+        const struct drmq_topic_info *info;
+        size_t n = 0;
+        int r;
+
+        r = drmq_topic_describe(c, t->name, &info);
+        if (r < 0)
+                return r;
+        mem_free(t->first);
+        mem_free(t->end);
+        t->first = new0(uint64_t, info->n_partitions);
+        t->end = new0(uint64_t, info->n_partitions);
+        if (!t->first || !t->end)
+                return -ENOMEM;
+        t->n_partitions = (uint32_t) info->n_partitions;
+        t->n_left = 0;
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                t->first[i] = info->partitions[i].first_offset;
+                t->end[i] = info->partitions[i].next_offset;
+                t->n_left += t->end[i] - t->first[i];
+                t->last_append_ms = MAX(t->last_append_ms, info->partitions[i].last_append_ms);
+        }
+
+        r = drmq_groups(c, REDRIVE_GROUP, /* with_members= */ false, &groups, &n);
+        if (r < 0 && r != -ENOENT)
+                return r;
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                const struct drmq_group_info *g = &groups[i];
+
+                if (!streq(g->topic, t->name) || g->partition >= t->n_partitions)
+                        continue;
+                t->n_left -= t->end[g->partition] - t->first[g->partition];
+                t->n_left += g->n_left;
+                t->first[g->partition] = g->first_offset;
+                t->end[g->partition] = MAX(t->end[g->partition], g->end_offset);
+        }
+        return 0;
+}
+
+char *dead_header_text(const drmq_message *m, const char *wanted) {
+        const char *name;
+        const void *value;
+        size_t n_name, n_value;
+
+        for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++)
+                if (n_name == strlen(wanted) && memcmp(name, wanted, n_name) == 0)
+                        return value ? mem_strndup(value, n_value) : NULL;
+        return NULL;
+}
+
+bool dead_header_number(const drmq_message *m, const char *wanted, uint64_t *ret) {
+        _cleanup_(mem_freep) char *text = dead_header_text(m, wanted);
+
+        return text && parse_uint64(text, ret) >= 0;
+}
+
+static int consumer_start(drmq_client *c, const struct dead_topic *t, drmq_consumer **ret) {
+        int r;
+
+        r = drmq_consumer_new(c, ret);
+        if (r >= 0)
+                r = drmq_consumer_set_stop_at_end(*ret, true);
+        if (r >= 0)
+                r = drmq_consumer_set_wait_for_topic(*ret, false);
+        if (r >= 0)
+                r = drmq_consumer_set_out_of_range(*ret, DRMQ_OUT_OF_RANGE_BEGINNING);
+        if (r >= 0)
+                r = drmq_consumer_subscribe(*ret, t->name, NULL, 0, DRMQ_FROM_BEGINNING, 0);
+        for (uint32_t i = 0; r >= 0 && i < t->n_partitions; i++)
+                r = drmq_consumer_seek(*ret, t->name, i, t->first[i]);
+        return MIN(r, 0);
+}
+
+int dead_letters_read(drmq_client *c,
+                      const struct dead_topic *t,
+                      dead_letter_visitor_t each,
+                      void *userdata) {
+        drmq_consumer *k = NULL;
+        int r = consumer_start(c, t, &k);
+
+        while (r == 0) {
+                const int n = drmq_consumer_poll(k, POLL_MESSAGES, POLL_USEC);
+
+                if (n == 0 && drmq_consumer_is_at_end(k))
+                        break;
+                r = MIN(n, 0);
+                for (int i = 0; r == 0 && i < n; i++)
+                        r = each(drmq_consumer_message(k, (size_t) i), userdata);
+        }
+        drmq_consumer_free(k);
+        return r;
+}
+
+struct search {
+        uint64_t partition, offset;
+        uint64_t n_left; /* letters that may still be examined */
+        uint64_t n_seen; /* of the partition */
+        bool is_found;
+};
+
+static int search_letter(const drmq_message *m, void *userdata) {
+        struct search *s = userdata;
+        uint64_t partition, offset, last;
+
+        if (s->n_left-- == 0)
+                return 1;
+        if (!dead_header_number(m, DEAD_HEADER_PARTITION, &partition) || partition != s->partition)
+                return 0;
+        s->n_seen++;
+        if (!dead_header_number(m, DEAD_HEADER_OFFSET, &offset))
+                return 0;
+        if (!dead_header_number(m, DEAD_HEADER_LAST_OFFSET, &last))
+                last = offset;
+        s->is_found = s->offset >= offset && s->offset <= last;
+        return s->is_found;
+}
+
+int dead_letters_search(drmq_client *c,
+                        struct dead_topic *t,
+                        uint32_t partition,
+                        uint64_t offset,
+                        uint64_t n_max,
+                        uint64_t *ret_n) {
+        struct search s = { .partition = partition, .offset = offset, .n_left = n_max };
+        int r;
+
+        memset(t->first, 0, t->n_partitions * sizeof(t->first[0]));
+        r = dead_letters_read(c, t, search_letter, &s);
+        *ret_n = s.n_seen;
+        return r < 0 ? r : s.is_found;
+}
+
+const char *message_state_text(const char *state) {
+        static const struct {
+                const char *state, *text;
+        } texts[] = {
+                { "not-there", "the message does not exist yet" },
+                { "new", "the message has not been delivered yet" },
+                { "leased", "the message is leased to a member" },
+                { "waiting",
+                  "the message was released and will go to the next member that "
+                  "has capacity" },
+                { "backing-off", "the message failed and will be redelivered later" },
+                { "delayed", "the message is not due yet" },
+                { "dying", "the message is being moved to the dead-letter topic" },
+                { "done", "the message was acknowledged, expired, purged or skipped" },
+                { "acknowledged", "the message was acknowledged" },
+                { "expired", "the message's time to live expired" },
+                { "dead", "the message is in the dead-letter topic" },
+                { "gone", "the message was deleted by retention" },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(texts); i++)
+                if (streq(texts[i].state, state))
+                        return texts[i].text;
+        return NULL;
+}

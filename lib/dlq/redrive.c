@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "dlq/redrive.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+
+/* Letters are prefetched while the current one is sent. */
+#define REDRIVE_WINDOW 64u
+#define POLL_USEC (500 * USEC_PER_MSEC)
+
+int redrive_begin(struct redrive *d, drmq_client *c, struct dead_topic *letters) {
+        int r;
+
+        *d = (struct redrive){
+                .client = c,
+                .letters = letters,
+                .end = mem_dup(letters->end, letters->n_partitions * sizeof(uint64_t)),
+                .n_partitions = letters->n_partitions,
+        };
+        r = d->end ? drmq_member_new(c, REDRIVE_GROUP, &d->member) : -ENOMEM;
+        if (r >= 0)
+                r = drmq_member_set_window(d->member, REDRIVE_WINDOW);
+        if (r >= 0) /* a letter is never dead-lettered itself */
+                r = drmq_member_set_tries(d->member, UINT32_MAX);
+        if (r >= 0)
+                r = drmq_member_subscribe(d->member, letters->name, DRMQ_FROM_BEGINNING, 0);
+        return r;
+}
+
+void redrive_done(struct redrive *d) {
+        drmq_member_free(d->member);
+        mem_free(d->end);
+        mem_free(d->headers);
+        mem_free(d->names);
+}
+
+/* Returns 1 if a letter that existed at the beginning is left. */
+static int is_unfinished(struct redrive *d) {
+        const int r = dead_topic_look(d->client, d->letters);
+
+        if (r < 0)
+                return r == -ENOENT ? 0 : r; /* it may have been purged */
+        for (uint32_t i = 0; i < MIN(d->n_partitions, d->letters->n_partitions); i++)
+                if (d->letters->first[i] < d->end[i])
+                        return 1;
+        return 0;
+}
+
+int redrive_next(struct redrive *d, usec_t deadline_usec) {
+        while (now_monotonic_usec() < deadline_usec) {
+                int r = drmq_member_poll(d->member, 1, POLL_USEC);
+
+                if (r < 0)
+                        return r;
+                if (r > 0) {
+                        const drmq_message *m = drmq_member_message(d->member, 0);
+                        const uint32_t partition = drmq_message_partition(m);
+
+                        drmq_member_lease(d->member, 0, &d->lease);
+                        if (partition < d->n_partitions &&
+                            drmq_message_offset(m) < d->end[partition])
+                                return 1;
+                        (void) drmq_member_release(d->member, &d->lease, 1); /* it came later */
+                }
+                r = is_unfinished(d);
+                if (r <= 0)
+                        return r;
+        }
+        return 0;
+}
+
+static bool says_how_it_died(const char *name, size_t n) {
+        return n >= strlen(DEAD_HEADER_PREFIX) &&
+               memcmp(name, DEAD_HEADER_PREFIX, strlen(DEAD_HEADER_PREFIX)) == 0;
+}
+
+/* Its headers, but for those that say how it died, unless @is_kept. */
+static int
+copy_headers(struct redrive *d, const drmq_message *m, bool is_kept, struct drmq_outgoing *out) {
+        size_t n_bytes = 0, n_name, n_value;
+        const void *value;
+        const char *name;
+        char *at;
+
+        for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++)
+                n_bytes += n_name + 1;
+        if (!grow(d->headers, d->n_headers_allocated, drmq_message_n_headers(m) + 1) ||
+            !grow(d->names, d->n_names_allocated, n_bytes + 1))
+                return -ENOMEM;
+
+        at = d->names;
+        for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++) {
+                if (!is_kept && says_how_it_died(name, n_name))
+                        continue;
+                d->headers[out->n_headers++] = (struct drmq_header){
+                        .name = memcpy(at, name, n_name),
+                        .value = value,
+                        .value_size = n_value,
+                };
+                at += n_name;
+                *at++ = '\0';
+        }
+        out->headers = d->headers;
+        return 0;
+}
+
+/* Replaces the value of @out, which is too large to send, with a reference to the letter that holds it. */
+static int
+ack_with_reference(struct redrive *d, const struct drmq_lease *lease, struct drmq_outgoing out) {
+        char offset[sizeof("18446744073709551615")];
+
+        (void) snprintf(offset, sizeof(offset), "%" PRIu64, lease->offset);
+        /* copy_headers() leaves room for one more. */
+        d->headers[out.n_headers++] = (struct drmq_header){
+                .name = DEAD_HEADER_RAW_OFFSET,
+                .value = offset,
+                .value_size = strlen(offset),
+        };
+        out.value = NULL;
+        out.value_size = 0;
+        return drmq_member_ack_with(d->member, lease, &out, 1);
+}
+
+/* An undecodable batch is not a message that a worker could process. It is copied to the end of the dead-letter
+ * topic instead, where it stays visible. */
+int redrive_send(struct redrive *d) {
+        const drmq_message *m = drmq_member_message(d->member, 0);
+        _cleanup_(mem_freep) char *why = dead_header_text(m, DEAD_HEADER_WHY);
+        const bool is_kept = why && streq(why, DEAD_WHY_UNDECODABLE);
+        struct drmq_outgoing out = {
+                .topic = is_kept ? d->letters->name : d->letters->topic,
+                .partition = drmq_message_partition(m),
+                .timestamp_ms = drmq_message_timestamp_ms(m),
+        };
+        uint64_t partition;
+        int r;
+
+        d->destination = out.topic;
+        if (!is_kept && dead_header_number(m, DEAD_HEADER_PARTITION, &partition) &&
+            partition < UINT32_MAX)
+                out.partition = (uint32_t) partition;
+        out.key = drmq_message_key(m, &out.key_size);
+        out.value = drmq_message_value(m, &out.value_size);
+        r = copy_headers(d, m, is_kept, &out);
+        if (r >= 0)
+                r = drmq_member_ack_with(d->member, &d->lease, &out, 1);
+        if (r == -EMSGSIZE && is_kept)
+                r = ack_with_reference(d, &d->lease, out);
+        if (r < 0)
+                return r == -ESTALE ? 0 : r;
+        d->n_kept += is_kept;
+        d->n_sent += !is_kept;
+        return 0;
+}

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Sends dead letters back to their source topic. A member of REDRIVE_GROUP acknowledges each letter in the same
+ * entry as its copy, so no letter is sent twice, even if a redrive is interrupted or two run at once. A redrive
+ * covers the letters that existed when it began; a message that fails again waits for the next one.
+ */
+
+#include "base/time.h"
+#include "dlq/letters.h"
+
+struct redrive {
+        drmq_client *client;
+        struct dead_topic *letters;
+        drmq_member *member;
+        uint64_t *end; /* by partition, when the redrive began */
+        uint32_t n_partitions;
+        uint64_t n_sent;
+        uint64_t n_kept; /* undecodable batches, which stay dead letters */
+
+        /* The current letter. */
+        struct drmq_lease lease;
+        const char *destination;
+        struct drmq_header *headers;
+        size_t n_headers_allocated;
+        char *names;
+        size_t n_names_allocated;
+};
+
+/* @letters: after dead_topic_look(); borrowed. Call redrive_done() also after a failure. */
+int redrive_begin(struct redrive *d, drmq_client *c, struct dead_topic *letters);
+void redrive_done(struct redrive *d);
+/* Waits for the next letter. Return: 1; 0 none is left, or @deadline_usec has passed; an error. */
+int redrive_next(struct redrive *d, usec_t deadline_usec);
+/* Sends the current letter back, unless another redrive has taken it over. */
+int redrive_send(struct redrive *d);

@@ -1,0 +1,488 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "log/compaction.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "base/map.h"
+#include "batch/filter.h"
+#include "log/key-map.h"
+
+#define AHEAD_BYTES ((size_t) 256 << 10)
+/* A task that only reads ends after this many steps, so that the cleaner's other tasks get their turn. */
+#define STEPS_PER_TASK 32u
+/* A rewrite leaves this much of the disk for the manifest and the log. */
+#define SPARE_BYTES (UINT64_C(1) << 20)
+/* A batch may grow when it is compressed again, but must still fit into a response. */
+#define GROWN_BYTES_MAX ((size_t) 16 << 20)
+
+/* One partition's share of the pass. */
+struct part {
+        struct store_partition before;
+        uint64_t end;           /* the keys from before.compacted_offset up to here are mapped */
+        uint64_t tombstone_end; /* I2 */
+        struct key_scope keys;  /* values are relative to before.compacted_offset */
+};
+
+enum phase {
+        PHASE_MAP,
+        PHASE_SEARCH, /* for the next pack in which something can be removed */
+        PHASE_REWRITE,
+        PHASE_DONE,
+};
+
+struct compaction {
+        struct io *io;
+        struct compaction_order order;
+        struct codec_context *codecs;
+        struct key_map map;
+        struct part *parts;
+        size_t n_parts, n_parts_allocated;
+        bool has_met_corruption;
+
+        enum phase phase;
+        size_t n_mapped;      /* parts */
+        uint64_t offset;      /* where reading continues, in that part or in the extent below */
+        uint64_t swept_index; /* the packs that end at or before this entry are done */
+        uint64_t pack_id;     /* of the pack that is being searched or is to be rewritten */
+        size_t n_searched;    /* extents of that pack */
+
+        /* The current task. */
+        const struct store *store;
+        const struct store_rules *rules;
+        size_t at; /* the position of that pack */
+        unsigned n_steps;
+        struct store_rewrite *rewrite;
+        struct compaction_sums sums;
+
+        /* The current batch. */
+        struct part *part;
+        bool may_drop_tombstones;
+        struct compaction_sums found;
+};
+
+int compaction_new(struct io *io, const struct compaction_order *order, struct compaction **ret) {
+        _cleanup_(compaction_freep) struct compaction *c = new0(struct compaction, 1);
+
+        if (!c)
+                return -ENOMEM;
+
+        c->io = io;
+        c->order = *order;
+        c->map = (struct key_map){ .max_bytes = order->map_bytes, .seed = io_random_u64(io) };
+        c->codecs = codec_context_new();
+        if (!c->codecs)
+                return -ENOMEM;
+
+        *ret = TAKE_PTR(c);
+        return 0;
+}
+
+struct compaction *compaction_free(struct compaction *c) {
+        if (!c)
+                return NULL;
+
+        store_rewrite_free(c->rewrite);
+        codec_context_free(c->codecs);
+        key_map_done(&c->map);
+        mem_free(c->parts);
+        return mem_free(c);
+}
+
+int compaction_add(struct compaction *c,
+                   const struct store *s,
+                   uint64_t partition_id,
+                   uint64_t horizon,
+                   uint64_t tombstone_horizon) {
+        const struct store_partition *found = store_partition(s, partition_id);
+        const struct store_partition p =
+                found ? *found : (struct store_partition){ .id = partition_id };
+
+        assert(c->n_parts == 0 || c->parts[c->n_parts - 1].before.id < partition_id);
+
+        if (!grow(c->parts, c->n_parts_allocated, c->n_parts + 1))
+                return -ENOMEM;
+
+        c->parts[c->n_parts++] = (struct part){
+                .before = p,
+                .end = MAX(horizon, p.compacted_offset),
+                .tombstone_end = MIN(tombstone_horizon, p.compacted_offset),
+        };
+        return 0;
+}
+
+static int part_compare(const void *key, const void *part) {
+        return CMP(*(const uint64_t *) key, ((const struct part *) part)->before.id);
+}
+
+/* Returns the part if the pass may remove something between these offsets of the partition, or NULL. */
+static struct part *
+part_for(const struct compaction *c, uint64_t partition_id, uint64_t first, uint64_t end) {
+        struct part *p = bsearch(&partition_id, c->parts, c->n_parts, sizeof(*p), part_compare);
+
+        if (p && p->keys.end > p->keys.begin && first < p->end)
+                return p;
+        return p && MAX(first, p->before.tombstone_offset) < MIN(end, p->tombstone_end) ? p : NULL;
+}
+
+/* ---- Reading ---- */
+
+/* Return: 1 and the row's batch; 0 it has no live message; -EBADMSG; -ENOMEM, -EMFILE, …. */
+static int read_batch(const struct compaction *c,
+                      struct pack_cursor *cursor,
+                      const struct pack_row *row,
+                      struct batch_view *ret) {
+        const bool is_lost = row->n_bytes == 0 && cursor->extent->n_lost > 0;
+        const uint8_t *batch;
+        int r;
+
+        /* A lost range that was mapped before can come back only from a replica that may be mixed in. */
+        if (!store_rules_keep(c->rules, row) ||
+            (is_lost && (c->order.skips_lost || c->phase != PHASE_MAP)))
+                return 0;
+
+        r = pack_cursor_batch(cursor, row, &batch);
+        if (r >= 0)
+                r = batch_view_init(batch, row->n_bytes, ret);
+        return r < 0 ? r : !batch_is_control(ret);
+}
+
+/* Calls @visit for the rows of an extent from c->offset on, which it advances, until a step's bytes are
+ * read. Return: 1 the extent is done; 0 the step is; anything but 0 that @visit returns; an error. */
+static int visit_rows(struct compaction *c,
+                      const struct pack *pack,
+                      const struct pack_extent *e,
+                      int (*visit)(struct compaction *c,
+                                   struct pack_cursor *cursor,
+                                   const struct pack_row *row),
+                      uint64_t *io_bytes) {
+        _cleanup_(pack_cursor_done) struct pack_cursor cursor = { .io = c->io,
+                                                                  .pack = pack,
+                                                                  .ahead_bytes = AHEAD_BYTES };
+        const uint64_t n_before = *io_bytes;
+        struct pack_row row;
+        int r;
+
+        r = pack_cursor_seek(&cursor, e, PACK_KEY_OFFSET, c->offset);
+        while (r >= 0 && (r = pack_cursor_next(&cursor, &row)) > 0) {
+                if (row.next_offset <= c->offset)
+                        continue;
+                r = visit(c, &cursor, &row);
+                c->offset = row.next_offset;
+                *io_bytes = n_before + cursor.n_bytes_read;
+                if (r != 0 || *io_bytes >= STORE_STEP_BYTES)
+                        return r;
+        }
+        if (r < 0)
+                return r;
+
+        c->offset = MAX(c->offset, e->next_offset);
+        return 1;
+}
+
+/* ---- Mapping ---- */
+
+static int map_batch(struct compaction *c, struct part *p, const struct batch_view *v) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
+        const uint64_t first = p->before.compacted_offset;
+        struct record record;
+        int r;
+
+        r = batch_iterator_init_checked(&it, v, c->codecs);
+        c->sums.n_undecodable += r == -EBADMSG; /* I3 */
+        if (r < 0)
+                return r == -EBADMSG ? 0 : r;
+
+        key_map_prefetch(&c->map, &p->keys, &it);
+        while (batch_iterator_next(&it, &record) > 0 && (uint64_t) record.offset < p->end) {
+                const uint64_t offset = (uint64_t) record.offset;
+
+                if (offset < first || !record.key || (!record.value && BUG(SKIP_TOMBSTONE)))
+                        continue;
+                if (offset - first > UINT32_MAX) {
+                        p->end = offset;
+                        break;
+                }
+                r = key_map_put(&c->map,
+                                &p->keys,
+                                record.key,
+                                record.key_size,
+                                (uint32_t) (offset - first));
+                if (r == -ENOBUFS)
+                        p->end = offset;
+                else if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
+static int map_row(struct compaction *c, struct pack_cursor *cursor, const struct pack_row *row) {
+        struct part *p = c->parts + c->n_mapped;
+        struct batch_view v;
+        int r = 0;
+
+        if (row->base_offset < p->end && row->expires_at_ms == 0) /* I3 */
+                r = read_batch(c, cursor, row, &v);
+        if (r == -EBADMSG) {
+                c->has_met_corruption = true;
+                p->end = MAX(row->base_offset, p->before.compacted_offset);
+                return 1;
+        }
+        if (r > 0)
+                r = map_batch(c, p, &v);
+        return r < 0 ? r : row->next_offset >= p->end;
+}
+
+static int map_step(struct compaction *c, uint64_t *io_bytes) {
+        while (c->n_mapped < c->n_parts) {
+                const struct part *p = c->parts + c->n_mapped;
+                size_t i;
+                int r;
+
+                if (*io_bytes >= STORE_STEP_BYTES)
+                        return 0;
+
+                c->offset = MAX(c->offset, p->before.compacted_offset);
+                i = store_find(c->store, p->before.id, c->offset);
+                if (c->offset >= p->end || i == c->store->n_packs) {
+                        c->offset = 0;
+                        if (++c->n_mapped < c->n_parts)
+                                c->parts[c->n_mapped].keys = key_map_scope(&c->map);
+                        continue;
+                }
+
+                r = visit_rows(c,
+                               c->store->packs[i],
+                               pack_extent(c->store->packs[i], p->before.id),
+                               map_row,
+                               io_bytes);
+                if (r < 0)
+                        return r;
+        }
+
+        c->phase = PHASE_SEARCH;
+        return 0;
+}
+
+/* ---- Removing ---- */
+
+static void prepare(void *userdata, const struct batch_iterator *records) {
+        const struct compaction *c = userdata;
+
+        key_map_prefetch(&c->map, &c->part->keys, records);
+}
+
+static bool keeps(void *userdata, const struct record *record) {
+        struct compaction *c = userdata;
+        const struct part *p = c->part;
+        const uint64_t offset = (uint64_t) record->offset;
+        uint32_t latest;
+
+        if (!record->key || offset >= p->end)
+                return true;
+
+        if (key_map_get(&c->map, &p->keys, record->key, record->key_size, &latest) &&
+            p->before.compacted_offset + latest + BUG(COMPACT_LATEST) > offset) {
+                c->found.n_superseded++;
+                return false;
+        }
+        if (!record->value && offset < p->tombstone_end && c->may_drop_tombstones) {
+                c->found.n_tombstones++;
+                return false;
+        }
+        return true;
+}
+
+/* Prepares keeps() for the batch of a row. Returns false if all of it stays. */
+static bool select_row(struct compaction *c, const struct pack_row *row) {
+        c->part = part_for(c, row->partition_id, row->base_offset, row->next_offset);
+        c->may_drop_tombstones = row->expires_at_ms == 0; /* I3 */
+        c->found = (struct compaction_sums){ 0 };
+        return c->part;
+}
+
+static int
+search_row(struct compaction *c, struct pack_cursor *cursor, const struct pack_row *row) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
+        struct record record;
+        struct batch_view v;
+        int r;
+
+        r = select_row(c, row) ? read_batch(c, cursor, row, &v) : 0;
+        if (r <= 0)
+                return r;
+        r = batch_iterator_init_checked(&it, &v, c->codecs);
+        if (r < 0)
+                return r == -EBADMSG ? 0 : r;
+
+        prepare(c, &it);
+        while (batch_iterator_next(&it, &record) > 0)
+                if (!keeps(c, &record)) {
+                        c->phase = PHASE_REWRITE;
+                        return 1;
+                }
+        return 0;
+}
+
+/* Moves to the first pack that is not done. If that is not the one from before, its search starts over. */
+static void find_pack(struct compaction *c) {
+        const struct store *s = c->store;
+
+        while (c->at < s->n_packs && s->packs[c->at]->info.last_index <= c->swept_index)
+                c->at++;
+        if (c->at < s->n_packs && s->packs[c->at]->info.id == c->pack_id)
+                return;
+
+        c->phase = c->at < s->n_packs ? PHASE_SEARCH : PHASE_DONE;
+        c->pack_id = c->at < s->n_packs ? s->packs[c->at]->info.id : 0;
+        c->n_searched = 0;
+        c->offset = 0;
+}
+
+static int search_step(struct compaction *c, uint64_t *io_bytes) {
+        for (find_pack(c); c->phase == PHASE_SEARCH && *io_bytes < STORE_STEP_BYTES;) {
+                const struct pack *pack = c->store->packs[c->at];
+                const struct pack_extent *e = pack->extents + c->n_searched;
+                int r = 1;
+
+                if (c->n_searched == pack->n_extents) {
+                        c->swept_index = pack->info.last_index;
+                        find_pack(c);
+                        continue;
+                }
+                if (part_for(c, e->partition_id, e->first_offset, e->next_offset))
+                        r = visit_rows(c, pack, e, search_row, io_bytes);
+                if (r <= 0)
+                        return r;
+                c->n_searched++;
+                c->offset = 0;
+        }
+        return 0;
+}
+
+static int
+edit_row(void *userdata, const struct pack_row *row, const uint8_t *batch, struct pack_writer *w) {
+        _cleanup_(slice_done) struct slice rest = { 0 };
+        struct compaction *c = userdata;
+        struct pack_row edited = *row;
+        struct batch_view v;
+        int r;
+
+        if (!batch || !select_row(c, row) || batch_view_init(batch, row->n_bytes, &v) < 0 ||
+            batch_is_control(&v))
+                return 0;
+
+        r = batch_filter(&v, c->codecs, &(struct batch_selector){ prepare, keeps, c }, &rest);
+        if (r <= 0)
+                return r == -EBADMSG ? 0 : r; /* I3 */
+        c->sums.n_superseded += c->found.n_superseded;
+        c->sums.n_tombstones += c->found.n_tombstones;
+        if (rest.size == 0)
+                return 1;
+        if (rest.size > MAX((size_t) row->n_bytes, GROWN_BYTES_MAX))
+                return -EMSGSIZE;
+
+        edited.n_bytes = (uint32_t) rest.size;
+        r = pack_row_describe(&edited, rest.data);
+        if (r >= 0)
+                r = pack_writer_add(w, &edited, rest.data);
+        return r < 0 ? r : 1;
+}
+
+/* ---- Tasks ---- */
+
+int compaction_begin(struct compaction *c,
+                     const struct store *next,
+                     const struct store_rules *rules) {
+        for (const struct part *p = c->parts; p < c->parts + c->n_parts; p++) {
+                const struct store_partition *now = store_partition(next, p->before.id);
+
+                if (now && now->n_mixes != p->before.n_mixes)
+                        return -ESTALE;
+        }
+        for (size_t i = 0; i < next->n_packs; i++)
+                if (next->packs[i]->health == PACK_UNREADABLE)
+                        return -EBADMSG;
+
+        c->store = next;
+        c->rules = rules;
+        c->at = 0;
+        c->n_steps = 0;
+        if (c->phase != PHASE_MAP)
+                find_pack(c);
+        if (c->phase != PHASE_REWRITE)
+                return 0;
+
+        return store_rewrite_new(c->io,
+                                 &(struct store_rewrite_order){
+                                         .dir = c->order.dir,
+                                         .shard = next->shard,
+                                         .packs = next->packs + c->at,
+                                         .n_packs = 1,
+                                         .rules = rules,
+                                         .edit = edit_row,
+                                         .userdata = c,
+                                 },
+                                 &c->rewrite);
+}
+
+static bool has_space(const struct compaction *c) {
+        uint64_t free_bytes, total_bytes;
+
+        return io_space(c->io, c->order.dir, &free_bytes, &total_bytes) < 0 ||
+               free_bytes >= pack_disk_bytes(&c->store->packs[c->at]->info) + SPARE_BYTES;
+}
+
+int compaction_step(struct compaction *c, uint64_t *io_bytes) {
+        int r;
+
+        c->n_steps++;
+        if (c->rewrite)
+                return c->n_steps == 1 && !has_space(c) ? -ENOSPC
+                                                        : store_rewrite_step(c->rewrite, io_bytes);
+
+        r = c->phase == PHASE_MAP ? map_step(c, io_bytes) : search_step(c, io_bytes);
+        return r < 0 ? r : c->phase < PHASE_REWRITE && c->n_steps < STEPS_PER_TASK;
+}
+
+int compaction_commit(struct compaction *c, struct store *next) {
+        const struct pack *old = c->rewrite ? next->packs[c->at] : NULL;
+        int r;
+
+        if (!old && c->phase != PHASE_DONE)
+                return 0;
+
+        for (const struct part *p = c->parts; p < c->parts + c->n_parts; p++) {
+                const struct pack_extent *e = old ? pack_extent(old, p->before.id) : NULL;
+                struct store_partition *to;
+
+                if (old && !e)
+                        continue;
+                r = store_get_partition(next, p->before.id, &to);
+                if (r < 0)
+                        return r;
+                to->tombstone_offset = MAX(to->tombstone_offset,
+                                           MIN(p->tombstone_end, e ? e->next_offset : UINT64_MAX));
+                if (!old)
+                        to->compacted_offset = p->end; /* I1 */
+        }
+        if (!old)
+                return 1;
+
+        c->swept_index = old->info.last_index;
+        r = store_replace(next, c->at, 1, store_rewrite_result(c->rewrite));
+        return r < 0 ? r : 1;
+}
+
+int compaction_end(struct compaction *c, struct compaction_sums *sums) {
+        sums->n_superseded += c->sums.n_superseded;
+        sums->n_tombstones += c->sums.n_tombstones;
+        sums->n_undecodable += c->sums.n_undecodable;
+        c->sums = (struct compaction_sums){ 0 };
+        c->rewrite = store_rewrite_free(c->rewrite);
+
+        if (c->phase != PHASE_DONE)
+                return 1;
+        return c->has_met_corruption ? -EBADMSG : 0;
+}

@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * A pack is one immutable file of the store (log/store.h). It holds the batches of a range of entries, and
+ * one row for each batch, sorted by partition and offset. drmq-log(5) specifies the format.
+ *
+ *     ID.pack   batches | rows | extents | trailer
+ *
+ * A pack that was made from a segment without copying it has no batches of its own. Its rows point into
+ * ID.seg, a hard link to that segment, of which nothing else is ever read. Readers see no difference.
+ *
+ * An extent summarizes the rows of one partition. Extents are kept in memory; rows are read when needed.
+ * A pack keeps no file open.
+ *
+ *  I1  Every byte of ID.pack is covered by a checksum. A row's checksum includes the pack's id and the
+ *      row's number, so a row cannot go missing or change places unnoticed.
+ *  I2  Offsets between two consecutive rows of a partition were removed on purpose. Offsets that were
+ *      not removed, but whose batch is unavailable, have a row without bytes: a lost range.
+ *  I3  A cursor reports corrupt rows as a lost range that reaches from the intact row before them to the
+ *      intact row after them.
+ *
+ * Functions that take a struct io, a writer or a cursor block. Reference counts belong to the event loop.
+ */
+
+#include "base/bytes.h"
+#include "io/io.h"
+
+#define PACK_ROW_BYTES 96u
+#define PACK_EXTENT_BYTES 80u
+#define PACK_INFO_BYTES 56u
+#define PACK_TRAILER_BYTES 80u
+#define PACK_SUFFIX ".pack"
+#define PACK_SEGMENT_SUFFIX ".seg"
+
+/* Identifies a pack. It is stored in the pack's trailer and in the manifest. */
+struct pack_info {
+        uint64_t id; /* random, not 0; a copy on another node or in a backup has the same id */
+        uint64_t first_index, last_index;    /* the entries that its batches came from */
+        int64_t first_time_ms, last_time_ms; /* append times of its oldest and newest batch */
+        uint32_t data_bytes;                 /* of the batches, or of the segment */
+        uint32_t n_rows, n_extents;
+        bool has_segment;
+};
+
+struct pack_row {
+        uint64_t partition_id;
+        uint64_t base_offset, next_offset;
+        uint64_t index, term; /* of the entry; 0 in a lost range */
+        int64_t append_time_ms, not_before_ms, expires_at_ms;
+        uint8_t priority;
+        uint32_t n_bytes; /* 0: a lost range */
+
+        /* Filled in by the writer, or by pack_row_describe(). */
+        uint32_t pos;
+        uint32_t n_records;
+        uint32_t head_crc;        /* of the bytes that the batch's own checksum leaves out */
+        int64_t max_timestamp_ms; /* of the messages, over this row and those before it in the extent */
+};
+
+struct pack_extent {
+        uint64_t partition_id;
+        uint64_t first_offset, next_offset;
+        uint32_t first_row, n_rows; /* at least one row */
+        uint32_t n_bytes;           /* of the batches */
+        uint32_t n_lost;            /* rows that are lost ranges */
+        uint64_t n_records;
+        int64_t last_time_ms; /* append time */
+        int64_t max_timestamp_ms;
+        int64_t min_expires_ms, max_expires_ms; /* a batch that never expires counts as INT64_MAX */
+};
+
+enum pack_health {
+        PACK_INTACT,     /* as far as opening it shows: rows and batches are verified when read */
+        PACK_REBUILT,    /* its extents or trailer are corrupt, and were rebuilt from the rows */
+        PACK_UNREADABLE, /* it is missing or too corrupt to tell what it held; it has no extents */
+};
+
+/* How much of a pack is still needed. Only the cleaner uses this (log/store-rules.h). */
+struct pack_usage {
+        bool is_known;
+        uint64_t signature;  /* of the rules that it was counted under */
+        uint64_t live_bytes; /* of batches and rows */
+        uint32_t live_rows;
+        bool must_erase;   /* it holds purged messages */
+        bool is_corrupt;   /* a rewrite failed */
+        usec_t dying_usec; /* since when it has been half dead; 0: it is not */
+};
+
+struct pack {
+        unsigned n_refs;
+        struct pack_info info;
+        char *path;
+        char *data_path; /* the file with the batches: ID.seg, or the same as @path */
+        enum pack_health health;
+        struct pack_extent *extents; /* by partition id */
+        size_t n_extents;
+        struct pack_usage usage;
+};
+
+/* Reads the extents of the pack that a manifest lists. A missing or corrupt file is not an error: see
+ * pack.health. If @io is NULL, nothing is read and the pack is PACK_UNREADABLE.
+ * Return: 0; -EPROTONOSUPPORT; -ENOMEM, -EMFILE, -EACCES, …. */
+int pack_open(struct io *io,
+              const char *dir,
+              uint64_t shard,
+              const struct pack_info *info,
+              struct pack **ret);
+/* Reads the trailer of a pack that no manifest lists. Return: 0; -EBADMSG; -EPROTONOSUPPORT; -ENOENT, …. */
+int pack_read_info(
+        struct io *io, const char *dir, uint64_t shard, uint64_t id, struct pack_info *ret);
+struct pack *pack_ref(struct pack *p);
+struct pack *pack_unref(struct pack *p);
+DEFINE_CLEANUP(struct pack *, pack_unref)
+
+/* The size of ID.pack. ID.seg has info.data_bytes, and may have zeroes after them. */
+uint64_t pack_file_bytes(const struct pack_info *info);
+/* The size of both files. */
+uint64_t pack_disk_bytes(const struct pack_info *info);
+/* Returns the extent of a partition, or NULL. */
+const struct pack_extent *pack_extent(const struct pack *p, uint64_t partition_id);
+/* Whether @name is ID.pack or ID.seg. The paths are segment_path(dir, id, suffix). */
+bool pack_name_parse(const char *name, uint64_t *ret_id);
+
+void pack_info_encode(const struct pack_info *info, struct byte_writer *w);
+/* Return: 0; -EBADMSG. */
+int pack_info_decode(struct byte_reader *b, struct pack_info *ret);
+
+/* Decodes the end of a pack file: the @n bytes from its first row on. @ret_rows: info.n_rows of them;
+ * mem_free(). Return: 0; -EBADMSG; -EPROTONOSUPPORT; -ENOMEM. */
+int pack_decode_rows(const uint8_t *p,
+                     size_t n,
+                     uint64_t shard,
+                     uint64_t id,
+                     struct pack_info *ret_info,
+                     struct pack_row **ret_rows);
+/* Whether the row.n_bytes at @batch are the intact batch of @row. */
+bool pack_row_matches(const struct pack_row *row, const uint8_t *batch);
+
+/* ---- Reading ---- */
+
+enum pack_key {
+        PACK_KEY_OFFSET,      /* the first row that ends after an offset */
+        PACK_KEY_APPEND_TIME, /* the first batch appended at or after a time */
+        PACK_KEY_TIMESTAMP,   /* the first batch whose max_timestamp_ms is at or after a time */
+};
+
+/* Zero-initialize it and set .io and .pack, which it borrows. It opens the files when it first needs them. */
+struct pack_cursor {
+        struct io *io;
+        const struct pack *pack;
+        size_t ahead_bytes;    /* how far pack_cursor_batch() may read ahead; 0: not at all */
+        uint64_t n_bytes_read; /* so far */
+
+        struct io_file *file, *data_file;
+        const struct pack_extent *extent;
+        uint32_t next_row;
+        uint64_t next_offset; /* of the last intact row */
+        uint8_t *rows;
+        uint32_t rows_first, n_rows;
+        uint8_t *window;
+        size_t n_window_allocated, window_bytes;
+        uint64_t window_pos;
+};
+
+void pack_cursor_done(struct pack_cursor *c);
+/* Moves to the first row of an extent. */
+void pack_cursor_begin(struct pack_cursor *c, const struct pack_extent *e);
+/* Moves to the row that @key selects, or to one before it: skip those with pack_row_is_before(). A time is
+ * passed as uint64_t. Return: 0; errors as pack_cursor_next(). */
+int pack_cursor_seek(struct pack_cursor *c,
+                     const struct pack_extent *e,
+                     enum pack_key what,
+                     uint64_t key);
+bool pack_row_is_before(const struct pack_row *row, enum pack_key what, uint64_t key);
+/* Return: 1 and the next row of the extent, which may be a lost range (I2, I3); 0 at the extent's end;
+ * -ENOMEM, -EMFILE, …. Corruption and read errors are never returned as errors. */
+int pack_cursor_next(struct pack_cursor *c, struct pack_row *ret);
+/* Reads a row by its number, even of a pack that is PACK_UNREADABLE. Return: 0; -EBADMSG; -ENOMEM, …. */
+int pack_cursor_row(struct pack_cursor *c, uint32_t number, struct pack_row *ret);
+/* Reads and verifies the batch of the row that was returned last. @ret borrows until the next call.
+ * Return: 0; -EBADMSG it is corrupt, unreadable or a lost range; -ENOMEM, -EMFILE, …. */
+int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const uint8_t **ret);
+
+/* Where pack_verify() continues. Zero-initialized is the start. */
+struct pack_place {
+        size_t extent;
+        uint64_t offset;
+};
+
+/* Verifies rows and batches from @place on, until it has read about @max_bytes. Calls @on_bad for each
+ * corrupt batch and each lost range. Extents and trailer are verified by pack_open().
+ * Return: 1 more is left; 0 the pack is done; -ENOMEM, -EMFILE, …; an error from @on_bad. */
+int pack_verify(struct pack_cursor *c,
+                struct pack_place *place,
+                uint64_t max_bytes,
+                int (*on_bad)(void *userdata, const struct pack_row *row),
+                void *userdata);
+
+/* ---- Writing ---- */
+
+struct pack_writer;
+
+/* Creates ID.pack under a new id. It counts for nothing until a manifest lists it.
+ * @segment_path: NULL, or the closed segment of @segment_bytes that the rows will point into. */
+int pack_writer_new(struct io *io,
+                    const char *dir,
+                    uint64_t shard,
+                    const char *segment_path,
+                    uint64_t segment_bytes,
+                    struct pack_writer **ret);
+/* Does not remove an unfinished file: store_sweep() does. */
+struct pack_writer *pack_writer_free(struct pack_writer *w);
+DEFINE_CLEANUP(struct pack_writer *, pack_writer_free)
+
+/* Verifies the row.n_bytes at @batch, and fills in the fields of @row that follow from them: offsets,
+ * records, head_crc and max_timestamp_ms. Return: 0; -EBADMSG. */
+int pack_row_describe(struct pack_row *row, const uint8_t *batch);
+
+/* Appends a row. Rows must ascend by partition and offset, and must not overlap.
+ * @row: read from another pack together with this very batch, or passed through pack_row_describe()
+ * @batch: row.n_bytes to copy; NULL for a lost range, or if the pack has a segment (then set row.pos)
+ * Return: 0; -EINVAL out of order; -EFBIG the pack would pass 4 GiB; -ENOSPC, -EIO, -ENOMEM. */
+int pack_writer_add(struct pack_writer *w, const struct pack_row *row, const uint8_t *batch);
+/* Writes and syncs the batches so far, so that the final sync is short. */
+int pack_writer_sync(struct pack_writer *w);
+/* Completes the file, and syncs it and its name.
+ * Return: 0 and a new pack, or NULL if no row was added; -ENOSPC, -EIO, -ENOMEM. */
+int pack_writer_finish(struct pack_writer *w,
+                       uint64_t first_index,
+                       uint64_t last_index,
+                       struct pack **ret);

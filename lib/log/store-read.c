@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the batches of one partition from the store. The invariants are those of store.h. */
+#include "base/alloc.h"
+#include "batch/filler.h"
+#include "log/store.h"
+
+#define BUF_BYTES_MIN ((size_t) 4 << 10)
+#define BUF_BYTES_MAX ((size_t) 256 << 10)
+#define AHEAD_BYTES_MAX ((size_t) 1 << 20)
+
+struct reading {
+        struct io *io;
+        const struct store *store;
+        const struct store_query *query;
+        struct store_result *result;
+        uint64_t next_offset;
+        uint64_t end_offset;
+        size_t n_bytes;
+        bool is_full;
+};
+
+void store_result_done(struct store_result *result) {
+        for (size_t i = 0; i < result->n_slices; i++)
+                slice_done(&result->slices[i].batch);
+        mem_free(result->slices);
+        buf_unref(result->buf);
+        *result = (struct store_result){ 0 };
+}
+
+size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset) {
+        size_t low = 0, high = s->n_packs;
+
+        /* Afterwards, low follows the last pack whose extent begins at or before the offset (I1). */
+        while (low < high) {
+                const size_t middle = low + (high - low) / 2;
+                const struct pack_extent *e = NULL;
+                size_t i;
+
+                for (i = middle; i < high && !e; i++)
+                        e = pack_extent(s->packs[i], partition_id);
+                if (e && e->first_offset <= offset)
+                        low = i;
+                else
+                        high = middle;
+        }
+
+        for (low -= low > 0; low < s->n_packs; low++) {
+                const struct pack_extent *e = pack_extent(s->packs[low], partition_id);
+
+                if (e ? e->next_offset > offset : s->packs[low]->health == PACK_UNREADABLE)
+                        break;
+        }
+        /* An unreadable pack cannot hold an offset that the next readable one begins with. */
+        for (size_t i = low; i < s->n_packs; i++) {
+                const struct pack_extent *e = pack_extent(s->packs[i], partition_id);
+
+                if (e)
+                        return e->first_offset <= offset ? i : low;
+        }
+        return low;
+}
+
+static int add_slice(struct reading *g, const struct pack_row *row, const uint8_t *batch) {
+        struct store_result *result = g->result;
+        uint8_t *to;
+
+        if (!grow(result->slices, result->n_slices_allocated, result->n_slices + 1))
+                return -ENOMEM;
+        if (!result->buf || row->n_bytes > result->buf->capacity - result->buf_bytes) {
+                const size_t n = MIN(MAX(g->n_bytes, BUF_BYTES_MIN), BUF_BYTES_MAX);
+
+                buf_unref(result->buf);
+                result->buf = buf_new(row->n_bytes > n / 4 ? row->n_bytes : n);
+                if (!result->buf)
+                        return -ENOMEM;
+                result->buf_bytes = 0;
+                result->n_held_bytes += result->buf->capacity;
+        }
+
+        to = result->buf->data + result->buf_bytes;
+        memcpy(to, batch, row->n_bytes);
+        result->buf_bytes += row->n_bytes;
+        result->slices[result->n_slices++] = (struct log_read_slice){
+                .index = row->index,
+                .term = row->term,
+                .base_offset = row->base_offset,
+                .append_time_ms = row->append_time_ms,
+                .not_before_ms = row->not_before_ms,
+                .expires_at_ms = row->expires_at_ms,
+                .priority = row->priority,
+                .batch = slice_of(result->buf, to, row->n_bytes),
+        };
+
+        g->n_bytes += row->n_bytes;
+        g->next_offset = row->next_offset;
+        g->is_full = g->n_bytes >= g->query->max_bytes || g->next_offset >= g->end_offset ||
+                     g->query->what != PACK_KEY_OFFSET;
+        return 0;
+}
+
+/* Adds empty batches for the removed offsets up to @to_offset. */
+static int add_removed(struct reading *g, uint64_t to_offset, int64_t time_ms) {
+        to_offset = MIN(to_offset, g->end_offset);
+
+        while (g->query->what == PACK_KEY_OFFSET && !g->is_full && g->next_offset < to_offset) {
+                const uint64_t n = MIN(to_offset - g->next_offset, FILLER_MESSAGES_MAX);
+                uint8_t batch[BATCH_HEADER_BYTES];
+                int r;
+
+                filler_make(batch, n);
+                be64_store(batch, g->next_offset);
+                r = add_slice(g,
+                              &(struct pack_row){
+                                      .base_offset = g->next_offset,
+                                      .next_offset = g->next_offset + n,
+                                      .append_time_ms = time_ms,
+                                      .n_bytes = BATCH_HEADER_BYTES,
+                              },
+                              batch);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
+/* Ends a read by offset at corruption. If it has something to return, the next read reports it. */
+static int meet_corruption(struct reading *g, struct pack *p, uint64_t next_good_offset) {
+        if (g->query->what != PACK_KEY_OFFSET)
+                return 0;
+
+        g->is_full = true;
+        if (g->result->n_slices > 0)
+                return 0;
+        g->result->bad_pack = p;
+        g->result->next_good_offset = next_good_offset;
+        return -EBADMSG;
+}
+
+static int
+take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct pack_row *row) {
+        const struct store_query *q = g->query;
+        const uint8_t *batch;
+        int r;
+
+        r = add_removed(g, row->base_offset, row->append_time_ms);
+        if (r < 0 || g->is_full)
+                return r;
+        if (row->base_offset >= g->end_offset ||
+            (g->n_bytes > 0 && g->n_bytes + row->n_bytes > q->max_bytes + LOG_READ_OVER_BYTES)) {
+                g->is_full = true;
+                return 0;
+        }
+
+        /* A reader that wants few messages gets little read-ahead. */
+        c->ahead_bytes = MIN(q->max_bytes - MIN(q->max_bytes, g->n_bytes), AHEAD_BYTES_MAX);
+        if (g->end_offset - row->base_offset < AHEAD_BYTES_MAX)
+                c->ahead_bytes = MIN(c->ahead_bytes,
+                                     2 * (g->end_offset - row->base_offset) * row->n_bytes /
+                                             (row->next_offset - row->base_offset));
+        r = pack_cursor_batch(c, row, &batch);
+        if (r == -EBADMSG)
+                return meet_corruption(g, p, row->next_offset);
+        return r < 0 ? r : add_slice(g, row, batch);
+}
+
+static int read_extent(struct reading *g, struct pack *p, const struct pack_extent *e) {
+        _cleanup_(pack_cursor_done) struct pack_cursor c = { .io = g->io, .pack = p };
+        const struct store_query *q = g->query;
+        const uint64_t key = q->what == PACK_KEY_OFFSET ? g->next_offset : q->key;
+        const struct pack_row summary = {
+                .next_offset = e->next_offset,
+                .append_time_ms = e->last_time_ms,
+                .max_timestamp_ms = e->max_timestamp_ms,
+        };
+        struct pack_row row;
+        int r;
+
+        if (pack_row_is_before(&summary, q->what, key))
+                return 0;
+
+        r = pack_cursor_seek(&c, e, q->what, key);
+        while (r >= 0 && !g->is_full && (r = pack_cursor_next(&c, &row)) > 0)
+                if (!pack_row_is_before(&row, q->what, key))
+                        r = take_row(g, p, &c, &row);
+        g->result->n_bytes_read += c.n_bytes_read;
+        return MIN(r, 0);
+}
+
+int store_read(struct io *io,
+               const struct store *s,
+               const struct store_query *q,
+               struct store_result *result) {
+        const uint64_t store_end = store_next_offset(s, q->partition_id);
+        struct reading g = {
+                .io = io,
+                .store = s,
+                .query = q,
+                .result = result,
+                .next_offset = q->what == PACK_KEY_OFFSET ? q->key : 0,
+                .end_offset = MIN(store_end, q->limit_offset),
+        };
+        struct pack *unreadable = NULL;
+        int r = 0;
+
+        store_result_done(result);
+        if (g.next_offset >= g.end_offset)
+                return 0;
+
+        for (size_t i = store_find(s, q->partition_id, g.next_offset);
+             i < s->n_packs && r >= 0 && !g.is_full;
+             i++) {
+                struct pack *p = s->packs[i];
+                const struct pack_extent *e = pack_extent(p, q->partition_id);
+
+                if (p->health == PACK_UNREADABLE && !unreadable)
+                        unreadable = p;
+                if (!e)
+                        continue;
+                if (unreadable && e->first_offset > g.next_offset)
+                        r = meet_corruption(&g, unreadable, e->first_offset); /* I2 */
+                unreadable = NULL;
+                if (r >= 0 && !g.is_full)
+                        r = read_extent(&g, p, e);
+        }
+        if (r >= 0 && !g.is_full)
+                r = unreadable ? meet_corruption(&g, unreadable, store_end)
+                               : add_removed(&g, store_end, s->last_time_ms);
+
+        return r < 0 ? r : result->n_slices > 0;
+}

@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "log/store-rewrite.h"
+
+#include "base/alloc.h"
+
+#define AHEAD_BYTES ((size_t) 256 << 10)
+
+struct input {
+        struct pack *pack;
+        struct pack_cursor cursor;
+        size_t next_extent;
+};
+
+struct store_rewrite {
+        struct store_rewrite_order order;
+        struct input inputs[STORE_REWRITE_PACKS_MAX];
+        struct input *current; /* its cursor is inside an extent */
+        struct pack_writer *writer;
+        struct pack *result;
+        struct pack *bad_pack;
+        struct pack_row bad_row;
+};
+
+int store_rewrite_new(struct io *io,
+                      const struct store_rewrite_order *order,
+                      struct store_rewrite **ret) {
+        _cleanup_(store_rewrite_freep) struct store_rewrite *w = new0(struct store_rewrite, 1);
+        int r;
+
+        assert(order->n_packs > 0 && order->n_packs <= STORE_REWRITE_PACKS_MAX);
+        assert(order->after_index < order->packs[order->n_packs - 1]->info.last_index);
+
+        if (!w)
+                return -ENOMEM;
+
+        w->order = *order;
+        for (size_t i = 0; i < order->n_packs; i++) {
+                assert(order->packs[i]->health != PACK_UNREADABLE);
+                w->inputs[i] = (struct input){
+                        .pack = pack_ref(order->packs[i]),
+                        .cursor = { .io = io, .pack = order->packs[i], .ahead_bytes = AHEAD_BYTES },
+                };
+        }
+        r = pack_writer_new(io, order->dir, order->shard, NULL, 0, &w->writer);
+        if (r < 0)
+                return r;
+
+        *ret = TAKE_PTR(w);
+        return 0;
+}
+
+struct store_rewrite *store_rewrite_free(struct store_rewrite *w) {
+        if (!w)
+                return NULL;
+
+        for (size_t i = 0; i < w->order.n_packs; i++) {
+                pack_cursor_done(&w->inputs[i].cursor);
+                pack_unref(w->inputs[i].pack);
+        }
+        pack_writer_free(w->writer);
+        pack_unref(w->result);
+        return mem_free(w);
+}
+
+/* Moves to the remaining extent with the lowest partition id, in the oldest pack that has it. */
+static bool begin_next_extent(struct store_rewrite *w) {
+        const struct pack_extent *next = NULL;
+
+        w->current = NULL;
+        for (struct input *in = w->inputs; in < w->inputs + w->order.n_packs; in++)
+                if (in->next_extent < in->pack->n_extents &&
+                    (!next ||
+                     in->pack->extents[in->next_extent].partition_id < next->partition_id)) {
+                        next = in->pack->extents + in->next_extent;
+                        w->current = in;
+                }
+        if (!w->current)
+                return false;
+
+        w->current->next_extent++;
+        pack_cursor_begin(&w->current->cursor, next);
+        return true;
+}
+
+static int copy_row(struct store_rewrite *w, struct pack_row *row) {
+        const struct store_rewrite_order *order = &w->order;
+        struct pack_cursor *c = &w->current->cursor;
+        const uint8_t *batch = NULL;
+        int r;
+
+        if ((order->rules && !store_rules_keep(order->rules, row)) ||
+            (row->n_bytes > 0 && row->index > 0 && row->index <= order->after_index))
+                return 0;
+
+        r = pack_cursor_batch(c, row, &batch);
+        if (r < 0 && r != -EBADMSG)
+                return r;
+        r = order->edit ? order->edit(order->userdata, row, batch, w->writer) : 0;
+        if (r != 0)
+                return MIN(r, 0);
+
+        /* Without bytes, a row is corrupt too, unless the extent has recorded lost ranges. */
+        if (!batch && (row->n_bytes > 0 || c->extent->n_lost == 0)) {
+                w->bad_pack = w->current->pack;
+                w->bad_row = *row;
+                if (!order->may_lose)
+                        return -EBADMSG;
+                row->n_bytes = 0;
+        }
+        return pack_writer_add(w->writer, row, batch);
+}
+
+int store_rewrite_step(struct store_rewrite *w, uint64_t *io_bytes) {
+        const uint64_t end_bytes = *io_bytes + STORE_STEP_BYTES;
+        int r;
+
+        while (w->current || begin_next_extent(w)) {
+                struct pack_cursor *c = &w->current->cursor;
+                const uint64_t n_before = c->n_bytes_read;
+                struct pack_row row;
+
+                r = pack_cursor_next(c, &row);
+                if (r > 0)
+                        r = copy_row(w, &row);
+                else if (r == 0)
+                        w->current = NULL;
+                if (r < 0)
+                        return r;
+
+                *io_bytes += c->n_bytes_read - n_before;
+                if (*io_bytes >= end_bytes) {
+                        r = pack_writer_sync(w->writer);
+                        return r < 0 ? r : 1;
+                }
+        }
+
+        for (size_t i = 0; i < w->order.n_packs; i++)
+                pack_cursor_done(&w->inputs[i].cursor);
+        return pack_writer_finish(
+                w->writer,
+                MAX(w->inputs[0].pack->info.first_index, w->order.after_index + 1),
+                w->inputs[w->order.n_packs - 1].pack->info.last_index,
+                &w->result);
+}
+
+struct pack *store_rewrite_result(const struct store_rewrite *w) {
+        return w->result;
+}
+
+struct pack *store_rewrite_bad_pack(const struct store_rewrite *w, struct pack_row *ret_row) {
+        *ret_row = w->bad_row;
+        return w->bad_pack;
+}

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "log/store-rules.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/map.h"
+
+void store_rules_done(struct store_rules *rules) {
+        mem_free(rules->rules);
+        mem_free(rules->ranges);
+        *rules = (struct store_rules){ 0 };
+}
+
+int store_rules_add_partition(struct store_rules *rules, uint64_t id, uint64_t purge_offset) {
+        assert(rules->n_rules == 0 || rules->rules[rules->n_rules - 1].partition_id < id);
+
+        if (!grow(rules->rules, rules->n_rules_allocated, rules->n_rules + 1))
+                return -ENOMEM;
+
+        rules->rules[rules->n_rules++] = (struct store_rule){
+                .partition_id = id,
+                .purge_offset = purge_offset,
+                .first_range = rules->n_ranges,
+        };
+        return 0;
+}
+
+int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t end) {
+        assert(rules->n_rules > 0);
+
+        if (first >= end)
+                return 0;
+        if (!grow(rules->ranges, rules->n_ranges_allocated, rules->n_ranges + 1))
+                return -ENOMEM;
+
+        rules->ranges[rules->n_ranges++] = (struct store_range){ .first = first, .end = end };
+        rules->rules[rules->n_rules - 1].n_ranges++;
+        return 0;
+}
+
+static int rule_compare(const void *key, const void *rule) {
+        return CMP(*(const uint64_t *) key, ((const struct store_rule *) rule)->partition_id);
+}
+
+const struct store_rule *store_rule(const struct store_rules *rules, uint64_t partition_id) {
+        if (rules->n_rules == 0)
+                return NULL;
+
+        return bsearch(
+                &partition_id, rules->rules, rules->n_rules, sizeof(*rules->rules), rule_compare);
+}
+
+uint64_t store_rules_count_dead(const struct store_rules *rules,
+                                uint64_t partition_id,
+                                uint64_t first,
+                                uint64_t end) {
+        const struct store_rule *rule = store_rule(rules, partition_id);
+        size_t low, high, last;
+        uint64_t n = 0;
+
+        if (!rule)
+                return end - first;
+
+        low = rule->first_range;
+        high = last = low + rule->n_ranges;
+        while (low < high) {
+                const size_t middle = low + (high - low) / 2;
+
+                if (rules->ranges[middle].end <= first)
+                        low = middle + 1;
+                else
+                        high = middle;
+        }
+        for (; low < last && rules->ranges[low].first < end; low++)
+                n += MIN(end, rules->ranges[low].end) - MAX(first, rules->ranges[low].first);
+        return n;
+}
+
+bool store_rules_keep(const struct store_rules *rules, const struct pack_row *row) {
+        if (row->expires_at_ms > 0 && row->expires_at_ms <= rules->expiry_horizon_ms)
+                return false;
+
+        return store_rules_count_dead(
+                       rules, row->partition_id, row->base_offset, row->next_offset) <
+               row->next_offset - row->base_offset;
+}
+
+static uint64_t purge_offset(const struct store_rules *rules, uint64_t partition_id) {
+        const struct store_rule *rule = store_rule(rules, partition_id);
+
+        return rule ? rule->purge_offset : UINT64_MAX;
+}
+
+/* Every term only grows, so the sum changes whenever more of the pack is deleted or purged. */
+static uint64_t signature(const struct pack *p, const struct store_rules *rules) {
+        uint64_t sum = 0;
+
+        for (const struct pack_extent *e = p->extents; e < p->extents + p->n_extents; e++) {
+                const uint64_t purged = purge_offset(rules, e->partition_id);
+
+                sum += store_rules_count_dead(
+                        rules, e->partition_id, e->first_offset, e->next_offset);
+                if (purged > e->first_offset)
+                        sum += MIN(purged, e->next_offset) - e->first_offset;
+                if (rules->expiry_horizon_ms >= e->min_expires_ms)
+                        sum += (uint64_t) MIN(rules->expiry_horizon_ms, e->max_expires_ms);
+        }
+        return sum;
+}
+
+static int count_extent(struct pack_cursor *c,
+                        const struct pack_extent *e,
+                        const struct store_rules *rules,
+                        struct pack_usage *usage) {
+        const uint64_t n_dead =
+                store_rules_count_dead(rules, e->partition_id, e->first_offset, e->next_offset);
+        const uint64_t purged = purge_offset(rules, e->partition_id);
+        struct pack_row row;
+        int r;
+
+        if (n_dead == e->next_offset - e->first_offset ||
+            (e->max_expires_ms > 0 && e->max_expires_ms <= rules->expiry_horizon_ms)) {
+                usage->must_erase |= e->first_offset < purged;
+                return 0;
+        }
+        if (n_dead == 0 && e->min_expires_ms > rules->expiry_horizon_ms) {
+                usage->live_bytes += e->n_bytes + (uint64_t) e->n_rows * PACK_ROW_BYTES;
+                usage->live_rows += e->n_rows;
+                return 0;
+        }
+
+        pack_cursor_begin(c, e);
+        while ((r = pack_cursor_next(c, &row)) > 0)
+                if (store_rules_keep(rules, &row)) {
+                        usage->live_bytes += (uint64_t) row.n_bytes + PACK_ROW_BYTES;
+                        usage->live_rows++;
+                } else
+                        usage->must_erase |= row.base_offset < purged;
+        return r;
+}
+
+int pack_count_usage(struct pack_cursor *c,
+                     const struct store_rules *rules,
+                     struct pack_usage *usage) {
+        const struct pack *p = c->pack;
+        struct pack_usage next = {
+                .is_known = true,
+                .signature = signature(p, rules),
+                .is_corrupt = usage->is_corrupt,
+                .dying_usec = usage->dying_usec,
+        };
+
+        if (usage->is_known && usage->signature == next.signature)
+                return 0;
+
+        for (size_t i = 0; i < p->n_extents; i++) {
+                const int r = count_extent(c, p->extents + i, rules, &next);
+
+                if (r < 0)
+                        return r;
+        }
+        *usage = next;
+        return 0;
+}

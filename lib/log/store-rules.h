@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * A copy of the logged decisions that say which messages of a shard are deleted. The cleaner makes it from
+ * the applied state (state/policy.h), because its jobs cannot look at the state itself. Rules apply only to
+ * batches of entries that the state had applied by then.
+ */
+
+#include "log/pack.h"
+
+struct store_range {
+        uint64_t first, end;
+};
+
+struct store_rule {
+        uint64_t partition_id;
+        uint64_t purge_offset;
+        size_t first_range, n_ranges; /* its deleted offsets: ascending, and they do not overlap */
+};
+
+/* Zero-initialized is empty. A partition without a rule has been dropped. */
+struct store_rules {
+        int64_t expiry_horizon_ms;
+        struct store_rule *rules;
+        size_t n_rules, n_rules_allocated;
+        struct store_range *ranges;
+        size_t n_ranges, n_ranges_allocated;
+};
+
+void store_rules_done(struct store_rules *rules);
+/* Both append in ascending order. A range belongs to the last partition. Return: 0; -ENOMEM. */
+int store_rules_add_partition(struct store_rules *rules, uint64_t id, uint64_t purge_offset);
+int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t end);
+
+/* Returns NULL if the partition has been dropped. */
+const struct store_rule *store_rule(const struct store_rules *rules, uint64_t partition_id);
+/* The number of deleted offsets from @first up to, but not including, @end. */
+uint64_t store_rules_count_dead(const struct store_rules *rules,
+                                uint64_t partition_id,
+                                uint64_t first,
+                                uint64_t end);
+/* Whether a message of the row may still be served. */
+bool store_rules_keep(const struct store_rules *rules, const struct pack_row *row);
+
+/* Brings @usage up to date for the cursor's pack. Reads rows only of extents that are partly deleted, and
+ * only if the rules for this pack have changed. Blocks. Return: 0; errors of pack_cursor_next(). */
+int pack_count_usage(struct pack_cursor *c,
+                     const struct store_rules *rules,
+                     struct pack_usage *usage);

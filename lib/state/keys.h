@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The idempotency keys of produce requests, with the offsets that each request was given on this shard.
+ * A key is logged in the same entry as its messages, so every replica has either both or neither.
+ *
+ *  I1  by_age is ordered by time_ms. After each entry, no key is older than KEY_AGE_MS_MAX, and there are
+ *      at most KEYS_MAX keys with KEY_RESULTS_MAX results in total. The oldest keys are removed first.
+ *
+ * The operation GROUP_OP_KEY holds:
+ *     hash (16 bytes), fingerprint (8 bytes), partition count, number of results, and for each result
+ *     its partition id and offset
+ * The checkpoint section holds the number of keys and then, oldest first, each key's time (8 bytes)
+ * followed by the same fields.
+ */
+
+#include "base/bytes.h"
+#include "base/list.h"
+#include "base/map.h"
+
+#define KEYS_MAX 100000u
+#define KEY_RESULTS_MAX 1000000u
+#define KEY_AGE_MS_MAX (INT64_C(24) * 60 * 60 * 1000)
+
+struct state;
+
+/* Identifies a key together with its topic. */
+struct key_hash {
+        uint8_t bytes[16];
+};
+
+/* The offset of a request's first message in one partition. The others follow without a gap. */
+struct key_result {
+        uint64_t partition_id;
+        uint64_t offset;
+};
+
+struct key {
+        struct map_node by_hash;
+        struct list by_age;
+        struct key_hash hash;
+        uint64_t fingerprint; /* of the messages, computed by the client */
+        int64_t time_ms;
+        uint32_t n_partitions; /* that the client distributed the messages over */
+        uint32_t n_results;
+        struct key_result results[];
+};
+
+struct keys {
+        struct map by_hash;
+        struct list by_age;
+        uint64_t n_results;
+};
+
+void keys_init(struct keys *ks);
+/* Removes all keys. @ks stays usable. */
+void keys_clear(struct keys *ks);
+/* Returns NULL if the key is unknown, or has expired at @time_ms. */
+const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms);
+
+/* Writes GROUP_OP_KEY. Only the hash, the fingerprint, the partition count and the results are used. */
+void key_write(struct byte_writer *w, const struct key *k);
+/* Applies GROUP_OP_KEY, whose kind has been read. Return: 0; -EBADMSG; -ENOMEM. */
+int keys_apply(struct state *s, struct byte_reader *b);
+/* Restores I1 at the end of an entry. */
+void keys_expire(struct keys *ks, int64_t time_ms);
+
+/* The checkpoint section (state/sections.h). */
+bool keys_are_used(const struct state *s);
+void keys_encode(const struct state *s, struct byte_writer *w);
+int keys_decode(struct state *s, struct byte_reader *b);

@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/position-metadata.h"
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "state/state.h"
+
+static struct position *find(const struct state *s, const char *group, uint64_t partition_id) {
+        struct map_node *n = state_position_from(s, partition_id, group);
+        struct position *p = n ? CONTAINER_OF(n, struct position, by_key) : NULL;
+
+        return p && p->partition_id == partition_id && streq(p->group, group) ? p : NULL;
+}
+
+const char *position_metadata(const struct state *s, const char *group, uint64_t partition_id) {
+        const struct position *p = find(s, group, partition_id);
+
+        return p && p->metadata ? p->metadata : "";
+}
+
+static void write_item(struct byte_writer *w, const char *group, uint64_t id, const char *text) {
+        byte_writer_string(w, group);
+        byte_writer_uleb(w, id);
+        byte_writer_string(w, text);
+}
+
+void position_metadata_write(struct byte_writer *w,
+                             const char *group,
+                             uint64_t partition_id,
+                             const char *text) {
+        byte_writer_u8(w, 0); /* an empty name marks an operation */
+        byte_writer_u8(w, GROUP_OP_METADATA);
+        write_item(w, group, partition_id, text);
+}
+
+void position_metadata_clear(struct state *s, struct position *p) {
+        if (p->metadata)
+                s->position_metadata_bytes -= strlen(p->metadata);
+        p->metadata = mem_free(p->metadata);
+}
+
+int position_metadata_apply(struct state *s, struct byte_reader *b) {
+        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
+        const uint64_t id = byte_reader_uleb(b);
+        _cleanup_(mem_freep) char *text = byte_reader_string(b, POSITION_METADATA_MAX);
+        struct position *p;
+
+        if (b->failed)
+                return byte_reader_result(b);
+        p = find(s, group, id);
+        if (!p || !text[0])
+                return 0;
+        position_metadata_clear(s, p);
+        s->position_metadata_bytes += strlen(text);
+        p->metadata = TAKE_PTR(text);
+        return 0;
+}
+
+bool position_metadata_is_used(const struct state *s) {
+        return s->position_metadata_bytes > 0;
+}
+
+void position_metadata_encode(const struct state *s, struct byte_writer *w) {
+        uint64_t count = 0;
+
+        MAP_FOREACH(&s->positions, n)
+                count += CONTAINER_OF(n, struct position, by_key)->metadata != NULL;
+        byte_writer_uleb(w, count);
+        MAP_FOREACH(&s->positions, n) {
+                const struct position *p = CONTAINER_OF(n, struct position, by_key);
+
+                if (p->metadata)
+                        write_item(w, p->group, p->partition_id, p->metadata);
+        }
+}
+
+int position_metadata_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = position_metadata_apply(s, b);
+        return r;
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The string that a Kafka client may commit together with an offset. The next commit of the same
+ * position replaces or removes it.
+ *
+ * GROUP_OP_METADATA follows the position in an ENTRY_GROUP: group, partition id, string.
+ * Checkpoint section: a count, and the same three for each position that has a string.
+ */
+
+#include "base/bytes.h"
+
+#define POSITION_METADATA_MAX 4096u
+/* Of one shard. The leader checks it before it proposes a commit. */
+#define POSITION_METADATA_TOTAL_MAX ((size_t) 16 << 20)
+
+struct position;
+struct state;
+
+/* Returns "" if the position has no string or does not exist. */
+const char *position_metadata(const struct state *s, const char *group, uint64_t partition_id);
+void position_metadata_write(struct byte_writer *w,
+                             const char *group,
+                             uint64_t partition_id,
+                             const char *text);
+
+/* For the rest of the state machine. Return: 0; -EBADMSG; -ENOMEM. */
+void position_metadata_clear(struct state *s, struct position *p);
+int position_metadata_apply(struct state *s, struct byte_reader *b);
+bool position_metadata_is_used(const struct state *s);
+void position_metadata_encode(const struct state *s, struct byte_writer *w);
+int position_metadata_decode(struct state *s, struct byte_reader *b);

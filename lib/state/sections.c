@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/sections.h"
+
+#include "state/position-metadata.h"
+#include "state/state.h"
+
+struct section {
+        uint64_t tag;
+        /* Must be false until an entry that needs feature level 6 has been applied. */
+        bool (*is_used)(const struct state *s);
+        void (*encode)(const struct state *s, struct byte_writer *w);
+        /* @b holds only this section, and must be read to its end. Sections with lower tags have been
+         * decoded. Return: 0; -EBADMSG; -ENOMEM. */
+        int (*decode)(struct state *s, struct byte_reader *b);
+};
+
+/* Sorted by tag. A tag is never reused, and drmq-log(5) describes each one. */
+static const struct section sections[] = {
+        { 1, keys_are_used, keys_encode, keys_decode },
+        { 2, policies_are_used, policies_encode, policies_decode },
+        { 3, holds_are_used, holds_encode, holds_decode },
+        { 4, ordered_is_used, ordered_encode, ordered_decode },
+        { 5, delays_are_used, delays_encode, delays_decode },
+        { 6, position_metadata_is_used, position_metadata_encode, position_metadata_decode },
+        { 0 },
+};
+
+bool sections_are_used(const struct state *s) {
+        for (const struct section *x = sections; x->tag != 0; x++)
+                if (x->is_used(s))
+                        return true;
+        return false;
+}
+
+int sections_encode(const struct state *s, struct byte_writer *w) {
+        uint64_t n = 0;
+
+        for (const struct section *x = sections; x->tag != 0; x++)
+                n += x->is_used(s);
+        byte_writer_uleb(w, n);
+
+        for (const struct section *x = sections; x->tag != 0; x++) {
+                _cleanup_(byte_writer_done) struct byte_writer body = { 0 };
+
+                if (!x->is_used(s))
+                        continue;
+                x->encode(s, &body);
+                if (body.failed)
+                        return -ENOMEM;
+                byte_writer_uleb(w, x->tag);
+                byte_writer_blob(w, body.data, body.size);
+        }
+
+        return w->failed ? -ENOMEM : 0;
+}
+
+static int section_decode(struct state *s, uint64_t tag, const uint8_t *p, size_t n) {
+        const struct section *x = sections;
+        struct byte_reader b;
+        int r;
+
+        while (x->tag != 0 && x->tag != tag)
+                x++;
+        if (x->tag == 0)
+                return -EPROTONOSUPPORT;
+
+        byte_reader_init(&b, p, n);
+        r = x->decode(s, &b);
+        if (r >= 0)
+                r = byte_reader_result(&b);
+        if (r < 0)
+                return r;
+        return byte_reader_left(&b) == 0 && x->is_used(s) ? 0 : -EBADMSG;
+}
+
+int sections_decode(struct state *s, struct byte_reader *b) {
+        const uint64_t n = byte_reader_uleb(b);
+        uint64_t previous = 0;
+
+        if (n == 0)
+                return -EBADMSG;
+
+        for (uint64_t i = 0; i < n; i++) {
+                const uint64_t tag = byte_reader_uleb(b);
+                size_t size = 0;
+                const uint8_t *p = byte_reader_blob(b, &size);
+                int r;
+
+                if (b->failed || tag <= previous)
+                        return -EBADMSG;
+                r = section_decode(s, tag, p, size);
+                if (r < 0)
+                        return r;
+                previous = tag;
+        }
+
+        return 0;
+}

@@ -1,0 +1,69 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmq-gateway in front of one node, under wrk: 200 connections with one 50-byte message per request, the same load over the
+# native protocol, and NDJSON requests of 1,000 messages on 8 connections. Each round lasts a second per 500,000 of -n.
+# shellcheck disable=SC2086 # lists of numbers, one for each round
+. "$(dirname "$0")/bench.bash"
+bench_begin gateway "$@"
+command -v wrk >/dev/null || die "wrk is not installed"
+cp "$bin/drmq-gateway" "$work/bin/"
+bench_program bench-clients
+duration=$((messages / 500000 > 1 ? messages / 500000 : 1))
+
+cat >"$work/produce.lua" <<'END'
+function init(args)
+        wrk.method = "POST"
+        wrk.body = string.rep('{"value":"' .. string.rep("x", 50) .. '"}\n', tonumber(args[1]))
+end
+function done(summary, latency)
+        local e = summary.errors
+        io.write(string.format("result %d %.0f %.2f %d\n", summary.requests, summary.requests / summary.duration * 1e6,
+                latency:percentile(99) / 1000, e.connect + e.read + e.write + e.status + e.timeout))
+end
+END
+
+# load TOPIC CONNECTIONS MESSAGES_PER_REQUEST: with a new gateway. Sets $rate (messages/s), $p99 (ms), $peak (KiB) and
+# $cpu (microseconds of the gateway per message).
+load() {
+        local topic=$1 pid url n errors
+
+        drmqctl topics create "$topic"
+        : >"$work/gateway.log"
+        drmq-gateway -b "$node_address" --listen 127.0.0.1:0 2>>"$work/gateway.log" &
+        pid=$!
+        started+=("$pid")
+        wait_for grep -q 'Listening on' "$work/gateway.log"
+        url=$(sed -n 's/.*Listening on //p' "$work/gateway.log")
+
+        read -r _ n rate p99 errors < <(wrk -t 1 -c "$2" -d "${duration}s" -s "$work/produce.lua" "${url}topics/$topic/produce" -- "$3" |
+                grep '^result')
+        [ "$errors" -eq 0 ] || die "$errors requests failed"
+        [ "$(drmqctl offsets "$topic" --json | jq .offset)" -ge $((n * $3)) ] || die "acknowledged messages are missing"
+        rate=$((rate * $3))
+        peak=$(memory "$pid" VmHWM)
+        cpu=$(awk -v n=$((n * $3)) -v hz="$(getconf CLK_TCK)" '{ print ($14 + $15) / hz * 1e6 / n }' "/proc/$pid/stat")
+        kill "$pid"
+        wait "$pid"
+        unset 'started[-1]'
+}
+
+start_node node
+single='' single_p99='' single_peak='' single_cpu='' native='' bulk='' bulk_peak='' bulk_cpu=''
+for ((round = 0; round < rounds; round++)); do
+        load "single-$round" 200 1
+        single+=" $rate" single_p99+=" $p99" single_peak+=" $peak" single_cpu+=" $cpu"
+        native+=" $(bench-clients "$node_address" 200 "$duration")"
+        load "bulk-$round" 8 1000
+        bulk+=" $rate" bulk_peak+=" $peak" bulk_cpu+=" $cpu"
+done
+
+figure 'HTTP, 200 connections, one message per request' '>=25000' "$(median $single)" /s
+figure '  p99' '<14' "$(median $single_p99)" ms
+figure '  the native protocol under the same load' - "$(median $native)" /s
+figure '  HTTP to native' '>=0.5' "$(calc "$(median $single) / $(median $native)")"
+figure '  peak memory of the gateway' '<35' "$(calc "$(median $single_peak) * 1024 / 1e6")" MB
+figure '  CPU time of the gateway per message' - "$(calc "$(median $single_cpu)")" us
+figure 'NDJSON, 8 connections, 1,000 messages per request' '>=250000' "$(median $bulk)" /s
+figure '  peak memory of the gateway' '<35' "$(calc "$(median $bulk_peak) * 1024 / 1e6")" MB
+figure '  CPU time of the gateway per message' - "$(calc "$(median $bulk_cpu)")" us

@@ -1,0 +1,46 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Reading a compacted topic over HTTP.
+# shellcheck disable=SC2154 # $reply comes from gateway.bash
+
+load gateway
+
+setup_file() {
+        start_drmqd
+        start_gateway
+}
+
+teardown_file() {
+        stop_gateway
+        stop_drmqd
+}
+
+receives() { # QUEUE VALUE
+        http POST "$1/receive" -d '{"max_messages":1,"wait_ms":30000,"lease_ms":3600000,"max_attempts":1}'
+        replies 200 "[.messages[].value] == [\"$2\"]"
+}
+
+@test "readers and work queues pass over removed messages, also over one that is leased" {
+        queue=/consumer-groups/workers/topics/prices
+        drmqctl topics create prices --cleanup compact
+        { seq -f hot:%g 2000; echo cold:middle; seq -f hot:%g 2000; echo hot:last; } | drmq-send prices -K : --linger 1s
+        receives "$queue" 1
+        lease=$(jq '.messages[0].lease' "$reply")
+        drmqctl clean --wait
+
+        http GET '/topics/prices/partitions/0/consume?offset=5&limit=1'
+        replies 200 '[.messages[].offset] == [2000]'
+
+        # The removed message gets no dead letter, and does not hold up that of the next one.
+        http POST "$queue/nack" -d "{\"lease\":$lease}"
+        replies 200
+        receives "$queue" middle
+        http POST "$queue/nack" -d "{\"lease\":$(jq '.messages[0].lease' "$reply")}"
+        replies 200
+        receives "$queue" last
+        [ "$(timeout 30 drmq-recv dlq.workers.prices -n 1)" = middle ]
+
+        # Most of the gaps were passed over by the leader, without a lease for each offset.
+        drmqctl groups describe workers --json | jq -e '.expired > 3900'
+}

@@ -1,0 +1,45 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The dashboard in Chromium, against a cluster of three nodes. The scenarios are in drmq-gateway/web/tests.
+
+load gateway
+
+setup_file() {
+        cluster_setup
+        export cluster
+        cluster_start 3
+        start_gateway
+}
+
+teardown_file() {
+        stop_gateway
+        [ ! -e "$(drmqd_dir d)/pid" ] || stop_drmqd
+        cluster_teardown
+}
+
+scenario() {
+        cd "$BATS_TEST_TMPDIR"
+        node "$BATS_TEST_DIRNAME/../../drmq-gateway/web/tests/$1.js" 3>&-
+}
+
+@test "topics: empty state, creating, sending, tailing, settings, confirmations, and markup as text" {
+        scenario topics
+}
+
+@test "groups: leases, explanations, dead letters, redrive, pause and resume" {
+        scenario groups
+}
+
+@test "graphs follow the load, an election is drawn, and the page recovers from outages" {
+        scenario cluster
+}
+
+@test "10,000 topics make neither the page nor the feed large" {
+        stop_gateway
+        cluster_teardown
+        start_drmqd
+        start_gateway
+        seq -f 'topic-%05g' 10000 | drmqctl topics create - >/dev/null
+        scenario many-topics
+}

@@ -1,0 +1,412 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Cases for `promtool test rules`. In each, the alert must fire for cluster "bad", but not a minute earlier, and must not
+# fire for cluster "good". monitoring.bats requires both kinds of check for every alert.
+rule_files:
+  - ../../deploy/prometheus/drmq-alerts.yml
+evaluation_interval: 1m
+tests:
+  - name: DrmqNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="drmq",cluster="bad",instance="bad:9092"}', values: 0x60}
+      - {series: 'up{job="drmq",cluster="good",instance="good:9092"}', values: 1 0 1x60}
+    alert_rule_test:
+      - {alertname: DrmqNodeDown, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqNodeDown
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 cannot be scraped.
+              description: >-
+                Check the service and its journal on that machine, and the network path from Prometheus. If the disk is lost,
+                run "drmqctl node replace".
+
+  - name: DrmqNodeUnhealthy
+    interval: 1m
+    input_series:
+      - {series: 'drmq_healthy{job="drmq",cluster="bad",instance="bad:9092"}', values: 0x60}
+      - {series: 'drmq_healthy{job="drmq",cluster="good",instance="good:9092"}', values: 1 0 1x60}
+    alert_rule_test:
+      - {alertname: DrmqNodeUnhealthy, eval_time: 1m, exp_alerts: []}
+      - alertname: DrmqNodeUnhealthy
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 fails its health check.
+              description: >-
+                Run "curl http://bad:9092/health" for the cause, and "drmqctl status" for the state of the cluster.
+
+  - name: DrmqNodeRestarting
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="drmq",cluster="bad",instance="bad:9092"}', values: 1 2 3 4x60}
+      - {series: 'process_start_time_seconds{job="drmq",cluster="good",instance="good:9092"}', values: 1 2x60}
+    alert_rule_test:
+      - {alertname: DrmqNodeRestarting, eval_time: 2m, exp_alerts: []}
+      - alertname: DrmqNodeRestarting
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 restarted at least three times in 30 minutes.
+              description: >-
+                Look for a fatal error or an out-of-memory kill in the journal of that machine.
+
+  - name: DrmqShardHasNoLeader
+    interval: 1m
+    input_series:
+      - {series: 'drmq_raft_state{job="drmq",cluster="bad",instance="bad:9092",shard="1",state="leader"}', values: 0x60}
+      - {series: 'drmq_raft_state{job="drmq",cluster="good",instance="good:9092",shard="1",state="leader"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: DrmqShardHasNoLeader, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqShardHasNoLeader
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: "bad", shard: "1"}
+            exp_annotations:
+              summary: >-
+                Shard 1 of cluster bad has no leader and accepts no writes.
+              description: >-
+                Run "drmqctl nodes", and restore nodes or links until a majority of the replicas can reach each other. Use
+                "drmqctl node recover" only if the majority is lost permanently.
+
+  - name: DrmqServerErrors
+    interval: 1m
+    input_series:
+      - {series: 'drmq_errors_total{job="drmq",cluster="bad",instance="bad:9092",code="BUSY"}', values: 0+60x60}
+      - {series: 'drmq_errors_total{job="drmq",cluster="good",instance="good:9092",code="BUSY"}', values: 0+1x60}
+    alert_rule_test:
+      - {alertname: DrmqServerErrors, eval_time: 5m, exp_alerts: []}
+      - alertname: DrmqServerErrors
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", instance: "bad:9092", code: "BUSY"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 keeps returning BUSY to clients.
+              description: >-
+                For BUSY and TIMED_OUT, check the limits and the sync latency on the Performance dashboard. For other errors,
+                read the node's journal.
+
+  - name: DrmqReplicaUnresponsive
+    interval: 1m
+    input_series:
+      - {series: 'drmq_member_active{job="drmq",cluster="bad",instance="bad:9092",shard="1",node="2"}', values: 0x60}
+      - {series: 'drmq_member_active{job="drmq",cluster="good",instance="good:9092",shard="1",node="2"}', values: 1 0 1x60}
+    alert_rule_test:
+      - {alertname: DrmqReplicaUnresponsive, eval_time: 1m, exp_alerts: []}
+      - alertname: DrmqReplicaUnresponsive
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", shard: "1", node: "2"}
+            exp_annotations:
+              summary: >-
+                Node 2 does not replicate shard 1 of cluster bad.
+              description: >-
+                The shard tolerates fewer failures. Run "drmqctl nodes" to see whether the node or a link is down, and restore
+                it.
+
+  - name: DrmqReplicaLagging
+    interval: 1m
+    input_series:
+      - {series: 'drmq_member_lag_seconds{job="drmq",cluster="bad",instance="bad:9092",shard="1",node="2"}', values: 31x60}
+      - {series: 'drmq_member_lag_seconds{job="drmq",cluster="good",instance="good:9092",shard="1",node="2"}', values: 29x60}
+    alert_rule_test:
+      - {alertname: DrmqReplicaLagging, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqReplicaLagging
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", shard: "1", node: "2"}
+            exp_annotations:
+              summary: >-
+                Node 2 is more than 30 seconds behind on shard 1 of cluster bad.
+              description: >-
+                Run "drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
+                node.
+
+  - name: DrmqFrequentElections
+    interval: 1m
+    input_series:
+      - {series: 'drmq_raft_term{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 1x20 8x40}
+      - {series: 'drmq_raft_term{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 1x20 4x40}
+    alert_rule_test:
+      - {alertname: DrmqFrequentElections, eval_time: 20m, exp_alerts: []}
+      - alertname: DrmqFrequentElections
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", shard: "1"}
+            exp_annotations:
+              summary: >-
+                Shard 1 of cluster bad had more than five elections in 15 minutes.
+              description: >-
+                Run "drmqctl watch" for the causes. Look for packet loss, a slow disk or a lack of CPU time.
+
+  - name: DrmqReplicasDiffer
+    interval: 1m
+    input_series:
+      - {series: 'drmq_checkpoint_mismatches_total{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 0 1x60}
+      - {series: 'drmq_checkpoint_mismatches_total{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: DrmqReplicasDiffer, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqReplicasDiffer
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
+            exp_annotations:
+              summary: >-
+                The state of shard 1 on bad:9092 differed from that of another replica.
+              description: >-
+                The journal names the other node. Keep a copy of both data directories, check the memory of both machines, and
+                report the problem as a bug.
+
+  - name: DrmqDiskFull
+    interval: 1m
+    input_series:
+      - {series: 'drmq_log_disk_full{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 1x60}
+      - {series: 'drmq_log_disk_full{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: DrmqDiskFull, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqDiskFull
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 rejects messages because its disk is full.
+              description: >-
+                Enlarge the file system, delete snapshots, or lower log.max_bytes or log.max_age. The node resumes without a
+                restart.
+
+  - name: DrmqDiskSpaceLow
+    interval: 1m
+    input_series:
+      - {series: 'drmq_disk_free_bytes{job="drmq",cluster="bad",instance="bad:9092"}', values: 9x60}
+      - {series: 'drmq_disk_total_bytes{job="drmq",cluster="bad",instance="bad:9092"}', values: 100x60}
+      - {series: 'drmq_disk_free_bytes{job="drmq",cluster="good",instance="good:9092"}', values: 11x60}
+      - {series: 'drmq_disk_total_bytes{job="drmq",cluster="good",instance="good:9092"}', values: 100x60}
+    alert_rule_test:
+      - {alertname: DrmqDiskSpaceLow, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqDiskSpaceLow
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 has less than 10% of its disk free.
+              description: >-
+                Enlarge the file system, delete snapshots, or lower log.max_bytes or log.max_age.
+
+  - name: DrmqDiskFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'drmq_disk_free_bytes{job="drmq",cluster="bad",instance="bad:9092"}', values: 3000-20x60}
+      - {series: 'drmq_disk_total_bytes{job="drmq",cluster="bad",instance="bad:9092"}', values: 10000x60}
+      - {series: 'drmq_disk_free_bytes{job="drmq",cluster="good",instance="good:9092"}', values: 3000-1x60}
+      - {series: 'drmq_disk_total_bytes{job="drmq",cluster="good",instance="good:9092"}', values: 10000x60}
+    alert_rule_test:
+      - {alertname: DrmqDiskFillingUp, eval_time: 30m, exp_alerts: []}
+      - alertname: DrmqDiskFillingUp
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                The disk of DRMQ node bad:9092 will be full within four hours at the current rate.
+              description: >-
+                Find the busiest topics on the Cluster Overview dashboard. Enlarge the file system, or set log.max_bytes.
+
+  - name: DrmqLogCorrupt
+    interval: 1m
+    input_series:
+      - {series: 'drmq_log_damaged_regions{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 0 1x60}
+      - {series: 'drmq_log_damaged_regions{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: DrmqLogCorrupt, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqLogCorrupt
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
+            exp_annotations:
+              summary: >-
+                The log of shard 1 on bad:9092 has corrupt regions.
+              description: >-
+                Check the disk, and run "drmqctl log verify" on the data directory. Replace the node if other replicas are
+                intact; otherwise restore a backup or run "drmqctl log salvage".
+
+  - name: DrmqCorruptionNotRepaired
+    interval: 1m
+    input_series:
+      - {series: 'drmq_scrub_corrupt_files{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 0 1x60}
+      - {series: 'drmq_scrub_corrupt_files{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 0 1 1 0x60}
+    alert_rule_test:
+      - {alertname: DrmqCorruptionNotRepaired, eval_time: 2m, exp_alerts: []}
+      - alertname: DrmqCorruptionNotRepaired
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
+            exp_annotations:
+              summary: >-
+                Shard 1 on bad:9092 has corrupt files that the node cannot repair.
+              description: >-
+                Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
+                If no replica has the messages, restore a backup or purge them.
+
+  - name: DrmqCheckpointsFailing
+    interval: 1m
+    input_series:
+      - {series: 'drmq_checkpoint_failures_total{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 0 1x60}
+      - {series: 'drmq_checkpoint_failures_total{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 3x60}
+    alert_rule_test:
+      - {alertname: DrmqCheckpointsFailing, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqCheckpointsFailing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 failed to write a checkpoint of shard 1.
+              description: >-
+                The journal has the cause, which is usually a full or failing disk. Recovery after a crash takes longer until
+                a checkpoint succeeds.
+
+  - name: DrmqSyncSlow
+    interval: 1m
+    input_series:
+      - {series: 'drmq_fsync_seconds_bucket{job="drmq",cluster="bad",instance="bad:9092",le="0.25"}', values: 0+90x60}
+      - {series: 'drmq_fsync_seconds_bucket{job="drmq",cluster="bad",instance="bad:9092",le="2.5"}', values: 0+100x60}
+      - {series: 'drmq_fsync_seconds_bucket{job="drmq",cluster="bad",instance="bad:9092",le="+Inf"}', values: 0+100x60}
+      - {series: 'drmq_fsync_seconds_bucket{job="drmq",cluster="good",instance="good:9092",le="0.25"}', values: 0+100x60}
+      - {series: 'drmq_fsync_seconds_bucket{job="drmq",cluster="good",instance="good:9092",le="2.5"}', values: 0+100x60}
+      - {series: 'drmq_fsync_seconds_bucket{job="drmq",cluster="good",instance="good:9092",le="+Inf"}', values: 0+100x60}
+    alert_rule_test:
+      - {alertname: DrmqSyncSlow, eval_time: 10m, exp_alerts: []}
+      - alertname: DrmqSyncSlow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                More than 1% of the disk syncs on bad:9092 take over 250 ms.
+              description: >-
+                Check the disk for errors and for other programs that use it. "drmqctl transfer-leader" moves a leadership to
+                a faster node.
+
+  - name: DrmqProduceSlow
+    interval: 1m
+    input_series:
+      - {series: 'drmq_produce_seconds_bucket{job="drmq",cluster="bad",instance="bad:9092",le="0.5"}', values: 0+90x60}
+      - {series: 'drmq_produce_seconds_bucket{job="drmq",cluster="bad",instance="bad:9092",le="2.5"}', values: 0+100x60}
+      - {series: 'drmq_produce_seconds_bucket{job="drmq",cluster="bad",instance="bad:9092",le="+Inf"}', values: 0+100x60}
+      - {series: 'drmq_produce_seconds_bucket{job="drmq",cluster="good",instance="good:9092",le="0.5"}', values: 0+100x60}
+      - {series: 'drmq_produce_seconds_bucket{job="drmq",cluster="good",instance="good:9092",le="2.5"}', values: 0+100x60}
+      - {series: 'drmq_produce_seconds_bucket{job="drmq",cluster="good",instance="good:9092",le="+Inf"}', values: 0+100x60}
+    alert_rule_test:
+      - {alertname: DrmqProduceSlow, eval_time: 10m, exp_alerts: []}
+      - alertname: DrmqProduceSlow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                More than 1% of the produce requests on bad:9092 take over 500 ms.
+              description: >-
+                Compare sync latency, CPU use and replica lag on the dashboards. If the leader lacks CPU time, send larger
+                batches or add shards.
+
+  - name: DrmqConnectionsNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'drmq_connections{job="drmq",cluster="bad",instance="bad:9092"}', values: 91x60}
+      - {series: 'drmq_connections_limit{job="drmq",cluster="bad",instance="bad:9092"}', values: 100x60}
+      - {series: 'drmq_connections{job="drmq",cluster="good",instance="good:9092"}', values: 89x60}
+      - {series: 'drmq_connections_limit{job="drmq",cluster="good",instance="good:9092"}', values: 100x60}
+    alert_rule_test:
+      - {alertname: DrmqConnectionsNearLimit, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqConnectionsNearLimit
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 uses more than 90% of its connections.
+              description: >-
+                Look for a client that leaks connections, or raise limits.connections.
+
+  - name: DrmqFilesNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="drmq",cluster="bad",instance="bad:9092"}', values: 91x60}
+      - {series: 'process_max_fds{job="drmq",cluster="bad",instance="bad:9092"}', values: 100x60}
+      - {series: 'process_open_fds{job="drmq",cluster="good",instance="good:9092"}', values: 89x60}
+      - {series: 'process_max_fds{job="drmq",cluster="good",instance="good:9092"}', values: 100x60}
+    alert_rule_test:
+      - {alertname: DrmqFilesNearLimit, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqFilesNearLimit
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                DRMQ node bad:9092 uses more than 90% of its file descriptors.
+              description: >-
+                Raise LimitNOFILE in the service unit and restart the node.
+
+  - name: DrmqGroupLagGrowing
+    interval: 1m
+    input_series:
+      - {series: 'drmq_group_lag_messages{job="drmq",cluster="bad",instance="bad:9092",group="billing",topic="orders"}', values: 20000+100x60}
+      - {series: 'drmq_group_lag_messages{job="drmq",cluster="good",instance="good:9092",group="billing",topic="orders"}', values: 90000-100x60}
+    alert_rule_test:
+      - {alertname: DrmqGroupLagGrowing, eval_time: 15m, exp_alerts: []}
+      - alertname: DrmqGroupLagGrowing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", group: "billing", topic: "orders"}
+            exp_annotations:
+              summary: >-
+                Group billing is falling behind on topic orders.
+              description: >-
+                Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
+
+  - name: DrmqDeadLetters
+    interval: 1m
+    input_series:
+      - {series: 'drmq_group_dead_total{job="drmq",cluster="bad",instance="bad:9092",group="billing",topic="orders"}', values: 5x30 6x30}
+      - {series: 'drmq_group_dead_total{job="drmq",cluster="good",instance="good:9092",group="billing",topic="orders"}', values: 5x30 stale}
+      - {series: 'drmq_group_dead_total{job="drmq",cluster="good",group="billing",topic="orders",instance="other:9092"}', values: _x31 5x30}
+    alert_rule_test:
+      - {alertname: DrmqDeadLetters, eval_time: 32m, exp_alerts: []}
+      - alertname: DrmqDeadLetters
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", group: "billing", topic: "orders"}
+            exp_annotations:
+              summary: >-
+                Group billing has new dead letters from topic orders.
+              description: >-
+                Run "drmqctl dlq show" for the reasons. Fix the consumer, then run "drmqctl dlq redrive".
+
+  - name: DrmqGroupLostMessages
+    interval: 1m
+    input_series:
+      - {series: 'drmq_group_lost_total{job="drmq",cluster="bad",instance="bad:9092",group="billing",topic="orders"}', values: 5x30 6x30}
+      - {series: 'drmq_group_lost_total{job="drmq",cluster="good",instance="good:9092",group="billing",topic="orders"}', values: 5x30 stale}
+      - {series: 'drmq_group_lost_total{job="drmq",cluster="good",group="billing",topic="orders",instance="other:9092"}', values: _x31 5x30}
+    alert_rule_test:
+      - {alertname: DrmqGroupLostMessages, eval_time: 32m, exp_alerts: []}
+      - alertname: DrmqGroupLostMessages
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: "bad", group: "billing", topic: "orders"}
+            exp_annotations:
+              summary: >-
+                Group billing skipped messages of topic orders that were deleted or corrupt.
+              description: >-
+                If retention deleted them, raise log.max_bytes or log.max_age, or add consumers. Otherwise look for corruption
+                in the journals.

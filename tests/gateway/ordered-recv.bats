@@ -1,0 +1,141 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmq-recv --ordered, and ordered groups in drmqctl.
+# shellcheck disable=SC2016 # the commands of --exec expand their own variables
+# shellcheck disable=SC2030,SC2031 # setup() sets the variables for each test
+
+load gateway
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+
+setup() {
+        topic=t$BATS_TEST_NUMBER group=g$BATS_TEST_NUMBER pids=()
+        cd "$BATS_TEST_TMPDIR" || return
+}
+teardown() {
+        [ "${#pids[@]}" = 0 ] || kill -KILL "${pids[@]}" 2>/dev/null || true
+}
+
+member() { # OUTPUT [OPTION]...
+        drmq-recv "$topic" -g "$group" --ordered "${@:2}" >>"$1" 2>>"$1.err" 3>&- &
+        pids+=($!)
+}
+described() { drmqctl groups describe "$group" --json 2>/dev/null | jq -e "$1" >/dev/null; }
+send_keyed() { # FIRST LAST
+        seq "$1" "$2" | awk '{ print "{\"key\":\"k" $1 % 8 "\",\"value\":\"" $1 "\"}" }' | drmq-send "$topic" --json
+}
+
+@test "members share the partitions, keep each key in order, and hand over without duplicates" {
+        drmqctl topics create "$topic" --partitions 4
+        send_keyed 1 100
+        member a -P 2 --exec 'echo "$DRMQ_KEY $(cat)" >>log'
+        wait_until has_lines log 1
+        member b -P 2 --exec 'echo "$DRMQ_KEY $(cat)" >>log; echo'
+        patience=30 wait_until described '[.member_list[].partitions] == [2, 2]'
+        send_keyed 101 200
+        patience=30 wait_until test -s b
+        kill "${pids[1]}"
+        wait "${pids[1]}"
+        send_keyed 201 240
+        patience=30 wait_until described '.lag == 0 and [.member_list[].partitions] == [4]'
+        [ "$(wc -l <log)" = 240 ]
+        awk '$2 <= last[$1] { exit 1 } { last[$1] = $2 }' log
+}
+
+@test "a slow command keeps its membership and its revoked partition; a killed member is replaced" {
+        local expelled
+
+        drmqctl topics create "$topic" --partitions 2
+        echo 0 | drmq-send "$topic" --partition 0
+        echo 1 | drmq-send "$topic" --partition 1
+        mkfifo never
+        member a --lease 4s -P 2 --exec 'echo >>begun; cat never'
+        wait_until has_lines begun 2
+
+        # The expulsion of a later member shows that a whole session has passed.
+        member b --lease 4s
+        wait_until described '.members == 2 and any(.positions[]; .revoked)'
+        kill -KILL "${pids[1]}"
+        patience=20 wait_until described '[.member_list[].partitions] == [2]'
+        expelled=$(drmqctl metrics | awk '$1 == "drmq_ordered_expelled_total" { print $2 }')
+        [ "$expelled" -ge 1 ]
+        [ ! -s b ]
+
+        member c
+        kill -KILL "${pids[0]}"
+        patience=20 wait_until has_lines c 2
+}
+
+@test "a failure blocks only its partition; --tries gives up, and status 100 skips" {
+        drmqctl topics create "$topic" --partitions 2
+        printf 'a\nbad\nb\n' | drmq-send "$topic" --partition 0
+        echo other | drmq-send "$topic" --partition 1
+        member a --backoff 10ms:20ms --exec 'v=$(cat); echo "$v" >>log; [ "$v" != bad ]'
+        wait_until described '[.positions[].position] == [1, 1]'
+        wait_until has_lines log 5
+        kill "${pids[0]}"
+        wait "${pids[0]}"
+        run -1 grep -x b log
+
+        run_timeout drmq-recv "$topic" -g "$group" --ordered --tries 2 --backoff 1ms --exec 'cat; echo; false'
+        expect 1
+        prints $'bad\nbad'
+        says 'stays uncommitted'
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -e --exec 'v=$(cat); [ "$v" != bad ] || exit 100; echo "$v"'
+        expect 0
+        prints b
+        says skipped
+}
+
+@test "-n, -e, --idle and --from, with a name that only ordered groups may have" {
+        group='billing.eu ü'
+        seq 5 | drmq-send "$topic"
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -n 2
+        prints $'1\n2'
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -e
+        prints $'3\n4\n5'
+        drmqctl groups reset "$group" "$topic" --to 4 </dev/null
+        run_timeout drmq-recv "$topic" -g "$group" --ordered --idle 100ms
+        prints 5
+        drmqctl groups delete "$group" --yes
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -e --from end --fail-if-empty
+        expect 3
+        described '.positions[0].position == 5'
+}
+
+@test "drmqctl lists the group and protects it, and leases cannot share its name" {
+        drmqctl topics create "$topic"
+        member a
+        wait_until described '.kind == "ordered" and .positions[0].owner != null'
+        drmqctl groups list | grep -E "^$group\s+$topic\s+ordered\s+1\s"
+        run_timeout drmqctl groups delete "$group" --yes
+        expect 1
+        says 'stop them first'
+        run_timeout drmqctl groups reset "$group" "$topic" --to end --yes
+        expect 1
+        drmq-send "$topic" x
+        patience=30 wait_until described '.lag == 0 and .positions[0].position == 1'
+        run_timeout drmq-recv "$topic" -g "$group" -e
+        expect 1
+        says 'as an ordered group'
+
+        drmq-recv "$topic" -g leased -e
+        run_timeout drmq-recv "$topic" -g leased --ordered
+        expect 1
+        says 'with leases'
+}
+
+@test "options that make no sense are rejected" {
+        local options
+
+        for options in --single --peek --no-commit '--take 1' '--partition 0' '--read-from leader' '--from 3' \
+                '--tries 2' '--exec cat --to other' 'logs.?'; do
+                # shellcheck disable=SC2086 # several words
+                run_timeout drmq-recv "$topic" -g "$group" --ordered $options
+                expect 2
+        done
+        run_timeout drmq-recv "$topic" --ordered
+        expect 2
+}

@@ -1,0 +1,44 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Kafka's administrative APIs against three nodes.
+
+load ../lib/drmq
+load ../lib/cluster
+load kafka
+
+setup_file() {
+        cluster_setup
+        cluster_start 3 --set topics.partitions=2 --set log.max_age=30d
+        cluster_keep_leaders 0 1
+        export cluster DRMQ_BROKERS KAFKA=$DRMQ_BROKERS
+}
+teardown_file() { cluster_teardown; }
+
+@test "confluent-kafka creates, extends, configures and deletes topics" {
+        py_case admin confluent_client
+}
+
+@test "kafka-python creates, extends, configures and deletes topics" {
+        py_case admin python_client
+}
+
+@test "every node changes topics, and every other node sees the change at once" {
+        py_case admin any_node
+}
+
+@test "a topic that cannot be created gets its own error, and the others are created" {
+        py_case admin create_errors
+}
+
+@test "topic configs are the settings that drmqctl shows and changes" {
+        py_case admin configs
+}
+
+@test "DeleteRecords purges each partition on its own" {
+        py_case admin delete_records
+}
+
+@test "each node describes its configs and the cluster" {
+        py_case admin brokers
+}

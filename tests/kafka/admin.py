@@ -1,0 +1,228 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The cases of admin.bats."""
+import os
+import subprocess
+
+import confluent_kafka.admin
+import kafka.admin
+
+import group_wire
+from batches import batch, fetch, produce, produce_request
+from group_wire import Connection, until
+
+TOPIC, BROKER = 2, 4
+SET, DELETE, APPEND, SUBTRACT = range(4)
+ADDRESSES = os.environ["KAFKA"].split(",")
+CONFIG = ["name:S", "value:S", "read_only:b", "source:b", "sensitive:b"]
+ALTERED = ["throttle:i", ("results", ["error:h", "message:S", "type:b", "name:S"])]
+group_wire.APIS.update({
+    "create_topics": (19, 7, [("topics", ["name:S", "partitions:i", "replicas:h", ("assigned", ["index:i", "nodes:[i"]),
+                                          ("configs", ["name:S", "value:S"])]), "timeout:i", "validate:b"],
+                      ["throttle:i", ("topics", ["name:S", "id:U", "error:h", "message:S", "partitions:i",
+                                                 "replicas:h", ("configs", CONFIG)])]),
+    "delete_topics": (20, 6, [("topics", ["name:S", "id:U"]), "timeout:i"],
+                      ["throttle:i", ("topics", ["name:S", "id:U", "error:h", "message:S"])]),
+    "delete_records": (21, 2, [("topics", ["name:S", ("partitions", ["index:i", "offset:q"])]), "timeout:i"],
+                       ["throttle:i", ("topics", ["name:S", ("partitions", ["index:i", "first:q", "error:h"])])]),
+    "configs": (32, 4, [("resources", ["type:b", "name:S", "keys:[S"]), "synonyms:b", "documentation:b"],
+                ["throttle:i", ("results", ["error:h", "message:S", "type:b", "name:S", (
+                    "configs", CONFIG + ["synonyms:[b", "type:b", "doc:S"])])]),
+    "extend": (37, 3, [("topics", ["name:S", "count:i", ("assigned", ["nodes:[i"])]), "timeout:i", "validate:b"],
+               ["throttle:i", ("topics", ["name:S", "error:h", "message:S"])]),
+    "alter": (44, 1, [("resources", ["type:b", "name:S", ("configs", ["name:S", "operation:b", "value:S"])]),
+                      "validate:b"], ALTERED),
+    "cluster": (60, 1, ["operations:b", "type:b"],
+                ["throttle:i", "error:h", "message:S", "type:b", "id:S", "controller:i",
+                 ("nodes", ["id:i", "host:S", "port:i", "rack:S"]), "operations:i"]),
+})
+
+
+def drmqctl(*arguments):
+    return subprocess.run(["drmqctl", *arguments], check=True, capture_output=True, text=True).stdout
+
+
+def new_topic(name, partitions=-1, replicas=-1, configs=None, assigned=()):
+    return dict(name=name, partitions=partitions, replicas=replicas, assigned=assigned,
+                configs=[dict(name=k, value=v) for k, v in (configs or {}).items()])
+
+
+def metadata(c, name):
+    return c.ask("metadata", topics=[dict(name=name)]).topics[0]
+
+
+def describe(c, name, kind=TOPIC, keys=None):
+    result = c.ask("configs", resources=[dict(type=kind, name=name, keys=keys)]).results[0]
+    return result.error or {x.name: x.value for x in result.configs}
+
+
+def alter(c, name, *changes, kind=TOPIC, validate=False):
+    configs = [dict(name=key, operation=operation, value=value) for key, operation, value in changes]
+    return c.ask("alter", resources=[dict(type=kind, name=name, configs=configs)], validate=validate).results[0].error
+
+
+def confluent_client():
+    api = confluent_kafka.admin
+    client = api.AdminClient({"bootstrap.servers": ADDRESSES[2]})
+
+    def only(futures):
+        try:
+            return next(iter(futures.values())).result(30)
+        except confluent_kafka.KafkaException as e:
+            return e.args[0].name()
+
+    def described(kind, name):
+        return only(client.describe_configs([api.ConfigResource(kind, name)]))
+
+    topic = api.NewTopic("confluent", 3, 3, config={"retention.ms": "60000", "retention.bytes": "1000000"})
+    assert only(client.create_topics([topic])) is None
+    assert only(client.create_topics([topic])) == "TOPIC_ALREADY_EXISTS"
+    assert only(client.create_partitions([api.NewPartitions("confluent", 5)])) is None
+    assert only(client.create_partitions([api.NewPartitions("confluent", 5)])) == "INVALID_PARTITIONS"
+    assert len(client.list_topics("confluent", 30).topics["confluent"].partitions) == 5
+    entry = described("topic", "confluent")["retention.ms"]
+    assert (entry.value, entry.is_default) == ("60000", False)
+
+    # AlterConfigs resets what it does not name.
+    resource = api.ConfigResource("topic", "confluent", {"retention.bytes": "5000000"})
+    assert only(client.alter_configs([resource])) is None
+    entries = described("topic", "confluent")
+    assert (entries["retention.ms"].value, entries["retention.ms"].is_default) == ("-1", True)
+    assert entries["retention.bytes"].value == "5000000"
+    for node in "123":
+        assert described("broker", node)["broker.id"].value == node
+    assert only(client.delete_topics(["confluent"])) is None
+    assert only(client.delete_topics(["confluent"])) == "UNKNOWN_TOPIC_OR_PART"
+    assert described("topic", "confluent") == "UNKNOWN_TOPIC_OR_PART"
+
+
+def python_client():
+    api = kafka.admin
+    client = api.KafkaAdminClient(bootstrap_servers=ADDRESSES[1])
+
+    def described(kind, name):
+        return {x[0]: x[1] for x in client.describe_configs([api.ConfigResource(kind, name)])[0].resources[0][4]}
+
+    client.create_topics([api.NewTopic("python", 1, 1, topic_configs={"cleanup.policy": "compact"})])
+    client.create_partitions({"python": api.NewPartitions(4)})
+    assert len(client.describe_topics(["python"])[0]["partitions"]) == 4
+    configs = described("topic", "python")
+    assert configs["cleanup.policy"] == "compact"
+    # A tool may send back all that it was told.
+    configs["delete.retention.ms"] = "5000"
+    assert client.alter_configs([api.ConfigResource("topic", "python", configs)]).resources[0][0] == 0
+    assert described("topic", "python") == configs
+    assert described("broker", "3")["num.partitions"] == "2"
+    assert len(client.describe_cluster()["brokers"]) == 3
+    client.delete_topics(["python"])
+    assert "python" not in client.list_topics()
+
+
+def any_node():
+    nodes = [Connection(address) for address in ADDRESSES]
+    for i, c in enumerate(nodes):
+        other, name = nodes[i - 1], f"any-{i}"
+        made = c.ask("create_topics", topics=[new_topic(name, configs={"retention.ms": "90000"})]).topics[0]
+        assert (made.error, made.partitions, made.replicas) == (0, 2, 3), made
+        assert {x.name: x.value for x in made.configs} == describe(other, name)
+        assert sorted(produce(node, name, batch([b"x"])) for node in nodes) == [(0, 0), (6, -1), (6, -1)]
+
+        assert c.ask("extend", topics=[dict(name=name, count=9)], validate=True).topics[0].error == 0
+        assert c.ask("extend", topics=[dict(name=name, count=4, assigned=[dict(nodes=[1])])]).topics[0].error == 39
+        assert c.ask("extend", topics=[dict(name=name, count=3)]).topics[0].error == 0
+        assert len(metadata(other, name).partitions) == 3
+        assert alter(c, name, ("retention.ms", SET, "70000")) == 0
+        assert describe(other, name, keys=["retention.ms", "unknown"]) == {"retention.ms": "70000"}
+
+        gone = c.ask("delete_topics", topics=[dict(id=made.id), dict(id=b"x" * 16), dict(name="absent")]).topics
+        assert [(t.name, t.error) for t in gone] == [(name, 0), (None, 100), ("absent", 3)]
+        assert metadata(other, name).error == 3
+
+
+def create_errors():
+    c = Connection()
+    cases = [
+        (0, new_topic("first")),
+        (17, new_topic("a b")),
+        (37, new_topic("none", 0)),
+        (37, new_topic("many", 10001)),
+        (38, new_topic("four", replicas=4)),
+        (38, new_topic("zero", replicas=0)),
+        (39, new_topic("placed", assigned=[dict(index=0, nodes=[1])])),
+        (42, new_topic("twice")),
+        (42, new_topic("twice")),
+        (0, new_topic("tuned", configs={"segment.bytes": "1000000", "min.insync.replicas": "2"})),
+    ] + [(40, new_topic(f"config-{i}", configs=configs)) for i, configs in enumerate([
+        {"unknown": "1"}, {"retention.ms": "soon"}, {"retention.ms": "-2"}, {"cleanup.policy": "shred"},
+        {"message.timestamp.type": "LogAppendTime"}, {"min.insync.replicas": "3"}, {"max.message.bytes": "100"},
+        {"min.compaction.lag.ms": "1000"}, {"cleanup.policy": "compact,delete", "retention.bytes": "1000"},
+    ])]
+    for validate in True, False:
+        results = c.ask("create_topics", topics=[topic for _, topic in cases], validate=validate).topics
+        for (error, topic), result in zip(cases, results, strict=True):
+            assert result.error == error and bool(result.message) == bool(error), result
+            assert (metadata(c, topic["name"]).error == 0) == (error == 0 and not validate)
+
+
+def configs():
+    c = Connection()
+    keys = ["cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms"]
+
+    def current():
+        return [describe(c, "set")[key] for key in keys]
+
+    drmqctl("topics", "create", "set")
+    assert current() == ["delete", "2592000000", "-1", "86400000"]  # log.max_age applies
+    drmqctl("topics", "alter", "set", "--cleanup", "acked", "--retention-bytes", "1M")
+    assert current() == ["acked", "-1", "1048576", "86400000"]
+    for changes, expected in [
+        ([("retention.ms", SET, "7200000")], ["acked", "7200000", "1048576", "86400000"]),
+        # As in Kafka, a topic that is only compacted loses nothing by age.
+        ([("cleanup.policy", SET, "compact"), ("delete.retention.ms", SET, "9000")], ["compact", "-1", "-1", "9000"]),
+        ([("retention.ms", SET, "1000")], ["compact", "-1", "-1", "9000"]),
+        ([("cleanup.policy", APPEND, "delete")], ["compact,delete", "-1", "-1", "9000"]),
+        ([("retention.ms", SET, "10800000")], ["compact,delete", "10800000", "-1", "9000"]),
+        ([("cleanup.policy", SUBTRACT, "compact")], ["delete", "10800000", "-1", "86400000"]),
+    ]:
+        before = current()
+        assert alter(c, "set", *changes, validate=True) == 0 and current() == before
+        assert alter(c, "set", *changes) == 0 and current() == expected, (changes, current())
+    assert "10800000" in drmqctl("topics", "describe", "set", "--json")
+    assert alter(c, "set", ("retention.ms", SET, "1"), ("unknown", SET, "1")) == 40
+    assert alter(c, "set", ("retention.ms", APPEND, "1")) == 40
+    assert current()[1] == "10800000"
+    assert alter(c, "set", ("retention.ms", DELETE, None)) == 0 and current()[1] == "2592000000"
+
+
+def delete_records():
+    drmqctl("topics", "create", "purged", "--partitions", "3")
+    leader = metadata(Connection(), "purged").partitions[0].leader
+    c = Connection(ADDRESSES[leader - 1])
+
+    def purge(node, offsets):
+        partitions = [dict(index=index, offset=offset) for index, offset in offsets.items()]
+        topic = node.ask("delete_records", topics=[dict(name="purged", partitions=partitions)]).topics[0]
+        return [(p.error, p.first) for p in topic.partitions]
+
+    c.call(produce_request("purged", {index: batch([b"a", b"b", b"c"]) for index in range(3)}))
+    assert purge(Connection(ADDRESSES[leader - 2]), {0: 1}) == [(6, -1)]
+    assert purge(c, {0: 2, 1: 4, 2: -1, 3: 0}) == [(0, 2), (1, -1), (0, 3), (3, -1)]
+    assert purge(c, {0: 1}) == [(0, 2)]
+    assert [p.error for p in fetch(c, "purged", {0: 1, 1: 0, 2: 2}).values()] == [1, 0, 1]
+
+
+def brokers():
+    drmqctl("config", "set", "limits.connections", "777")
+    for node, address in enumerate(ADDRESSES, 1):
+        c = Connection(address)
+        own = describe(c, str(node), BROKER)
+        assert (own["log.retention.ms"], own["default.replication.factor"]) == ("2592000000", "3")
+        assert own["num.partitions"] == own["topics.partitions"] == "2"
+        until(lambda: describe(c, "", BROKER) == {"max.connections": "777", "limits.connections": "777"})
+        assert describe(c, str(node + 1), BROKER) == 42
+        assert alter(c, str(node), ("num.partitions", SET, "1"), kind=BROKER) == 42
+
+        cluster, expected = c.ask("cluster", type=1), c.ask("metadata", topics=[])
+        assert (cluster.id, cluster.controller) == (expected.cluster, expected.controller)
+        assert cluster.nodes == expected.nodes
+        assert [f"{n.host}:{n.port}" for n in cluster.nodes] == ADDRESSES
+        assert c.ask("cluster", type=2).error == 114

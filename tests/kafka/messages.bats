@@ -1,0 +1,118 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Produce, Fetch and ListOffsets against one node.
+
+load ../lib/drmq
+load kafka
+
+setup_file() { start_kafka_node; }
+teardown_file() { stop_drmqd; }
+setup() {
+        topic=t$BATS_TEST_NUMBER
+        drmqctl topics create "$topic" --partitions 3
+}
+
+consume() { kc -C -t "$1" -p 0 -e -q -X fetch.wait.max.ms=10 "${@:2}"; }
+stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"$1\",partition=\"0\"} //p"; }
+
+@test "kcat, kafka-python and the native tools read each other's batches in every codec" {
+        for codec in none gzip snappy lz4 zstd; do
+                seq -f '%0100g' 1000 | kc -P -t "kcat-$codec" -X "compression.codec=$codec"
+                drmq-recv "kcat-$codec" -e | cmp - <(seq -f '%0100g' 1000)
+                [ "$codec" = none ] || [ "$(stored_bytes "kcat-$codec")" -lt 50000 ]
+
+                py_case messages python_kafka_produce "python-$codec" "$codec"
+                consume "python-$codec" | cmp - <(seq 1000)
+
+                seq 1000 | drmq-send "native-$codec" --compress "$codec"
+                py_case messages python_kafka_consume "native-$codec" | cmp - <(seq 1000)
+        done
+}
+
+@test "keys, headers, timestamps and null values pass through confluent-kafka" {
+        py_case messages confluent_round_trip "$topic"
+}
+
+@test "the odd batch headers of other clients are stored, and found by time" {
+        py_case messages odd_headers "$topic"
+        [ "$(drmq-recv "$topic" -e | wc -l)" -eq 31 ]
+}
+
+@test "a bad batch fails only its own partition" {
+        py_case messages bad_batches "$topic"
+}
+
+@test "topics.verify_compressed rejects a compressed batch that is not what its header says" {
+        py_case messages lying_compressed_batch "$topic" 0
+        drmqctl config set topics.verify_compressed yes
+        py_case messages lying_compressed_batch "$topic" 87
+        drmqctl config set topics.verify_compressed no
+}
+
+@test "an idempotent producer is deduplicated, and continues after it was forgotten" {
+        py_case messages idempotence "$topic"
+}
+
+@test "a transactional producer fails at once with the reason" {
+        py_case messages transactions "$topic"
+}
+
+@test "kafka-python decodes every version that it knows, with errors" {
+        py_case messages all_versions "$topic"
+}
+
+@test "@platformatic/kafka decodes every version that it knows, with errors" {
+        js versions.mjs "$topic"
+}
+
+@test "KafkaJS produces with its defaults, and with idempotence and compression" {
+        js kafkajs.cjs kafkajs
+        drmq-recv kafkajs -e | cmp - <(seq 4)
+}
+
+@test "pipelined requests are served in order, and acks=0 gets no response" {
+        py_case messages pipeline "$topic"
+}
+
+@test "messages sent with acks=0 are kept when the client closes, and an error closes the connection" {
+        py_case messages silent_then_close silent
+        drmq-recv silent -e | cmp - <(seq 100)
+}
+
+@test "a search by time agrees with a scan, also after a purge" {
+        py_case messages search_by_time "$topic"
+}
+
+@test "only the first batch of a response exceeds the limits" {
+        py_case messages limits "$topic"
+}
+
+@test "a fetch waits for messages and for min_bytes" {
+        py_case messages long_poll "$topic"
+}
+
+@test "requests that are queued behind long polls do not lock out other clients" {
+        py_case messages queued_behind_a_poll "$topic"
+}
+
+@test "a fetch of 5000 partitions lists all of them and starves none" {
+        drmqctl topics create wide --partitions 5000
+        py_case messages many_partitions wide 5000
+}
+
+@test "readers pass expired and purged messages, and reach the end" {
+        [ -z "$(consume "$topic")" ]
+        echo purged | drmq-send "$topic" --partition 0
+        seq 3 | drmq-send "$topic" --partition 0 --ttl 1ms
+        echo kept | drmq-send "$topic" --partition 0
+        seq 3 | drmq-send "$topic" --partition 0 --ttl 1ms
+        drmqctl topics purge "$topic" --partition 0 --before 1 --yes
+        is_expired() { [ "$(drmq-recv "$topic" -e)" = kept ]; }
+        wait_until is_expired
+
+        [ "$(consume "$topic")" = kept ]
+        py_case messages gap_at_the_end "$topic" 5
+        echo last | drmq-send "$topic" --partition 0
+        [ "$(py_case messages python_kafka_consume "$topic" | xargs)" = "kept last" ]
+}

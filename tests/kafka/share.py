@@ -1,0 +1,244 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The cases of share.bats."""
+import os
+import signal
+import subprocess
+import time
+import uuid
+
+from kafka.record import MemoryRecords
+
+import group_wire
+from batches import batch, produce_request
+from group_wire import Connection, until
+
+GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
+TOPICS = ("topics", ["id:U", ("partitions", ["index:i", ("acks", ["first:q", "last:q", "types:[b"])])])
+LEADER = ("=leader", ["id:i", "epoch:i"])
+group_wire.APIS.update({
+    "share_beat": (76, 1, ["group:S", "member:S", "epoch:i", "rack:S", "topics:[S"], group_wire.APIS["beat"][3]),
+    "share_describe": (77, 1, ["groups:[S", "operations:b"], ["throttle:i", ("groups", [
+        "error:h", "message:S", "group:S", "state:S", "epoch:i", "target:i", "assignor:S",
+        ("members", ["id:S", "rack:S", "epoch:i", "client:S", "host:S", "topics:[S", ("=owned", group_wire.SHOWN)]),
+        "operations:i"])]),
+    "share_fetch": (78, 2, ["group:S", "member:S", "epoch:i", "wait:i", "min_bytes:i", "max_bytes:i", "max_records:i",
+                            "batch:i", "mode:b", "renewal:b", TOPICS, ("forgotten", group_wire.OWNED)],
+                    ["throttle:i", "error:h", "message:S", "lease:i", ("topics", ["id:U", ("partitions", [
+                        "index:i", "error:h", "message:S", "ack_error:h", "ack_message:S", LEADER, "records:Y",
+                        ("acquired", ["first:q", "last:q", "delivery:h"])])]), "nodes:[b"]),
+    "share_ack": (79, 2, ["group:S", "member:S", "epoch:i", "renewal:b", TOPICS],
+                  ["throttle:i", "error:h", "message:S", "lease:i",
+                   ("topics", ["id:U", ("partitions", ["index:i", "error:h", "message:S", LEADER])]), "nodes:[b"]),
+})
+
+
+def run(command):
+    return subprocess.run(command, shell=True, check=True, stdout=subprocess.PIPE, text=True, timeout=60).stdout.split()
+
+
+def make_queue(name, values="", partitions=1, settings=""):
+    """The topic and the group have the same name."""
+    run(f"drmqctl topics create {name} --partitions {partitions}")
+    if settings:
+        run(f"drmq-recv {name} -g {name} -e {settings}")
+    if values:
+        Connection().call(produce_request(name, {i: batch(values.encode().split()) for i in range(partitions)}))
+
+
+def unfinished(name):
+    return run(f"drmq-recv {name} -g {name} --peek -e")
+
+
+def dead_letters(name):
+    return run(f"drmq-recv dlq.{name}.{name} -e || true")  # the topic is created with the first one
+
+
+def acquired(response):
+    """Returns (partition, offset, value, delivery count) of each acquired record."""
+    assert response.error == 0, response
+    result = []
+    for p in (p for topic in response.topics for p in topic.partitions):
+        batches, records = MemoryRecords(p.records), []
+        while batches.has_next():
+            records += [(r.offset, r.value.decode()) for r in batches.next_batch()]
+        assert records == sorted(set(records)), records
+        result += [(p.index, o, dict(records)[o], a.delivery) for a in p.acquired for o in range(a.first, a.last + 1)]
+    return result
+
+
+class Member:
+    def __init__(self, name, address=None, member=None):
+        self.c, self.name, self.id, self.epoch = Connection(address), name, member or uuid.uuid4().hex, 0
+        self.topic = self.c.ask("metadata", topics=[dict(name=name)]).topics[0]
+
+    def request(self, api, acks=None, **values):
+        """acks: lists of (first, last, type...) by partition."""
+        partitions = {p.index: [] for p in self.topic.partitions if self.epoch == 0} | (acks or {})
+        topics = [dict(id=self.topic.id, partitions=[
+            dict(index=index, acks=[dict(first=a[0], last=a[1], types=a[2:]) for a in batches])
+            for index, batches in partitions.items()])]
+        values = dict(group=self.name, member=self.id, epoch=self.epoch, topics=topics, forgotten=[],
+                      max_bytes=1 << 20, max_records=100) | values
+        response = self.c.ask(api, **values)
+        self.epoch += response.error == 0
+        return response
+
+    def fetch(self, acks=None, wait=20000, **values):
+        return acquired(self.request("share_fetch", acks, wait=wait, **values))
+
+    def ack(self, *batches, partition=0, **values):
+        response = self.request("share_ack", {partition: batches}, **values)
+        return response.error or response.topics[0].partitions[0].error
+
+
+def heartbeats():
+    c = Connection()
+
+    def beat(epoch, topics=None, group="g"):
+        response = c.ask("share_beat", group=group, member="m", epoch=epoch, topics=topics)
+        assert response.error or (response.epoch > 0 and response.interval > 0 and response.member == "m")
+        return response.error or [t.partitions for t in response.assignment.topics]
+
+    make_queue("beat-a", partitions=2)
+    assert beat(0, ["beat-b", "beat-a", "beat-a"]) == [[0, 1]]
+    make_queue("beat-b")
+    run("drmqctl topics alter beat-a --partitions 3")
+    assert beat(1) == [[0, 1, 2], [0]]
+    assert beat(1, ["beat-b"]) == [[0]]
+    assert (beat(0), beat(0, [], group="a b"), beat(1, group="other")) == (42, 24, 25)
+    assert c.ask("share_beat", group="g", member="m", epoch=-1).epoch == -1
+
+
+def sessions():
+    make_queue("sessions", "a", partitions=2)
+    m = Member("sessions")
+    assert (m.request("share_fetch", epoch=1).error, m.request("share_ack").error) == (122, 123)
+    assert m.fetch() == [(0, 0, "a", 1), (1, 0, "a", 1)]
+    assert (m.request("share_fetch", epoch=7).error, m.request("share_fetch", member="other").error) == (123, 122)
+    assert m.fetch({0: [(0, 0, ACCEPT)]}, wait=0, forgotten=[dict(id=m.topic.id, partitions=[1])]) == []
+    assert Member("sessions").fetch() == [(1, 0, "a", 2)]
+    assert m.request("share_fetch", {9: []}).topics[0].partitions[0].error == 3
+    run("drmqctl topics delete sessions --yes")
+    assert {p.error for p in m.request("share_fetch").topics[0].partitions} == {100}
+
+
+def outcomes():
+    make_queue("outcomes", "a b c d e", settings="--tries 3 --backoff 300ms")
+    m = Member("outcomes")
+    assert [r[2] for r in m.fetch()] == list("abcde")
+    start = time.monotonic()
+    # Both leases are in one batch, which the response must not repeat.
+    assert m.ack((0, 3, RELEASE, ACCEPT, REJECT, RELEASE), (4, 4, GAP)) == 0
+    again = m.fetch()
+    assert time.monotonic() - start > 0.2
+    assert sorted(again + (m.fetch() if len(again) < 2 else [])) == [(0, 0, "a", 2), (0, 3, "d", 2)]
+    assert m.fetch({0: [(0, 0, RELEASE), (3, 3, ACCEPT)]}) == [(0, 0, "a", 3)]
+    assert m.ack((0, 0, RELEASE)) == 0
+    until(lambda: not unfinished("outcomes"))
+    until(lambda: dead_letters("outcomes") == ["c", "a"])
+
+
+def foreign_acks():
+    make_queue("foreign", "a b c d e")
+    m, other = Member("foreign"), Member("foreign")
+    assert [r[1] for r in m.fetch(max_records=2)] == [0, 1]
+    assert [r[1] for r in other.fetch(max_records=2)] == [2, 3]
+    assert (m.ack((2, 3, ACCEPT)), m.ack((4, 1 << 50, ACCEPT))) == (121, 121)
+    for bad in [(1, 0, GAP)], [(0, 1, 9)], [(0, 2, GAP, GAP)], [(0, 1, GAP), (1, 1, GAP)], [(-1, 0, GAP)]:
+        assert m.ack(*bad) == 42, bad
+    assert unfinished("foreign") == list("abcde")
+    # This leases the last message to the member, which has not been sent it.
+    assert (m.ack((0, 1, ACCEPT)), m.ack((4, 4, ACCEPT))) == (0, 121)
+    assert unfinished("foreign") == list("cde")
+
+
+def leases():
+    make_queue("leases", "a", partitions=2, settings="--lease 2s --backoff 1ms")
+    m, other = Member("leases"), Member("leases")
+    response = m.request("share_fetch", wait=20000)
+    assert (response.lease, len(acquired(response))) == (2000, 2)
+
+    def renew_and_fetch():
+        assert m.ack((0, 0, RENEW), renewal=True) == 0
+        return other.fetch(wait=50)
+
+    assert until(renew_and_fetch) == [(1, 0, "a", 2)]
+    assert (m.ack((0, 0, ACCEPT)), m.ack((0, 0, ACCEPT), partition=1)) == (0, 121)
+
+
+def limits():
+    make_queue("limits", "a b c d", partitions=3)
+    m, received, acks = Member("limits"), [], {}
+    while len(received) < 12:
+        records = m.fetch(acks, max_records=1)
+        assert len(records) == 1 and records[0][3] == 1, records
+        acks = {records[0][0]: [(records[0][1], records[0][1], ACCEPT)]}
+        received += records
+    assert {r[0] for r in received[:3]} == {0, 1, 2} and len(set(received)) == 12
+    assert m.fetch(acks, wait=0) == [] and unfinished("limits") == []
+
+
+def idle_member():
+    make_queue("idle", settings="--lease 10min")
+    m = Member("idle")
+    assert m.fetch(wait=0) == []
+    Connection().call(produce_request("idle", batch([b"a\n", b"b\n"])))
+    assert run("drmq-recv idle -g idle -n 2 -f '%d\\n'") == ["1", "1"]
+    run("drmq-send idle c; drmq-recv idle -g idle -n 1 --exec cat")
+    run("drmq-send idle d")
+    assert m.fetch() == [(0, 3, "d", 1)]
+
+
+def departures():
+    make_queue("departures", "a b c", settings="--tries 1 --lease 10min")
+    first, second, third = (Member("departures") for _ in range(3))
+    assert len(first.fetch()) == 3
+    assert first.ack((0, 0, ACCEPT), epoch=-1) == 0 and first.ack((1, 1, ACCEPT)) == 122
+    assert second.fetch() == [(0, 1, "b", 2), (0, 2, "c", 2)]
+    # A member that vanishes has failed at its first message.
+    second.c.close()
+    assert third.fetch() == [(0, 2, "c", 3)]
+    until(lambda: unfinished("departures") == ["c"])
+    until(lambda: dead_letters("departures") == ["b"])
+
+
+def other_mode():
+    make_queue("other", "a")
+    run("drmq-recv other --single -g other -e")
+    p = Member("other").request("share_fetch").topics[0].partitions[0]
+    assert p.error == 23 and p.message and not p.acquired
+
+
+def failover(directory):
+    addresses = os.environ["KAFKA"].split(",")
+    make_queue("failover", partitions=2)
+    run("drmq-send failover --partition 0 a b c; drmq-send failover --partition 1 a b c")
+
+    def partitions(address):
+        return Connection(address).ask("metadata", topics=[dict(name="failover")]).topics[0].partitions
+
+    replicated = next(p for p in partitions(addresses[0]) if len(p.a) == 3)
+    index, leader = replicated.index, addresses[replicated.leader - 1]
+    m = Member("failover", leader)
+    assert [r[2] for r in m.fetch() if r[0] == index] == list("abc")
+    assert m.ack((0, 0, ACCEPT), partition=index) == 0
+    for address in addresses:
+        group, absent = Connection(address).ask("share_describe", groups=["failover", "absent"]).groups
+        assert (group.error, group.state, absent.error) == (0, "Stable", 69), (group, absent)
+        assert [(x.id, x.client, x.topics) for x in group.members] == [(m.id, "test", ["failover"])]
+        if address != leader:
+            response = Member("failover", address).request("share_fetch", max_records=0)
+            assert response.topics[0].partitions[index].error == 6
+
+    with open(f"{directory}/{replicated.leader}/pid") as f:
+        os.kill(int(f.read()), signal.SIGKILL)
+    addresses_left = [a for a in addresses if a != leader]
+    successor = until(lambda: {partitions(addresses_left[0])[index].leader} - {-1, replicated.leader}).pop()
+    m, received = Member("failover", addresses[successor - 1], m.id), set()
+
+    def has_the_rest():
+        received.update(r[2] for r in m.fetch(wait=100) if r[0] == index)
+        return received >= {"b", "c"}
+
+    until(has_the_rest)
+    assert received == {"b", "c"} and m.ack((1, 2, ACCEPT), partition=index) == 0

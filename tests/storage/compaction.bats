@@ -1,0 +1,140 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Key compaction: the latest value of each key stays at its offset, and a deleted key does not come back.
+
+load ../lib/drmq
+load ../lib/cluster
+
+setup() {
+        cluster_setup
+        # shellcheck disable=SC2034 # for wait_until
+        patience=60
+}
+
+teardown() {
+        cluster_teardown
+}
+
+# Lines of KEY:VALUE. Every tenth key is written once, and the others are among seven that are updated.
+updates() { # COUNT
+        awk -v n="$1" 'BEGIN { for (i = 0; i < n; i++) printf "k%d:value-%040d\n", i % 10 == 3 ? i : i % 7, i }'
+}
+
+# What compaction leaves of the lines on stdin, with offsets.
+latest() {
+        awk -F: '{ last[$1] = NR - 1 " " $0 } END { for (k in last) print last[k] }' | sort -n
+}
+
+contents() { # TOPIC [OPTION OF drmq-recv]...
+        all_of "$@" -f '%o %k:%v\n'
+}
+
+metric() { # NAME [NODE]
+        drmqctl -b "$(cluster_address "${2:-1}")" metrics |
+                awk -v name="drmq_compaction_$1{shard=\"1\"}" '$1 == name { print $2 }'
+}
+
+holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
+        [ "$(contents "${@:2}")" = "$1" ]
+}
+
+@test "every codec is compacted, and all readers pass over the gaps" {
+        cluster_start 1
+        codecs=(none gzip snappy lz4 zstd)
+        drmqctl topics create "${codecs[@]}" --cleanup compact
+        for codec in "${codecs[@]}"; do
+                updates 3000 | drmq-send "$codec" -K : -z "$codec" --batch 16K
+        done
+        updates 3000 | drmq-send plain -K :
+        expected=$(updates 3000 | latest)
+        n=$(wc -l <<<"$expected")
+
+        drmqctl clean --wait
+        for codec in "${codecs[@]}"; do
+                holds "$expected" "$codec"
+                [ "$(drmqctl topics describe "$codec" --json | jq .live_messages)" -eq "$n" ]
+        done
+        [ "$(all_of plain | wc -l)" -eq 3000 ]
+        [ "$(metric superseded_messages_total)" -eq $((5 * (3000 - n))) ]
+        [ "$(drmq-recv zstd --from 1004 -n 1 -f '%o')" -eq 1013 ]
+        drmqctl topics describe lz4 --table 2>&1 | grep -q 'upper bound'
+
+        cluster_kill 1
+        holds "$expected" gzip --dir "$(cluster_data 1)"
+        cluster_node_start 1
+        cluster_wait_healthy
+        [ "$(drmqctl topics describe lz4 --json | jq .live_messages)" -eq "$n" ]
+        holds "$expected" lz4 -g workers
+        holds "$expected" lz4 -g few --take 3
+        holds "$expected" snappy -g ordered --ordered
+        drmqctl groups list --json | jq -es 'length == 3 and all(.lag == 0)'
+}
+
+@test "a quiet topic is compacted by itself, and its tombstones go after their retention" {
+        cluster_start 1 --set log.clean_within=1s
+        drmqctl topics create short --cleanup compact --tombstone-retention 1s
+        drmqctl topics create long --cleanup compact
+        for topic in long short; do
+                drmq-send "$topic" -K : gone:SECRET kept:1 kept:2
+                drmq-send "$topic" -k gone --tombstone
+        done
+
+        wait_until holds '2 kept:2' short
+        holds $'2 kept:2\n3 gone:' long
+        [ "$(metric tombstones_total)" -eq 1 ]
+        run ! grep -rq SECRET "$(cluster_data 1)"
+        holds '2 kept:2' short -g workers
+        holds '2 kept:2' short -g ordered --ordered
+        drmqctl groups list --json | jq -es 'length == 2 and all(.lag == 0)'
+}
+
+@test "more keys than fit into memory take several passes" {
+        cluster_start 1 --set log.compact_memory=1M
+        drmqctl topics create many --cleanup compact --partitions 3
+        seq -f 'key-%.0f:old' 100000 | drmq-send many -K :
+        seq -f 'key-%.0f:new' 100000 | drmq-send many -K :
+        drmqctl clean --wait
+        cmp <(all_of many -f '%k:%v\n' | sort) <(seq -f 'key-%.0f:new' 100000 | sort)
+        [ "$(metric passes_total)" -ge 3 ]
+}
+
+@test "a key that was deleted while a replica was offline does not come back" {
+        cluster_start 3 --set log.clean_within=1s --set log.lag_bytes=1M
+        drmqctl topics create prices --cleanup compact --tombstone-retention 1s
+        drmq-send prices -K : gone:1 kept:1 kept:2
+        drmqctl clean --wait
+        leader=$(cluster_leader 1)
+        away=$(cluster_follower 1)
+        holds $'0 gone:1\n2 kept:2' prices --read-from "$away"
+        cluster_kill "$away"
+
+        # Each round takes seconds, and the leader moves its log to the store past the missing replica.
+        drmq-send prices -k gone --tombstone
+        for offset in 4 5 6; do
+                drmq-send prices -k kept "$offset"
+                drmqctl clean --wait || true
+                wait_until holds $'3 gone:\n'"$offset kept:$offset" prices --read-from "$leader"
+        done
+        [ "$(metric tombstones_total "$leader")" -eq 0 ]
+
+        cluster_node_start "$away"
+        for node in 1 2 3; do
+                wait_until holds '6 kept:6' prices --read-from "$node"
+        done
+}
+
+@test "messages from before a topic was compacted stay if they have no key" {
+        cluster_start 1
+        drmq-send mixed bare
+        drmq-send mixed -K : a:1 a:2
+        drmq-send mixed -k a --ttl 1h passing
+        drmqctl topics alter mixed --cleanup compact
+        drmqctl clean --wait
+        holds $'0 :bare\n2 a:2\n3 a:passing' mixed
+
+        drmqctl topics alter mixed --cleanup default
+        drmq-send mixed -k a 3
+        drmqctl clean --wait
+        [ "$(all_of mixed | wc -l)" -eq 4 ]
+}

@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The leader's decisions that depend on time, which passes at no cost here. */
+
+#include "drmqd/core/node/route.h"
+#include "proto/message.h"
+#include "tests/lib/broker-fixture.h"
+#include "tests/lib/test.h"
+
+#define HOUR_MS (INT64_C(3600) * 1000)
+
+struct fixture {
+        struct broker_fixture f;
+        struct broker_client c;
+};
+
+static void begin(struct fixture *x) {
+        broker_fixture_init(&x->f, 1);
+        x->f.config.idle_usec = 30 * USEC_PER_DAY;
+        broker_fixture_start(&x->f);
+        broker_client_connect(&x->c, &x->f);
+}
+
+static void done(struct fixture *x) {
+        broker_client_end(&x->c);
+        ASSERT_EQ(x->f.n_fatal, 0);
+        broker_fixture_done(&x->f);
+}
+
+static struct state *data(const struct fixture *x) {
+        return broker_find_shard(x->f.broker, 1)->state;
+}
+
+static void set(struct fixture *x, const char *topic, enum policy_setting tag, uint64_t value) {
+        Drmq__Proto__TopicSetting s = DRMQ__PROTO__TOPIC_SETTING__INIT, *settings[] = { &s };
+        Drmq__Proto__TopicAlterRequest q = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        _cleanup_(broker_reply_freep) struct broker_reply *r = NULL;
+
+        s.tag = tag;
+        s.value = value;
+        q.name = (char *) topic;
+        q.setting = settings;
+        q.n_setting = 1;
+        r = broker_client_wait(&x->c,
+                               broker_client_send(&x->c, FRAME_TOPIC_ALTER, &q, NULL, 0, NULL, 0));
+        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
+}
+
+TEST(messages_go_when_they_are_old_and_the_shard_is_otherwise_idle) {
+        struct fixture x;
+        uint64_t id, index;
+
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        set(&x, "a", POLICY_RETENTION_MS, HOUR_MS);
+        (void) broker_client_produce(&x.c, id, 3, 10);
+        broker_fixture_run(&x.f, 30 * USEC_PER_MINUTE);
+        (void) broker_client_produce(&x.c, id, 2, 10);
+
+        index = data(&x)->index;
+        broker_fixture_run(&x.f, 29 * USEC_PER_MINUTE);
+        ASSERT_EQ(data(&x)->index, index);
+        broker_fixture_run(&x.f, 2 * USEC_PER_MINUTE);
+        ASSERT_EQ(state_partition(data(&x), id)->first_offset, 3);
+
+        /* A longer retention counts from the moment it is acknowledged. */
+        broker_fixture_run(&x.f, 28 * USEC_PER_MINUTE + 59 * USEC_PER_SEC);
+        set(&x, "a", POLICY_RETENTION_MS, 2 * HOUR_MS);
+        broker_fixture_run(&x.f, 59 * USEC_PER_MINUTE);
+        ASSERT_EQ(state_partition(data(&x), id)->first_offset, 3);
+        broker_fixture_run(&x.f, 2 * USEC_PER_MINUTE);
+        ASSERT_EQ(state_partition(data(&x), id)->first_offset, 5);
+        done(&x);
+}
+
+TEST(a_clock_that_jumps_and_comes_back_deletes_nothing) {
+        struct fixture x;
+        uint64_t id;
+
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        set(&x, "a", POLICY_RETENTION_MS, HOUR_MS);
+        (void) broker_client_produce(&x.c, id, 1, 10);
+        broker_fixture_run(&x.f, 20 * USEC_PER_MINUTE);
+
+        sim_process_shift_wall(x.f.process, 100 * HOUR_MS);
+        broker_fixture_run(&x.f, 9 * USEC_PER_MINUTE);
+        sim_process_shift_wall(x.f.process, -100 * HOUR_MS);
+        broker_fixture_run(&x.f, 20 * USEC_PER_MINUTE);
+        ASSERT_EQ(state_partition(data(&x), id)->first_offset, 0);
+        done(&x);
+}
+
+TEST(an_expired_batch_is_served_as_an_empty_one) {
+        Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        struct slice batch = broker_batch(-1, -1, -1, 4, 100);
+        struct produce_slice row;
+        struct broker_reply *r;
+        struct batch_view v;
+        struct fixture x;
+        uint64_t id, index;
+
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        row = (struct produce_slice){
+                .partition_id = le64_of(id),
+                .expires_at_ms = le64_of((uint64_t) (sim_world_wall_ms(x.f.world) + HOUR_MS)),
+                .batch_bytes = le32_of((uint32_t) batch.size),
+        };
+        broker_reply_free(broker_client_wait(
+                &x.c, broker_client_send(&x.c, FRAME_PRODUCE, &q, &row, sizeof(row), &batch, 1)));
+        slice_done(&batch);
+        (void) broker_client_produce(&x.c, id, 1, 10);
+
+        index = data(&x)->index;
+        for (unsigned has_expired = 0; has_expired < 2; has_expired++) {
+                broker_fixture_run(&x.f, 59 * USEC_PER_MINUTE);
+                r = broker_client_wait(&x.c, broker_client_send_fetch(&x.c, id, 0, 0, 0));
+                ASSERT_EQ(batch_view_init(r->frame.body.data, r->frame.body.size, &v), 1);
+                ASSERT_OK(batch_verify(&v));
+                ASSERT_EQ(v.n_records, has_expired ? 0 : 4);
+                ASSERT_EQ(batch_next_offset(&v), 4);
+                broker_reply_free(r);
+                ASSERT_EQ(data(&x)->index > index, has_expired);
+        }
+        done(&x);
+}
