@@ -593,8 +593,8 @@ static void report_logs(struct report *r) {
                   "Number of segment files in the log.",
                   log->n_segments);
         report_store(r);
-        report_scrubber(r);
         report_compaction(r);
+        report_scrubber(r);
         PER_SHARD(r,
                   "drmq_log_written_bytes_total",
                   COUNTER,
