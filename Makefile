@@ -30,7 +30,7 @@ B := build$(addprefix /,$(VARIANT))
 
 # ---- Flags: ours first, the user's CPPFLAGS, CFLAGS and LDFLAGS last ----
 
-LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libcrypto
+LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libssl libcrypto
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
 LIBRARIES_drmq-gateway := libmicrohttpd
@@ -145,6 +145,7 @@ help:
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
+	@echo 'make check-security       TLS, logins and permissions, against real nodes and clients'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
@@ -172,7 +173,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-security check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -375,6 +376,10 @@ check-interop: deps-kafka all
 .PHONY: check-storage
 check-storage: deps-more all
 	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
+
+.PHONY: check-security
+check-security: deps-more deps-kafka all build/kafka-node/installed
+	$(call run_tests,$(sort $(wildcard tests/security/*.bats)))
 
 .PHONY: check-upgrade check-long release
 release: deps-more

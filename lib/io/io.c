@@ -222,6 +222,10 @@ void io_stream_hurry(struct io_stream *s) {
                 s->io->ops->hurry(s);
 }
 
+int io_stream_encrypt(struct io_stream *s) {
+        return s->io->ops->encrypt ? s->io->ops->encrypt(s) : -EOPNOTSUPP;
+}
+
 struct io_stream *io_stream_close(struct io_stream *s) {
         if (s)
                 s->io->ops->close_stream(s);

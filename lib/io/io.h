@@ -112,6 +112,11 @@ enum io_stream_events {
  * (level-triggered). */
 typedef void (*io_stream_handler_t)(struct io_stream *s, unsigned events, void *userdata);
 
+#define IO_REMOTE_MAX 56u
+#define IO_BINDING_BYTES 32u
+/* The error of a stream if one side has rejected the other's certificate or does not speak TLS. */
+#define IO_TLS_FAILED (-EKEYREJECTED)
+
 /* An ordered stream of bytes that arrives in any pieces and breaks at any byte; implementations
  * embed it. */
 struct io_stream {
@@ -122,6 +127,17 @@ struct io_stream {
         uint32_t uid;
         unsigned n_addresses; /* of the host's name: this one, and those not tried before it */
         uint32_t address; /* the checksum of that one, or of the one that is tried; 0: none yet */
+        char remote
+                [IO_REMOTE_MAX]; /* the peer of an accepted TCP stream: "10.0.0.1:4711"; else "" */
+
+        /* TLS. These fields are final before the first byte can be read, and the pointers are valid
+         * until the stream is closed. */
+        bool is_encrypted;
+        const char
+                *certificate_name; /* the common name in a verified client certificate, or NULL */
+        const uint8_t
+                *binding; /* IO_BINDING_BYTES that only the two ends know: io_stream_encrypt() */
+        const char *error_text; /* why TLS failed, if a read returned IO_TLS_FAILED; else NULL */
 };
 
 struct io_ops {
@@ -166,7 +182,8 @@ struct io_ops {
         ssize_t (*writev)(struct io_stream *s, const struct iovec *iov, size_t n_iov);
         void (*want)(struct io_stream *s, unsigned events);
         void (*finish)(struct io_stream *s);
-        void (*hurry)(struct io_stream *s); /* may be NULL: there is nothing to do */
+        void (*hurry)(struct io_stream *s);  /* may be NULL: there is nothing to do */
+        int (*encrypt)(struct io_stream *s); /* may be NULL: not supported */
         void (*close_stream)(struct io_stream *s);
 };
 
@@ -261,6 +278,11 @@ void io_stream_finish(struct io_stream *s);
 /* What is written is to be on its way at once: little of it is taken before it is, and where none of
  * it is confirmed for some seconds the stream breaks. For what is urgent, or soon out of date. */
 void io_stream_hurry(struct io_stream *s);
+/* Starts TLS on an open stream between two nodes; both ends call it at the same position in the
+ * stream. Reads and writes return -EAGAIN until s->binding is set, and the stream then becomes
+ * writable. The other end is not authenticated: it has to prove that it has the same binding.
+ * Return: 0; -EOPNOTSUPP; -ENOMEM. */
+int io_stream_encrypt(struct io_stream *s);
 /* Ends and frees; no call of the handler follows. Takes NULL, returns NULL. What the peer has not
  * read may be lost to it. */
 struct io_stream *io_stream_close(struct io_stream *s);

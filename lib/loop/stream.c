@@ -18,6 +18,7 @@
  */
 #include "loop/stream.h"
 
+#include <arpa/inet.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <netdb.h>
@@ -249,6 +250,28 @@ static void note_peer(struct stream *s) {
                 return;
         s->stream.is_local = true;
         s->stream.uid = peer.uid;
+}
+
+static void note_remote(struct stream *s) {
+        union socket_address there = {};
+        socklen_t n = sizeof(there);
+        char host[INET6_ADDRSTRLEN];
+
+        if (getpeername(s->fd, &there.sa, &n) < 0)
+                return;
+        if (there.sa.sa_family == AF_INET)
+                (void) inet_ntop(AF_INET, &there.in.sin_addr, host, sizeof(host));
+        else if (there.sa.sa_family != AF_INET6)
+                return;
+        else if (IN6_IS_ADDR_V4MAPPED(&there.in6.sin6_addr))
+                (void) inet_ntop(AF_INET, there.in6.sin6_addr.s6_addr + 12, host, sizeof(host));
+        else
+                (void) inet_ntop(AF_INET6, &there.in6.sin6_addr, host, sizeof(host));
+        (void) snprintf(s->stream.remote,
+                        sizeof(s->stream.remote),
+                        strchr(host, ':') ? "[%s]:%u" : "%s:%u",
+                        host,
+                        ntohs(there.in.sin_port));
 }
 
 static void on_connect_event(struct stream *s) {
@@ -625,6 +648,7 @@ int stream_adopt(struct io_loop *l,
                 return r;
         }
         note_peer(s);
+        note_remote(s);
 
         *ret = &s->stream;
         return 0;
