@@ -145,6 +145,7 @@ help:
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
+	@echo 'make check-cluster        racks, replication, balancing and joining, against real nodes'
 	@echo 'make check-security       TLS, logins and permissions, against real nodes and clients'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
@@ -173,7 +174,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-security check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -376,6 +377,10 @@ check-interop: deps-kafka all
 .PHONY: check-storage
 check-storage: deps-more all
 	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
+
+.PHONY: check-cluster
+check-cluster: deps-more all
+	$(call run_tests,$(sort $(wildcard tests/cluster/*.bats)))
 
 .PHONY: check-security
 check-security: deps-more deps-kafka all build/kafka-node/installed

@@ -117,6 +117,30 @@ static void describe_setting(struct byte_reader *b, char *line, size_t n_line) {
                         value ?: "");
 }
 
+static void describe_labels(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t id = byte_reader_uleb(b);
+        _cleanup_(mem_freep) char *rack = byte_reader_string(b, NODE_RACK_MAX);
+
+        (void) snprintf(line,
+                        n_line,
+                        "node %" PRIu64 " has rack %s and roles %s",
+                        id,
+                        rack && rack[0] ? rack : "-",
+                        node_roles_name((unsigned) byte_reader_uleb(b)));
+}
+
+static void describe_class(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t shard = byte_reader_uleb(b);
+        const uint64_t n_replicas = byte_reader_uleb(b);
+
+        (void) snprintf(line,
+                        n_line,
+                        "shard %" PRIu64 " is for %stopics with %" PRIu64 " replica(s)",
+                        shard,
+                        byte_reader_uleb(b) != 0 ? "rack-aware " : "",
+                        n_replicas);
+}
+
 static void describe_call(struct byte_reader *b, char *line, size_t n_line) {
         (void) snprintf(line, n_line, "idempotency key %016" PRIx64, byte_reader_le64(b));
 }
@@ -307,6 +331,12 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case ADMIN_SETTING:
                 describe_setting(b, line, n_line);
+                break;
+        case ADMIN_NODE_LABELS:
+                describe_labels(b, line, n_line);
+                break;
+        case ADMIN_SHARD_CLASS:
+                describe_class(b, line, n_line);
                 break;
         case ADMIN_ORDERED:
                 describe_ordered(b, line, n_line);

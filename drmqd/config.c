@@ -33,6 +33,12 @@ const struct config_key config_keys[] = {
           "address that clients and other nodes connect to", {} },
         { "node.advertise_on", CONFIG_LISTENERS, MEMBER(advertise_on), 0, BROKER_LISTENERS_MAX, "none", false,
           "addresses for clients that connect to particular ports", {} },
+        { "node.rack", CONFIG_NAME, MEMBER(rack), 1, NODE_RACK_MAX, "none", false,
+          "rack or availability zone of the node", {} },
+        { "node.roles", CONFIG_CHOICE, MEMBER(broker.only_role), 0, 0, "both", false,
+          "what the node stores",
+          { { "both", 0 }, { "metadata", NODE_ROLE_METADATA }, { "data", NODE_ROLE_DATA },
+            { "metadata,data", 0 } } },
         { "node.log_level", CONFIG_CHOICE, MEMBER(log_level), 0, 0, "info", true,
           "lowest severity that is logged",
           { { "err", LOG_ERR }, { "warning", LOG_WARNING }, { "notice", LOG_NOTICE },
@@ -170,6 +176,7 @@ void config_done(struct config *c) {
         c->data_dir = mem_free(c->data_dir);
         c->advertise = mem_free(c->advertise);
         c->advertise_on = mem_free(c->advertise_on);
+        c->rack = mem_free(c->rack);
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
         c->secret_file = mem_free(c->secret_file);
@@ -585,7 +592,9 @@ int config_assign(struct config *c,
                 r = set_number(k, member, value);
                 break;
         case CONFIG_NAME:
-                r = topic_name_is_valid(value) ? set_string(member, value) : -EINVAL;
+                r = topic_name_is_valid(value) && strlen(value) <= k->max
+                            ? set_string(member, value)
+                            : -EINVAL;
                 break;
         case CONFIG_PATH:
         case CONFIG_FILENAME:

@@ -61,7 +61,7 @@ struct config_key {
 /* All of them, in the order of the page; those of a section are together. */
 extern const struct config_key config_keys[];
 extern const size_t config_n_keys;
-#define CONFIG_KEYS_MAX 64u
+#define CONFIG_KEYS_MAX 128u
 
 /* Where a value comes from; each wins over those before it. */
 enum config_source {
@@ -84,6 +84,7 @@ struct config {
         char *data_dir;
         char *advertise; /* NULL: the first TCP address */
         char *advertise_on;
+        char *rack;
         struct address listen[LISTEN_MAX];
         size_t n_listen;    /* 0: 127.0.0.1, DEFAULT_PORT */
         uint64_t log_level; /* LOG_ERR … LOG_DEBUG */

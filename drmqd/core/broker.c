@@ -746,6 +746,9 @@ int broker_new(struct io *io,
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
         kafka_init_metrics(&b->metrics);
         broker_apply(b, config);
+        r = node_labels_from(config->rack, config->only_role, &b->labels);
+        if (r < 0)
+                return r;
         b->node_name = mem_strdup(config->node_name);
         b->advertise = mem_strdup(config->advertise);
         b->version = mem_strdup(config->version);

@@ -348,6 +348,7 @@ int peering_open(struct broker *b, const struct broker_config *config, char **re
                 .incarnation = identity_incarnation(id),
                 .address = b->advertise,
                 .version = b->version,
+                .labels = b->labels,
                 .secret = config->secret,
                 .secret_bytes = config->secret_bytes,
                 .must_have_secret = config->must_have_secret,

@@ -22,6 +22,7 @@
 #include "base/bytes.h"
 #include "base/map.h"
 #include "base/time.h"
+#include "state/placement.h"
 
 #define NODE_ID_MAX 2147483647u
 #define NODE_ADDRESS_MAX 300u
@@ -37,7 +38,7 @@
 #define FEATURE_LEVEL_ZEROES 2u
 /* What every cluster can do from its birth on. */
 #define FEATURE_LEVEL_MIN 1u
-#define FEATURE_LEVEL_MAX 6u
+#define FEATURE_LEVEL_MAX 7u
 /* Consumer groups are logged. */
 #define FEATURE_LEVEL_GROUPS 2u
 /* Settings of the cluster are logged. */
@@ -56,6 +57,8 @@
 #define FEATURE_LEVEL_ORDERED 6u
 /* From this one on, the scrubber saves its progress in the data directory. */
 #define FEATURE_LEVEL_SCRUB 6u
+/* Node labels and shard classes are logged (state/placement.h). */
+#define FEATURE_LEVEL_PLACEMENT 7u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u
@@ -74,6 +77,7 @@ struct cluster_node {
         uint64_t incarnation; /* 0: it is expected, and has not come yet */
         char *address;
         enum node_state state;
+        struct node_labels labels;
 };
 
 /* A node in one of its lives. */
@@ -93,6 +97,7 @@ struct cluster_shard {
         int64_t founded_ms; /* the append time of its first entry; 0: it is there */
         uint64_t
                 token; /* who asked for it, so that asking again makes no second one; 0: birth did */
+        struct shard_class class;
 };
 
 /* A key of the configuration, for each node that is not told otherwise. Here it is text: nodes know

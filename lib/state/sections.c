@@ -6,7 +6,7 @@
 
 struct section {
         uint64_t tag;
-        /* Must be false until an entry that needs feature level 6 has been applied. */
+        /* Must be false until an entry that needs feature level 6 or higher has been applied. */
         bool (*is_used)(const struct state *s);
         void (*encode)(const struct state *s, struct byte_writer *w);
         /* @b holds only this section, and must be read to its end. Sections with lower tags have been
@@ -22,6 +22,7 @@ static const struct section sections[] = {
         { 4, ordered_is_used, ordered_encode, ordered_decode },
         { 5, delays_are_used, delays_encode, delays_decode },
         { 6, position_metadata_is_used, position_metadata_encode, position_metadata_decode },
+        { 7, placement_is_used, placement_encode, placement_decode },
         { 0 },
 };
 

@@ -570,6 +570,10 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return cluster_apply_feature_level(&s->cluster, b);
         case ADMIN_SETTING:
                 return cluster_apply_setting(&s->cluster, b);
+        case ADMIN_NODE_LABELS:
+                return placement_apply_labels(&s->cluster, b);
+        case ADMIN_SHARD_CLASS:
+                return placement_apply_class(&s->cluster, b);
         default:
                 break;
         }

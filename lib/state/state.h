@@ -58,6 +58,7 @@
  *                   call: number (8 bytes) of what asked for the operations before it
  *                   policy: see state/policy.h
  *                   ordered: see state/ordered.h
+ *                   node labels, shard class: see state/placement.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -105,6 +106,8 @@ enum admin_op {
         ADMIN_CALL = 14,
         ADMIN_POLICY = 15,
         ADMIN_ORDERED = 16,
+        ADMIN_NODE_LABELS = 17,
+        ADMIN_SHARD_CLASS = 18,
 };
 
 struct topic {

@@ -93,7 +93,7 @@ rejects_format() {
         stop_drmqd "$node"
 
         start_drmqd_as "$node" --set log.segment_size=1M
-        wait_until is_at_level 6
+        wait_until is_at_level 7
         drmqctl topics purge secret --yes
         drmqctl clean --wait
         [ "$(grep -rl SECRET- "$data" | wc -l)" -eq 0 ]
@@ -146,7 +146,7 @@ rejects_format() {
         opens_with_current
 }
 
-@test "the release runs on a directory that was kept at feature level 5, and refuses level 6" {
+@test "the release runs on a directory that was kept at feature level 5, and refuses level 7" {
         write_with_release
         stop_drmqd "$node"
         start_drmqd_as "$node" --set cluster.feature_level=5
@@ -158,10 +158,10 @@ rejects_format() {
         stop_drmqd "$node"
 
         start_drmqd_as "$node"
-        wait_until is_at_level 6
+        wait_until is_at_level 7
         stop_drmqd "$node"
         run -78 old timeout 20 drmqd --data-dir "$data" --port 0
-        [[ $output == *'feature level 6'* ]]
+        [[ $output == *'feature level 7'* ]]
         opens_with_current
 }
 

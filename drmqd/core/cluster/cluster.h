@@ -25,6 +25,8 @@ void handle_birth(struct request *r);
 void decide_what_follows(struct broker *b);
 /* Whether a majority is up of the nodes that a shard is to have. */
 bool decide_is_up(const struct broker *b, const struct cluster_shard *s);
+/* Whether shard 0 has the rack and roles of every node that is up. */
+bool decide_labels_are_current(const struct broker *b);
 /* A node is to lead a shard: where this node decides. */
 void decide_preference(struct broker *b, uint64_t shard, uint64_t node_id);
 void decisions_free_all(struct broker *b);

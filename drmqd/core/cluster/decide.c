@@ -540,6 +540,11 @@ static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
         }
 
         cluster_write_node(w, n->id, q->self->incarnation, q->self->address, n->state);
+        /* In the same entry, so that the node is given no replica that its labels rule out. */
+        if (d->request && d->request->peer &&
+            cluster_of(d)->feature_level >= FEATURE_LEVEL_PLACEMENT &&
+            !node_labels_equal(&n->labels, link_labels(d->request->peer)))
+                placement_write_labels(w, n->id, link_labels(d->request->peer));
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
                       "Node %" PRIu64 " %s and is now at %s",
@@ -834,6 +839,30 @@ static void write_legacy(struct broker *b, struct byte_writer *w) {
         cluster_write_feature_level(w, FEATURE_LEVEL_MIN);
 }
 
+/* The labels that a node is running with, if shard 0 should log them and has not yet; else NULL. */
+static const struct node_labels *new_labels(const struct broker *b, const struct cluster_node *n) {
+        const struct node_labels *l = peers_labels(b->peers, n->id, n->incarnation);
+
+        return l && n->state != NODE_REMOVED && !node_labels_equal(l, &n->labels) ? l : NULL;
+}
+
+bool decide_labels_are_current(const struct broker *b) {
+        MAP_FOREACH(&broker_metadata(b)->state->cluster.nodes, i)
+                if (new_labels(b, CONTAINER_OF(i, struct cluster_node, by_id)))
+                        return false;
+        return true;
+}
+
+static void write_new_labels(const struct broker *b, struct byte_writer *w) {
+        MAP_FOREACH(&broker_metadata(b)->state->cluster.nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+                const struct node_labels *l = new_labels(b, n);
+
+                if (l)
+                        placement_write_labels(w, n->id, l);
+        }
+}
+
 /* One thing that is to be decided because of what is so. */
 static void plan_one(struct decision *d, struct byte_writer *w) {
         struct broker *b = d->broker;
@@ -869,6 +898,12 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                               "All nodes support feature level %" PRIu64
                               ", so the cluster now uses it",
                               level);
+                return;
+        }
+
+        if (c->feature_level >= FEATURE_LEVEL_PLACEMENT && !decide_labels_are_current(b)) {
+                write_new_labels(b, w);
+                (void) decide(d, NULL, "the racks or roles of nodes have changed");
                 return;
         }
 

@@ -65,6 +65,7 @@ struct broker {
 
         char *node_name;
         char *advertise;
+        struct node_labels labels;   /* as configured; shard 0 may not have them yet */
         struct listeners *listeners; /* NULL: all clients are given the same addresses */
         char *version;
         uint64_t pid;

@@ -29,6 +29,8 @@ int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
         m.feature_level_max = h->feature_level_max;
         m.nonce = (ProtobufCBinaryData){ sizeof(h->nonce), (uint8_t *) h->nonce };
         m.version = (char *) h->version;
+        m.rack = (char *) h->labels.rack;
+        m.only_role = h->labels.only_role;
         if (h->has_proof)
                 m.proof = (ProtobufCBinaryData){ sizeof(h->proof), (uint8_t *) h->proof };
         if (h->has_trimmed_proof)
@@ -68,7 +70,8 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                   m->node_id > 0 && m->lane < _PEER_LANE_MAX && m->feature_level_min > 0 &&
                   m->feature_level_min <= m->feature_level_max &&
                   take_text(h.address, PEER_ADDRESS_MAX, m->address) &&
-                  take_text(h.version, PEER_VERSION_MAX, m->version);
+                  take_text(h.version, PEER_VERSION_MAX, m->version) &&
+                  node_labels_from(m->rack, m->only_role, &h.labels) >= 0;
         if (is_good) {
                 memcpy(h.cluster_id, m->cluster_id.data, sizeof(h.cluster_id));
                 memcpy(h.nonce, m->nonce.data, sizeof(h.nonce));

@@ -22,6 +22,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "proto/error.h"
+#include "state/placement.h"
 
 #define PEER_CLUSTER_ID_BYTES 16u
 #define PEER_NONCE_BYTES 32u
@@ -51,6 +52,7 @@ struct peer_hello {
         uint32_t feature_level_min, feature_level_max;
         uint8_t nonce[PEER_NONCE_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
+        struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
         bool has_proof;
         uint8_t proof[AUTH_PROOF_BYTES];

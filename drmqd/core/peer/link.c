@@ -940,6 +940,7 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         memcpy(l->mine.cluster_id, p->cluster_id, sizeof(l->mine.cluster_id));
         memcpy(l->mine.address, p->address, sizeof(p->address));
         memcpy(l->mine.version, p->version, sizeof(p->version));
+        l->mine.labels = p->labels;
         io_random(p->io, l->mine.nonce, sizeof(l->mine.nonce));
         return l;
 }
@@ -1079,4 +1080,8 @@ struct link *link_free(struct link *l) {
         list_remove(&l->link);
         io_stream_close(l->stream);
         return link_discard(l);
+}
+
+const struct node_labels *link_labels(const struct link *l) {
+        return &l->theirs.labels;
 }

@@ -71,3 +71,6 @@ int link_answer(struct link *l,
                 size_t n_body);
 /* Ends it (freed by peers_settle()). */
 void link_end(struct link *l, int error, const char *why);
+
+/* The labels that the other node is configured with. */
+const struct node_labels *link_labels(const struct link *l);

@@ -99,6 +99,7 @@ struct peers {
         uint64_t node_id, incarnation;
         uint8_t cluster_id[PEER_CLUSTER_ID_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
+        struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
         uint8_t *secret;
         size_t secret_bytes;

@@ -875,6 +875,7 @@ int peers_new(const struct peers_config *config,
         memcpy(p->cluster_id, config->cluster_id, sizeof(p->cluster_id));
         (void) snprintf(p->address, sizeof(p->address), "%s", config->address);
         (void) snprintf(p->version, sizeof(p->version), "%s", config->version);
+        p->labels = config->labels;
         p->must_have_secret = config->must_have_secret;
         p->whole_bytes = config->whole_bytes;
         p->feature_level_min = config->feature_level_min;
@@ -1005,6 +1006,16 @@ const char *peers_heard_at(const struct peers *p, uint64_t node_id, uint64_t inc
 
         return l && usec_sub(io_now(p->io), l->heard_usec) <= PEER_HEARD_USEC ? l->theirs.address
                                                                               : NULL;
+}
+
+const struct node_labels *
+peers_labels(const struct peers *p, uint64_t node_id, uint64_t incarnation) {
+        const struct link *l;
+
+        if (node_id == p->node_id)
+                return incarnation == p->incarnation ? &p->labels : NULL;
+        l = peers_control(p, node_id, incarnation);
+        return l ? &l->theirs.labels : NULL;
 }
 
 const char *

@@ -124,6 +124,7 @@ struct peers_config {
         uint64_t incarnation;
         uint8_t cluster_id[PEER_CLUSTER_ID_BYTES]; /* zero: unborn */
         const char *address;                       /* advertised */
+        struct node_labels labels;
         const char *version;
         const void *secret; /* NULL: there is none */
         size_t secret_bytes;
@@ -288,6 +289,10 @@ bool peers_is_up(const struct peers *p, uint64_t node_id);
 bool peers_life_is_up(const struct peers *p, uint64_t node_id, uint64_t incarnation);
 /* The address that it advertises, where it was heard a moment ago; else NULL. Valid until the next event. */
 const char *peers_heard_at(const struct peers *p, uint64_t node_id, uint64_t incarnation);
+/* The labels that this incarnation of a node is configured with; NULL if it is not up. Valid until the
+ * next event. */
+const struct node_labels *
+peers_labels(const struct peers *p, uint64_t node_id, uint64_t incarnation);
 /* Why there is no link to a node that we dial, or where @node_id is 0 to whoever is at @address: ""
  * where there is one, or nothing is known yet. NULL: it dials us. Valid until the next event. */
 const char *
