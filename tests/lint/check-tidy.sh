@@ -23,8 +23,18 @@ else
         echo "# Commit f0783d1 is not here, so the exemption list is not compared with it."
 fi
 
-files '*.[ch]' | grep -vxFf "$exempt" | while read -r file; do
-        output=$(clang-tidy --quiet "$file" -- -x c "${flags[@]:?}" 2>&1) || grep -E 'error' <<<"$output" || echo "$file: $output"
+# tidy_share N JOBS checks every JOBS-th file, starting with file N.
+tidy_share() {
+        local file output
+
+        files '*.[ch]' | grep -vxFf "$exempt" | sed -n "$1~$2p" | while read -r file; do
+                output=$(clang-tidy --quiet "$file" -- -x c "${flags[@]:?}" 2>&1) || grep -E 'error' <<<"$output" || echo "$file: $output"
+        done
+}
+
+jobs=$(nproc)
+for ((i = 1; i <= jobs; i++)); do
+        tidy_share "$i" "$jobs" &
 done | rule "clang-tidy finds nothing in new C files"
 
 finish
