@@ -18,7 +18,8 @@
 #include "base/bytes.h"
 #include "base/macro.h"
 
-#define RAFT_MEMBERS_MAX 64u
+/* Shard 0 of the largest cluster, and the former incarnations of its voters. */
+#define RAFT_MEMBERS_MAX 160u
 #define RAFT_VOTERS_MAX 9u /* in one half */
 
 enum raft_member_flags {

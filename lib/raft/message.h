@@ -30,8 +30,9 @@ enum raft_message_flags {
         RAFT_WANTS_SNAPSHOT = 1 << 2, /* append and heartbeat answers: is damaged */
         RAFT_NOTICE = 1 << 3,         /* a heartbeat that only says the commit index: no answer */
         RAFT_VOTELESS =
-                1 << 4, /* a heartbeat answer: started now, it would not vote (raft.h, I9) */
-        _RAFT_MESSAGE_FLAGS_ALL = (1 << 5) - 1,
+                1 << 4,      /* a heartbeat answer: started now, it would not vote (raft.h, I9) */
+        RAFT_QUIET = 1 << 5, /* a heartbeat: the next one may take RAFT_QUIET_USEC */
+        _RAFT_MESSAGE_FLAGS_ALL = (1 << 6) - 1,
 };
 
 /* Fields that a kind does not name are 0. What it carries beside it, as RAFT_APPEND its entries, is

@@ -38,6 +38,11 @@ struct progress {
         bool wants_snapshot;
         bool votes; /* it has said so: also after a start it would */
 
+        bool is_quiet;      /* this and the next three: quiet.c */
+        bool has_responded; /* to a heartbeat, since it was last quiet */
+        usec_t woken_usec;
+        usec_t quiet_due_usec;
+
         struct inflight *window; /* a ring; NULL until the first use */
         unsigned window_size;
         unsigned first;

@@ -96,6 +96,7 @@ struct raft {
         bool is_transfer;       /* it is for TIMEOUT_NOW */
         usec_t heartbeat_deadline_usec;
         usec_t notice_deadline_usec;
+        enum raft_quiet quiet;
         usec_t slow_since_usec; /* our disk is behind what is committed; USEC_INFINITY: it is not */
         uint64_t slow_index;
 
@@ -186,6 +187,15 @@ void raft_answer_append(struct raft *r);
 void raft_handle_heartbeat(struct raft *r, const struct raft_message *m);
 void raft_handle_append_answer(struct raft *r, unsigned i, const struct raft_message *m);
 void raft_handle_heartbeat_answer(struct raft *r, unsigned i, const struct raft_message *m);
+
+/* quiet.c */
+
+usec_t raft_next_multiple(const struct raft *r, usec_t interval);
+bool raft_member_is_heard(const struct raft *r, const struct progress *p, usec_t now_usec);
+/* The member gets the usual heartbeats and timeouts again. */
+void raft_wake(struct raft *r, struct progress *p);
+/* Decides whether member @i is quiet. Returns false if it is, and can do without a heartbeat now. */
+bool raft_heartbeat_is_due(struct raft *r, unsigned i);
 
 /* read-index.c */
 

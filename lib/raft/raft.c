@@ -483,8 +483,7 @@ bool raft_has_quorum_contact(const struct raft *r, usec_t now_usec) {
         int self = raft_self_position(r);
 
         for (unsigned i = 0; i < m->n; i++)
-                has[i] = (int) i == self || now_usec < usec_add(r->progress[i].heard_usec,
-                                                                r->config.election_timeout_usec);
+                has[i] = (int) i == self || raft_member_is_heard(r, r->progress + i, now_usec);
         return membership_has_quorum(m, has);
 }
 
@@ -640,6 +639,13 @@ void raft_on_link_down(struct raft *r, usec_t now_usec, uint64_t node_id) {
         if (r->role == RAFT_LEADER) {
                 if (r->is_transferring && r->transfer_node_id == node_id)
                         raft_transfer_end(r, -ETIMEDOUT);
+                for (unsigned i = 0; i < raft_latest_membership(r)->n; i++)
+                        if (r->progress[i].node_id == node_id) {
+                                const usec_t heard_usec = r->progress[i].heard_usec;
+
+                                raft_wake(r, r->progress + i);
+                                r->progress[i].heard_usec = heard_usec;
+                        }
         } else if (r->leader == node_id && node_id != 0) {
                 raft_reads_fail(r);
                 raft_election_link_down(r, node_id);
@@ -718,6 +724,8 @@ int raft_propose(struct raft *r,
         }
 
         log_runs_append(&r->log, r->term);
+        for (unsigned i = 0; r->quiet != RAFT_QUIET_NONE && i < raft_latest_membership(r)->n; i++)
+                raft_wake(r, r->progress + i);
         if (kind == RAFT_PROPOSE_NOOP) {
                 assert(r->log.last_index == r->term_start_index); /* I5 */
                 r->has_noop = true;
@@ -1116,7 +1124,7 @@ void raft_member_status(const struct raft *r, unsigned i, struct raft_member_sta
         ret->next_index = p->next_index;
         ret->commit_index = p->commit_index;
         ret->heard_usec = p->heard_usec;
-        ret->is_active = r->now_usec < usec_add(p->heard_usec, r->config.election_timeout_usec);
+        ret->is_active = raft_member_is_heard(r, p, r->now_usec);
         ret->wants_snapshot = p->wants_snapshot;
         ret->votes = p->votes;
         ret->inflight_bytes = p->inflight_bytes;

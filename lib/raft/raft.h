@@ -68,6 +68,9 @@ enum raft_role {
 #define RAFT_WINDOW_APPENDS_DEFAULT 256u
 /* Reads that wait, of ours and of others. */
 #define RAFT_READS_MAX 1024u
+/* The interval between heartbeats to a quiet member, and what both sides add to their timeouts. */
+#define RAFT_QUIET_USEC USEC_PER_SEC
+#define RAFT_QUIET_GRACE_USEC (2 * USEC_PER_SEC)
 
 struct raft_config {
         uint64_t group; /* the shard; goes into messages and traces */
@@ -138,6 +141,14 @@ struct raft_entry {
 void raft_tick(struct raft *r, usec_t now_usec);
 /* When raft_tick() next has something to do; USEC_INFINITY: never. */
 usec_t raft_deadline(const struct raft *r);
+
+/* Which members a leader may send slow heartbeats to while they have the whole log (quiet.c). */
+enum raft_quiet {
+        RAFT_QUIET_NONE, /* the default; older versions reject such heartbeats */
+        RAFT_QUIET_LEARNERS,
+        RAFT_QUIET_ALL,
+};
+void raft_set_quiet(struct raft *r, enum raft_quiet quiet);
 
 /* All kinds but RAFT_APPEND. What is not for us, or of another group, or of a kind there is not, is
  * dropped. */

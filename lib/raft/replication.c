@@ -13,16 +13,26 @@
 
 void raft_send_heartbeats(struct raft *r) {
         const struct raft_membership *m = raft_latest_membership(r);
-        usec_t interval = r->config.heartbeat_usec;
+        usec_t deadline = USEC_INFINITY;
         int self = raft_self_position(r);
+        bool all_are_quiet = m->n > 1;
 
         for (unsigned i = 0; i < m->n; i++) {
                 struct progress *p = r->progress + i;
                 struct raft_message h;
+                bool is_due;
 
                 if ((int) i == self)
                         continue;
+                is_due = raft_heartbeat_is_due(r, i);
+                if (p->is_quiet)
+                        deadline = p->quiet_due_usec;
+                else
+                        all_are_quiet = false;
+                if (!is_due)
+                        continue;
                 h = raft_message_to(r, RAFT_HEARTBEAT, i);
+                h.flags = p->is_quiet ? RAFT_QUIET : 0;
                 h.index = p->match_index;
                 h.log_term = r->log.last_index;
                 /* Only what it is known to have: its log may differ behind that (thesis 3.5). */
@@ -34,7 +44,9 @@ void raft_send_heartbeats(struct raft *r) {
 
         /* At the same moments for all groups of a node: it wakes up once, and they travel
          * together. */
-        r->heartbeat_deadline_usec = (r->now_usec / interval + 1) * interval;
+        r->heartbeat_deadline_usec =
+                all_are_quiet ? deadline
+                              : MIN(deadline, raft_next_multiple(r, r->config.heartbeat_usec));
 }
 
 void raft_send_notices(struct raft *r) {
@@ -107,6 +119,7 @@ void raft_append_sent(struct raft *r,
         m.commit_index = r->commit_index;
         p->told_commit_index = MAX(p->told_commit_index, MIN(r->commit_index, last_index));
         progress_sent(p, last_index, n_bytes, now_usec);
+        raft_wake(r, p);
         *ret = m;
 }
 
@@ -450,6 +463,11 @@ void raft_handle_heartbeat(struct raft *r, const struct raft_message *m) {
         }
         if (m->flags & RAFT_NOTICE)
                 return;
+        if (m->flags & RAFT_QUIET) {
+                r->election_deadline_usec =
+                        usec_add(r->election_deadline_usec, RAFT_QUIET_GRACE_USEC);
+                r->leader_heard_usec = usec_add(r->now_usec, RAFT_QUIET_GRACE_USEC);
+        }
 
         a = raft_answer_to(r, RAFT_HEARTBEAT_ANSWER, m);
         a.round = m->round;
@@ -535,6 +553,7 @@ void raft_handle_heartbeat_answer(struct raft *r, unsigned i, const struct raft_
         p->commit_index = m->commit_index;
         p->round = MAX(p->round, MIN(m->round, r->read_round));
         p->votes = !(m->flags & RAFT_VOTELESS);
+        p->has_responded = true;
         if (m->flags & RAFT_WANTS_SNAPSHOT)
                 wants_snapshot(r, i);
         else if (m->flags & RAFT_REFUSED) {

@@ -37,7 +37,7 @@ void raft_transfer_on_progress(struct raft *r) {
 }
 
 static bool is_active(const struct raft *r, unsigned i) {
-        return r->now_usec < usec_add(r->progress[i].heard_usec, r->config.election_timeout_usec);
+        return raft_member_is_heard(r, r->progress + i, r->now_usec);
 }
 
 int raft_transfer_best(const struct raft *r) {
