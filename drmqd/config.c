@@ -130,6 +130,8 @@ const struct config_key config_keys[] = {
           "the nodes of the cluster", {} },
         { "cluster.join", CONFIG_ASKED, MEMBER(join), 0, PEERS_MAX, "none", false,
           "nodes that a new node contacts to join a cluster", {} },
+        { "cluster.auto_join", CONFIG_BOOL, MEMBER(broker.auto_join), 0, 1, "no", true,
+          "admit a new node without \"drmqctl node add\"", {} },
         { "cluster.secret_file", CONFIG_FILENAME, MEMBER(secret_file), 0, 0, "none", false,
           "the secret that the nodes of the cluster share", {} },
         { "cluster.election_timeout", CONFIG_DURATION, MEMBER(broker.election_timeout_usec),

@@ -646,6 +646,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
 
         b->idle_usec = config->idle_usec;
         b->auto_create = config->auto_create;
+        b->auto_join = config->auto_join;
         b->verify_compressed = config->verify_compressed;
         b->default_partitions = (uint32_t) config->default_partitions;
         b->connections_max = config->connections_max;

@@ -923,6 +923,13 @@ int datadir_settle(struct datadir *d,
         return 0;
 }
 
+void datadir_set_node_id(struct datadir *d, uint64_t node_id) {
+        assert(cluster_id_is_null(d->node.identity.cluster_id));
+        assert(node_id > 0);
+
+        d->node.identity.node_id = node_id;
+}
+
 int datadir_change_cluster(struct datadir *d, const struct node_identity *identity) {
         _cleanup_(mem_freep) struct node *next = NULL;
         int r;

@@ -150,6 +150,8 @@ int datadir_settle(struct datadir *d,
                    const uint8_t cluster_id[static 16],
                    const struct datadir_shard *shards,
                    size_t n_shards);
+/* Changes the node ID of a directory that belongs to no cluster. datadir_settle() makes it durable. */
+void datadir_set_node_id(struct datadir *d, uint64_t node_id);
 /* Who a directory of a new cluster is: cluster id and incarnation are random. */
 void node_identity_init(struct node_identity *i, struct io *io, uint64_t node_id);
 /**

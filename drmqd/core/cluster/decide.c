@@ -20,6 +20,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/parse.h"
+#include "drmqd/core/cluster/admit.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
@@ -142,10 +143,39 @@ static enum drmq_error refuse_leaving(struct decision *d, uint64_t id) {
                       id);
 }
 
+/* Whether the cluster can take a new node with this ID and address. */
+static enum drmq_error judge_room(struct decision *d, uint64_t id, const char *address) {
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_node *n = cluster_node(c, id);
+
+        if (find_address(c, address, id) > 0)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "%s is already the address of node %" PRIu64,
+                              address,
+                              find_address(c, address, id));
+        if (!n && c->nodes.n_nodes >= CLUSTER_NODES_MAX)
+                return refuse(
+                        d,
+                        DRMQ_ERROR_TOO_MANY,
+                        "The cluster has reached the limit of %u node IDs, including removed nodes",
+                        CLUSTER_NODES_MAX);
+        if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= admit_nodes_max(c))
+                return refuse(d,
+                              DRMQ_ERROR_TOO_MANY,
+                              "The cluster has reached the limit of %u nodes%s",
+                              admit_nodes_max(c),
+                              c->feature_level < FEATURE_LEVEL_PLACEMENT
+                                      ? "; more nodes require feature level 7 (see drmqctl nodes)"
+                                      : "");
+        return DRMQ_ERROR_NONE;
+}
+
 static enum drmq_error
 judge_add(struct decision *d, uint64_t id, const char *address, struct byte_writer *w) {
         const struct cluster *c = cluster_of(d);
         const struct cluster_node *n = cluster_node(c, id);
+        enum drmq_error code;
 
         if (!address_is_good(address))
                 return refuse(d,
@@ -173,23 +203,9 @@ judge_add(struct decision *d, uint64_t id, const char *address, struct byte_writ
                               id,
                               n->address,
                               node_state_name(n->state));
-        if (find_address(c, address, id) > 0)
-                return refuse(d,
-                              DRMQ_ERROR_INVALID_ARGUMENT,
-                              "%s is already the address of node %" PRIu64,
-                              address,
-                              find_address(c, address, id));
-        if (!n && c->nodes.n_nodes >= CLUSTER_NODES_MAX)
-                return refuse(
-                        d,
-                        DRMQ_ERROR_TOO_MANY,
-                        "The cluster has reached the limit of %u node IDs, including removed nodes",
-                        CLUSTER_NODES_MAX);
-        if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= RAFT_MEMBERS_MAX / 2)
-                return refuse(d,
-                              DRMQ_ERROR_TOO_MANY,
-                              "The cluster has reached the limit of %u nodes",
-                              RAFT_MEMBERS_MAX / 2);
+        code = judge_room(d, id, address);
+        if (code != DRMQ_ERROR_NONE)
+                return code;
 
         cluster_write_node(w, id, /* incarnation= */ 0, address, NODE_ACTIVE);
         return decide(d,
@@ -470,12 +486,82 @@ judge_displacement(struct decision *d, const struct cluster_node *n, uint64_t in
         return DRMQ_ERROR_NONE;
 }
 
+/* In the entry that admits a node, so that it is given no replica that its labels rule out. */
+static void write_join_labels(const struct decision *d, uint64_t id, struct byte_writer *w) {
+        const struct cluster_node *n = cluster_node(cluster_of(d), id);
+
+        if (d->request && d->request->peer &&
+            cluster_of(d)->feature_level >= FEATURE_LEVEL_PLACEMENT &&
+            !node_labels_equal(n ? &n->labels : &(struct node_labels){},
+                               link_labels(d->request->peer)))
+                placement_write_labels(w, id, link_labels(d->request->peer));
+}
+
+/* Only an empty data directory qualifies, so a removed incarnation never does. */
+static bool may_auto_join(const struct decision *d) {
+        return d->broker->auto_join && d->request && d->request->peer &&
+               link_is_of_new_node(d->request->peer);
+}
+
+static enum drmq_error judge_auto_join(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__BirthMember *m = ((const Drmq__Proto__JoinRequest *) d->message)->self;
+        enum drmq_error code;
+
+        if (!address_is_good(d->broker->advertise))
+                return refuse(
+                        d,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "node %" PRIu64
+                        " advertises %s, which other nodes cannot reach: restart it with node.advertise set",
+                        my_id(d->broker),
+                        d->broker->advertise);
+        code = judge_room(d, m->node_id, m->address);
+        if (code != DRMQ_ERROR_NONE)
+                return code;
+
+        cluster_write_node(w, m->node_id, m->incarnation, m->address, NODE_ACTIVE);
+        write_join_labels(d, m->node_id, w);
+        return decide(d,
+                      DRMQ_MESSAGE_NODE_CHANGED,
+                      "Node %" PRIu64 " joined the cluster automatically and is now at %s",
+                      m->node_id,
+                      m->address);
+}
+
+/* The ID for a node that has none; 0 if it cannot be given one. */
+static uint64_t choose_id(const struct decision *d, const Drmq__Proto__BirthMember *m) {
+        const struct cluster *c = cluster_of(d);
+        const struct cluster_node *first = cluster_node(c, 1);
+        /* It is asking again; or it was added, or has lost its disk, at this address. */
+        const uint64_t id = admit_find_incarnation(c, m->incarnation)
+                                    ?: find_address(c, m->address, /* but= */ 0);
+
+        if (id != 0)
+                return id;
+        if (d->broker->auto_join)
+                return admit_next_id(c);
+        /* The default ID. */
+        return first && first->state != NODE_REMOVED && !peers_is_up(d->broker->peers, 1) ? 1 : 0;
+}
+
 /* A node wants to come in, to come back, or has another address. */
 static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
         const Drmq__Proto__JoinRequest *q = d->message;
-        const struct cluster_node *n = cluster_node(cluster_of(d), q->self->node_id);
+        const struct cluster_node *n;
         const char *heard_at;
         enum drmq_error code;
+
+        if (admit_is_provisional(q->self->node_id))
+                q->self->node_id = choose_id(d, q->self);
+        if (q->self->node_id == 0)
+                return refuse(
+                        d,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "it has no ID, and cluster.auto_join is off; to add it, run: drmqctl node add %" PRIu64
+                        " %s",
+                        admit_next_id(cluster_of(d)),
+                        q->self->address);
+        n = cluster_node(cluster_of(d), q->self->node_id);
 
         /* It has been in: whoever comes in under its id now is another one (cluster.h, I1). */
         if (q->belongs && n && (n->state == NODE_REMOVED || n->incarnation != q->self->incarnation))
@@ -505,14 +591,16 @@ static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
                                         n->id,
                                         n->address);
         if (!n || (n->state == NODE_REMOVED && n->incarnation != q->self->incarnation))
-                return refuse(d,
-                              DRMQ_ERROR_NOT_PERMITTED,
-                              "node %" PRIu64
-                              " is not in the cluster; to add it, run: drmqctl node add %" PRIu64
-                              " %s",
-                              q->self->node_id,
-                              q->self->node_id,
-                              q->self->address);
+                return may_auto_join(d)
+                               ? judge_auto_join(d, w)
+                               : refuse(d,
+                                        DRMQ_ERROR_NOT_PERMITTED,
+                                        "node %" PRIu64
+                                        " is not in the cluster; to add it, run: drmqctl node add %" PRIu64
+                                        " %s",
+                                        q->self->node_id,
+                                        q->self->node_id,
+                                        q->self->address);
         if (n->state == NODE_REMOVED)
                 return refuse(d,
                               DRMQ_ERROR_REMOVED,
@@ -540,11 +628,7 @@ static enum drmq_error judge_join(struct decision *d, struct byte_writer *w) {
         }
 
         cluster_write_node(w, n->id, q->self->incarnation, q->self->address, n->state);
-        /* In the same entry, so that the node is given no replica that its labels rule out. */
-        if (d->request && d->request->peer &&
-            cluster_of(d)->feature_level >= FEATURE_LEVEL_PLACEMENT &&
-            !node_labels_equal(&n->labels, link_labels(d->request->peer)))
-                placement_write_labels(w, n->id, link_labels(d->request->peer));
+        write_join_labels(d, n->id, w);
         return decide(d,
                       DRMQ_MESSAGE_NODE_CHANGED,
                       "Node %" PRIu64 " %s and is now at %s",

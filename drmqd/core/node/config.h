@@ -95,6 +95,10 @@ struct broker_config {
         const void *secret; /* that the nodes of a cluster share; NULL: none */
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
+        bool auto_join;        /* admit new nodes that were not added first */
+        uint64_t mesh_nodes;   /* this and the next two: cluster/mesh.h; 0: the default */
+        usec_t gossip_interval_usec;
+        uint64_t gossip_fanout;
         usec_t election_timeout_usec;
         usec_t heartbeat_usec;
         uint64_t feature_level; /* the highest that it offers; 0: that of this build */

@@ -144,8 +144,10 @@ struct broker {
         struct peers *peers;                 /* the other nodes */
         bool was_below_reserve;              /* what they were told last of our disk, … */
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */
-        bool has_peers;             /* they were named, so it takes connections before it serves */
-        struct drive *drive;        /* brings about what shard 0 wants */
+        bool has_peers;      /* they were named, so it takes connections before it serves */
+        struct drive *drive; /* brings about what shard 0 wants */
+        struct mesh *mesh;   /* cluster/mesh.h */
+        bool auto_join;
         uint64_t n_cluster_changes; /* up to which cluster_settle() has looked */
         uint64_t n_setting_changes; /* the same of settings */
         uint64_t feature_level;     /* the highest that this node can do */

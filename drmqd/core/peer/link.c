@@ -76,6 +76,10 @@ uint64_t link_incarnation(const struct link *l) {
         return l->theirs.incarnation;
 }
 
+bool link_is_of_new_node(const struct link *l) {
+        return cluster_id_is_null(l->theirs.cluster_id);
+}
+
 bool link_is_limited(const struct link *l) {
         return l->is_limited;
 }

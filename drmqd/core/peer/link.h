@@ -55,6 +55,8 @@ uint64_t link_node_id(const struct link *l);
 uint64_t link_incarnation(const struct link *l);
 /* It belongs to no cluster yet, or we do not. */
 bool link_is_limited(const struct link *l);
+/* The other node belongs to no cluster yet. */
+bool link_is_of_new_node(const struct link *l);
 /* Requests that wait for an answer: the owner's to fill. */
 struct list *link_requests(struct link *l);
 /* One more, one less of them. */

@@ -321,6 +321,14 @@ void peers_set_cluster(struct peers *p, const uint8_t cluster_id[static PEER_CLU
                 peer_dial(peer);
 }
 
+void peers_set_node_id(struct peers *p, uint64_t node_id) {
+        assert(cluster_id_is_null(p->cluster_id));
+
+        p->node_id = node_id;
+        LIST_FOREACH(&p->links, l, struct link, link)
+                link_end(l, -ECANCELED, "this node has a new ID");
+}
+
 void peers_set_feature_level_min(struct peers *p, uint32_t level) {
         assert(p);
 
@@ -1052,6 +1060,20 @@ uint32_t peers_feature_level(const struct peers *p, uint64_t node_id) {
         if (node_id == p->node_id)
                 return p->feature_level_max;
         return peer ? peer->feature_level_max : 0;
+}
+
+uint32_t peers_feature_level_at(const struct peers *p, const char *address) {
+        const struct peer *seed = peers_find_seed(p, address);
+
+        return seed ? seed->feature_level_max : 0;
+}
+
+uint64_t peers_find_member(const struct peers *p) {
+        LIST_FOREACH((struct list *) &p->peers, peer, struct peer, link)
+                if (link_stands(peer->links[PEER_BULK]) &&
+                    !link_is_of_new_node(peer->links[PEER_BULK]))
+                        return peer->node_id;
+        return 0;
 }
 
 size_t peers_n_strangers(const struct peers *p, uint64_t *ret_refused) {

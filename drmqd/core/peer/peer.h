@@ -156,6 +156,8 @@ DEFINE_CLEANUP(struct peers *, peers_free)
 int peers_set(struct peers *p, const struct peer_node *nodes, size_t n);
 /* We are born. Limited links end, and are made anew. */
 void peers_set_cluster(struct peers *p, const uint8_t cluster_id[static PEER_CLUSTER_ID_BYTES]);
+/* Only before this node belongs to a cluster. All links are made again. */
+void peers_set_node_id(struct peers *p, uint64_t node_id);
 /* The level that the cluster uses: who cannot do it is refused from now on. Nothing where it is not
  * higher than before, or higher than ours. */
 void peers_set_feature_level_min(struct peers *p, uint32_t level);
@@ -302,5 +304,9 @@ size_t peers_hears(const struct peers *p, uint64_t *ret);
 /* The highest feature level that a node can do, as it said last; 0: never. One that is down may come back as
  * another version. */
 uint32_t peers_feature_level(const struct peers *p, uint64_t node_id);
+/* The same for the node at an address that was given to peers_set() without an ID. */
+uint32_t peers_feature_level_at(const struct peers *p, const char *address);
+/* A connected node that belongs to a cluster; 0 if there is none. */
+uint64_t peers_find_member(const struct peers *p);
 /* Connections that have not proved who they are, and those refused so far. */
 size_t peers_n_strangers(const struct peers *p, uint64_t *ret_refused);
