@@ -48,6 +48,8 @@ const struct config_key config_keys[] = {
           "create a missing topic when a producer sends to it", {} },
         { "topics.partitions", CONFIG_COUNT, MEMBER(broker.default_partitions), 1, 10000, "1", true,
           "default number of partitions of a new topic", {} },
+        { "topics.replicas", CONFIG_COUNT, MEMBER(broker.default_replicas), 1, SHARD_REPLICAS_MAX, "auto", true,
+          "default number of replicas of a new topic", { { "auto", 0 } } },
         { "topics.verify_compressed", CONFIG_BOOL, MEMBER(broker.verify_compressed), 0, 1, "no", true,
           "decompress produced batches to check their messages", {} },
 

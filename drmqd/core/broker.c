@@ -649,6 +649,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->auto_join = config->auto_join;
         b->verify_compressed = config->verify_compressed;
         b->default_partitions = (uint32_t) config->default_partitions;
+        b->default_replicas = (unsigned) config->default_replicas;
         b->connections_max = config->connections_max;
         b->requests_per_connection = config->requests_per_connection;
         b->connection_out_bytes = config->connection_out_bytes;
@@ -738,6 +739,7 @@ int broker_new(struct io *io,
         list_init(&b->all_queries);
         list_init(&b->openings);
         list_init(&b->topic_changes);
+        list_init(&b->waiting_topic_changes);
         list_init(&b->decisions);
         list_init(&b->hand_overs);
         list_init(&b->held);

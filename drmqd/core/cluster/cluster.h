@@ -3,6 +3,7 @@
 
 /* Bootstrap, membership changes and leadership transfers: the functions that higher folders call. */
 
+#include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/conn/request.h"
 
 /* cluster.c */
@@ -27,6 +28,11 @@ void decide_what_follows(struct broker *b);
 bool decide_is_up(const struct broker *b, const struct cluster_shard *s);
 /* Whether shard 0 has the rack and roles of every node that is up. */
 bool decide_labels_are_current(const struct broker *b);
+/* Whether all nodes support @level, but it is not logged yet. */
+bool decide_level_is_coming(const struct broker *b, uint64_t level);
+/* Adds one shard of class @k if it needs one to hold @n_partitions. Call it on the leader of shard 0,
+ * again after each change, until it returns CLASS_READY. */
+enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint64_t n_partitions);
 /* A node is to lead a shard: where this node decides. */
 void decide_preference(struct broker *b, uint64_t shard, uint64_t node_id);
 void decisions_free_all(struct broker *b);

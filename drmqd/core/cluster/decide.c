@@ -21,6 +21,7 @@
 #include "base/messages.h"
 #include "base/parse.h"
 #include "drmqd/core/cluster/admit.h"
+#include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
@@ -41,6 +42,9 @@ struct decision {
         const char *id; /* of the event; NULL: it is told of elsewhere */
         char text[512]; /* of the event; or why it is refused */
         uint64_t shard; /* that was added */
+        /* An on-demand shard is wanted if this is not the default class. */
+        struct shard_class class;
+        uint64_t n_class_partitions;
 };
 
 static void decisions_go_on(struct broker *b);
@@ -728,6 +732,32 @@ static enum drmq_error judge_shard_add(struct decision *d, struct byte_writer *w
         return decide(d, NULL, "Shard %" PRIu64 " is being created", s.number);
 }
 
+static enum class_step next_class_step(const struct broker *b,
+                                       struct shard_class k,
+                                       uint64_t n_partitions,
+                                       struct cluster_shard *ret) {
+        uint64_t up[CLUSTER_NODES_MAX];
+        const size_t n_up = find_up(b, up);
+
+        return class_next_step(&broker_metadata(b)->state->cluster,
+                               k,
+                               n_partitions,
+                               up,
+                               n_up,
+                               shard_append_time_ms(broker_metadata(b)),
+                               ret);
+}
+
+static void add_class_shard(struct decision *d, struct byte_writer *w) {
+        struct cluster_shard s;
+
+        if (next_class_step(d->broker, d->class, d->n_class_partitions, &s) != CLASS_ADD)
+                return;
+        s.token = io_random_u64(d->broker->io) | 1;
+        cluster_write_shard(w, &s);
+        placement_write_class(w, s.number, s.class);
+}
+
 /* A shard is to have more replicas, or fewer. */
 static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer *w) {
         const Drmq__Proto__ShardChangeRequest *q = d->message;
@@ -743,6 +773,14 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
         if (s->number == 0)
                 return refuse(
                         d, DRMQ_ERROR_INVALID_ARGUMENT, "Shard 0 has a replica on every node");
+        if (!shard_class_is_default(s->class))
+                return refuse(
+                        d,
+                        DRMQ_ERROR_INVALID_ARGUMENT,
+                        "Shard %" PRIu64
+                        " holds the topics that were created with %u replica(s), and keeps that number",
+                        s->number,
+                        s->class.n_replicas);
         if (q->replicas == 0 || q->replicas > SHARD_REPLICAS_MAX)
                 return refuse(d,
                               DRMQ_ERROR_INVALID_ARGUMENT,
@@ -1161,6 +1199,8 @@ static void decision_go(struct decision *d) {
                 code = judge_setting(d, &w);
         else if (d->type == FRAME_SHARD_CHANGE)
                 code = judge_shard_change(d, &w);
+        else if (!shard_class_is_default(d->class))
+                add_class_shard(d, &w);
         else
                 plan_one(d, &w);
         /* Also where it is so already: what is decided next stays, too. */
@@ -1223,6 +1263,35 @@ void decide_what_follows(struct broker *b) {
         if (b->stage == BROKER_SERVING && !b->is_deciding && list_is_empty(&b->decisions) &&
             shard_is_writable(broker_metadata(b)))
                 (void) decision_begin(b, NULL, /* type= */ 0, NULL); /* or the next time */
+}
+
+enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint64_t n_partitions) {
+        struct cluster_shard s;
+        const enum class_step step = next_class_step(b, k, n_partitions, &s);
+        struct decision *d;
+
+        if (step != CLASS_ADD)
+                return step;
+        LIST_FOREACH(&b->decisions, queued, struct decision, link)
+                if (shard_class_equal(queued->class, k))
+                        return step;
+
+        d = new0(struct decision, 1);
+        if (!d)
+                return step; /* the caller comes again */
+        list_init(&d->link);
+        d->broker = b;
+        d->class = k;
+        d->n_class_partitions = n_partitions;
+        list_append(&b->decisions, &d->link);
+        decisions_go_on(b);
+        return step;
+}
+
+bool decide_level_is_coming(const struct broker *b, uint64_t level) {
+        const struct cluster *c = &broker_metadata(b)->state->cluster;
+
+        return c->feature_level < level && common_level(b, c) >= level;
 }
 
 static void handle(struct request *r, const ProtobufCMessageDescriptor *descriptor) {

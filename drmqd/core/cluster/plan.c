@@ -2,6 +2,8 @@
 /* From what is wanted to the next step; invariants are those of plan.h. */
 #include "drmqd/core/cluster/plan.h"
 
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "log/datadir.h"
 
@@ -240,30 +242,52 @@ static bool is_one_of(uint64_t id, const uint64_t *ids, size_t n) {
         return false;
 }
 
-/* The node that has the fewest replicas, of those that may have more and are not in @s: one of @up, as long as
- * there is one. 0: none. */
-static uint64_t find_place(const struct cluster *c,
+unsigned plan_rack_load(const struct cluster *c, const struct cluster_shard *s, uint64_t node_id) {
+        const struct cluster_node *self = cluster_node(c, node_id);
+        unsigned load = 0;
+
+        for (unsigned i = 0; self && self->labels.rack[0] && i < s->n_nodes; i++) {
+                const struct cluster_node *n = cluster_node(c, s->nodes[i]);
+
+                load += n && n != self && n->state == NODE_ACTIVE &&
+                        streq(n->labels.rack, self->labels.rack);
+        }
+        return load;
+}
+
+/* Lower is better. The fields are in the order of plan_find_place(). */
+static uint64_t place_rank(const struct cluster *c,
                            const struct cluster_shard *s,
-                           const uint64_t *up,
-                           size_t n_up) {
-        uint64_t best_id = 0;
-        unsigned best = 0;
-        bool best_is_up = false;
+                           const struct cluster_node *n,
+                           bool is_up,
+                           unsigned n_replicas) {
+        const uint64_t load = plan_rack_load(c, s, n->id);
+        const uint64_t strict = s->class.is_rack_aware ? 2 * load + !n->labels.rack[0] : 0;
+
+        return strict << 48 | (uint64_t) !is_up << 40 | load << 32 | n_replicas;
+}
+
+uint64_t plan_find_place(const struct cluster *c,
+                         const struct cluster_shard *s,
+                         const uint64_t *up,
+                         size_t n_up) {
+        uint64_t best_id = 0, best = UINT64_MAX;
 
         MAP_FOREACH(&c->nodes, i) {
                 const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
-                const bool is_up = is_one_of(n->id, up, n_up);
                 unsigned n_replicas;
+                uint64_t rank;
 
-                if (n->state != NODE_ACTIVE || n->incarnation == 0 || cluster_shard_has(s, n->id))
+                if (n->state != NODE_ACTIVE || n->incarnation == 0 || cluster_shard_has(s, n->id) ||
+                    !node_labels_have_role(&n->labels, NODE_ROLE_DATA))
                         continue;
                 n_replicas = count_replicas(c, n->id, /* leads= */ false);
                 if (n_replicas + 1 >= DATADIR_SHARDS_MAX) /* and shard 0 */
                         continue;
-                if (best_id == 0 || (is_up == best_is_up ? n_replicas < best : is_up)) {
+                rank = place_rank(c, s, n, is_one_of(n->id, up, n_up), n_replicas);
+                if (rank < best) {
                         best_id = n->id;
-                        best = n_replicas;
-                        best_is_up = is_up;
+                        best = rank;
                 }
         }
         return best_id;
@@ -308,9 +332,10 @@ static unsigned grown_replicas(const struct cluster *c, const struct cluster_sha
         MAP_FOREACH(&c->nodes, i) {
                 const struct cluster_node *node = CONTAINER_OF(i, struct cluster_node, by_id);
 
-                n += node->state == NODE_ACTIVE && node->incarnation != 0;
+                n += node->state == NODE_ACTIVE && node->incarnation != 0 &&
+                     node_labels_have_role(&node->labels, NODE_ROLE_DATA);
         }
-        return MAX(s->n_replicas, MIN(n, PLAN_GROWN_REPLICAS));
+        return MAX(s->n_replicas, MIN(n, s->class.n_replicas ?: PLAN_GROWN_REPLICAS));
 }
 
 bool plan_placement(const struct cluster *c,
@@ -333,7 +358,10 @@ bool plan_placement(const struct cluster *c,
                         i++;
                         continue;
                 }
-                other = find_place(c, ret, up, n_up);
+                other = plan_find_place(c, ret, up, n_up);
+                /* A drain is temporary, and is no reason to give up the rack rule. */
+                if (!must_go && ret->class.is_rack_aware && plan_rack_load(c, ret, other) > 0)
+                        other = 0;
                 if (other > 0)
                         ret->nodes[i++] = other;
                 else if (must_go && ret->n_nodes > 1) {
@@ -349,7 +377,7 @@ bool plan_placement(const struct cluster *c,
         }
 
         while (ret->n_nodes < ret->n_replicas) {
-                uint64_t other = find_place(c, ret, up, n_up);
+                uint64_t other = plan_find_place(c, ret, up, n_up);
 
                 if (other == 0)
                         break;
@@ -373,6 +401,13 @@ static unsigned dispensability(const struct cluster *c, uint64_t node_id, bool i
         return (!is_up ? 2 : !n || n->state != NODE_ACTIVE) * (SHARD_NUMBER_MAX + 1) + n_replicas;
 }
 
+/* Among nodes that are equally available, those that share a rack go first. */
+static uint64_t
+shrink_rank(const struct cluster *c, const struct cluster_shard *s, unsigned i, unsigned due) {
+        return (uint64_t) (due / (SHARD_NUMBER_MAX + 1)) << 40 |
+               (uint64_t) plan_rack_load(c, s, s->nodes[i]) << 32 | due;
+}
+
 void plan_shrink(const struct cluster *c, struct cluster_shard *s, const bool *is_up) {
         unsigned due[SHARD_REPLICAS_MAX];
 
@@ -383,7 +418,7 @@ void plan_shrink(const struct cluster *c, struct cluster_shard *s, const bool *i
                 unsigned goes = 0;
 
                 for (unsigned i = 1; i < s->n_nodes; i++)
-                        if (due[i] >= due[goes])
+                        if (shrink_rank(c, s, i, due[i]) >= shrink_rank(c, s, goes, due[goes]))
                                 goes = i;
                 s->n_nodes--;
                 for (unsigned i = goes; i < s->n_nodes; i++) {
@@ -393,14 +428,15 @@ void plan_shrink(const struct cluster *c, struct cluster_shard *s, const bool *i
         }
 }
 
-int plan_new_shard(const struct cluster *c,
-                   unsigned n_replicas,
-                   const uint64_t *up,
-                   size_t n_up,
-                   int64_t time_ms,
-                   struct cluster_shard *ret) {
+static int new_shard(const struct cluster *c,
+                     unsigned n_replicas,
+                     struct shard_class k,
+                     const uint64_t *up,
+                     size_t n_up,
+                     int64_t time_ms,
+                     struct cluster_shard *ret) {
         uint64_t leader;
-        struct cluster_shard s = { .n_replicas = n_replicas };
+        struct cluster_shard s = { .n_replicas = n_replicas, .class = k };
         struct map_node *last = map_last(&c->shards);
         unsigned first = 0;
 
@@ -411,7 +447,7 @@ int plan_new_shard(const struct cluster *c,
                 return -EMFILE;
 
         while (s.n_nodes < n_replicas) {
-                uint64_t id = find_place(c, &s, up, n_up);
+                uint64_t id = plan_find_place(c, &s, up, n_up);
 
                 if (id == 0)
                         return -ERANGE;
@@ -431,16 +467,41 @@ int plan_new_shard(const struct cluster *c,
         return 0;
 }
 
+int plan_new_shard(const struct cluster *c,
+                   unsigned n_replicas,
+                   const uint64_t *up,
+                   size_t n_up,
+                   int64_t time_ms,
+                   struct cluster_shard *ret) {
+        return new_shard(c, n_replicas, (struct shard_class){}, up, n_up, time_ms, ret);
+}
+
+int plan_class_shard(const struct cluster *c,
+                     struct shard_class k,
+                     const uint64_t *up,
+                     size_t n_up,
+                     int64_t time_ms,
+                     struct cluster_shard *ret) {
+        return new_shard(c, k.n_replicas, k, up, n_up, time_ms, ret);
+}
+
 /* ---- Where partitions go ---- */
+
+struct spread_shard {
+        uint64_t number;
+        uint64_t n_partitions;
+        struct shard_class class;
+        bool is_down;
+};
 
 struct plan_spread {
         size_t n;
-        struct {
-                uint64_t number;
-                uint64_t n_partitions;
-                bool is_down;
-        } shards[];
+        struct spread_shard shards[]; /* ascending by number */
 };
+
+static int spread_compare(const void *key, const void *item) {
+        return CMP(*(const uint64_t *) key, ((const struct spread_shard *) item)->number);
+}
 
 int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
         const struct cluster *c = &metadata->cluster;
@@ -454,7 +515,8 @@ int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
 
                 if (s->number > 0 && cluster_shard_is_made(s))
-                        p->shards[p->n++].number = s->number;
+                        p->shards[p->n++] =
+                                (struct spread_shard){ .number = s->number, .class = s->class };
         }
         if (p->n == 0)
                 p->shards[p->n++].number = SHARD_FIRST; /* of an older build */
@@ -462,9 +524,11 @@ int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
                 MAP_FOREACH(&metadata->topic_partitions, i) {
                         const struct topic_partition *tp =
                                 CONTAINER_OF(i, struct topic_partition, by_id);
+                        struct spread_shard *s =
+                                bsearch(&tp->shard, p->shards, p->n, sizeof(*s), spread_compare);
 
-                        for (size_t k = 0; k < p->n; k++)
-                                p->shards[k].n_partitions += p->shards[k].number == tp->shard;
+                        if (s)
+                                s->n_partitions++;
                 }
 
         *ret = p;
@@ -484,16 +548,38 @@ void plan_spread_avoid(struct plan_spread *p, uint64_t number) {
                 p->shards[k].is_down = p->shards[k].is_down || p->shards[k].number == number;
 }
 
-uint64_t plan_spread_next(struct plan_spread *p) {
-        size_t best = 0;
+bool plan_spread_has(const struct plan_spread *p, struct shard_class k) {
+        for (size_t i = 0; i < p->n; i++)
+                if (shard_class_equal(p->shards[i].class, k))
+                        return true;
+        return false;
+}
 
-        for (size_t k = 1; k < p->n; k++)
-                if (p->shards[k].is_down == p->shards[best].is_down
-                            ? p->shards[k].n_partitions < p->shards[best].n_partitions
-                            : p->shards[best].is_down)
-                        best = k;
-        p->shards[best].n_partitions++;
-        return p->shards[best].number;
+uint64_t plan_spread_count(const struct plan_spread *p, struct shard_class k) {
+        uint64_t n = 0;
+
+        for (size_t i = 0; i < p->n; i++)
+                if (shard_class_equal(p->shards[i].class, k))
+                        n += p->shards[i].n_partitions;
+        return n;
+}
+
+uint64_t plan_spread_next_of(struct plan_spread *p, struct shard_class k) {
+        struct spread_shard *best = NULL;
+
+        for (struct spread_shard *s = p->shards; s < p->shards + p->n; s++)
+                if (shard_class_equal(s->class, k) &&
+                    (!best || (s->is_down == best->is_down ? s->n_partitions < best->n_partitions
+                                                           : best->is_down)))
+                        best = s;
+        if (!best)
+                return 0;
+        best->n_partitions++;
+        return best->number;
+}
+
+uint64_t plan_spread_next(struct plan_spread *p) {
+        return plan_spread_next_of(p, (struct shard_class){}) ?: SHARD_FIRST;
 }
 
 uint64_t plan_shard_with(const struct topic *with, uint32_t number) {

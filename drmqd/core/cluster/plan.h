@@ -68,6 +68,15 @@ void plan_shard(const struct cluster *c,
                 const struct raft_membership *current,
                 struct plan_wanted *ret);
 
+/* How many other active nodes of @s are in the rack of @node_id; 0 if that node has no rack. */
+unsigned plan_rack_load(const struct cluster *c, const struct cluster_shard *s, uint64_t node_id);
+/* The best active data node for another replica of @s, or 0 if there is none. It prefers a node of @up,
+ * then the lowest rack load, then the fewest replicas. For a rack-aware shard, the rack comes first. */
+uint64_t plan_find_place(const struct cluster *c,
+                         const struct cluster_shard *s,
+                         const uint64_t *up,
+                         size_t n_up);
+
 /* Where the replicas of @s are to be, from where they are: off nodes that leave or drain, as many as
  * there are to be; and who founds it anew, at @time_ms, where nobody can any more who was to. What a
  * cluster was born with grows with it, up to PLAN_GROWN_REPLICAS. They go to nodes of @up as long as there are
@@ -94,6 +103,13 @@ int plan_new_shard(const struct cluster *c,
                    size_t n_up,
                    int64_t time_ms,
                    struct cluster_shard *ret);
+/* Like plan_new_shard(), for an on-demand shard of class @k. */
+int plan_class_shard(const struct cluster *c,
+                     struct shard_class k,
+                     const uint64_t *up,
+                     size_t n_up,
+                     int64_t time_ms,
+                     struct cluster_shard *ret);
 
 /* New partitions are spread over the shards that are there, those with the fewest first. */
 struct plan_spread;
@@ -107,5 +123,10 @@ bool plan_spread_is_single(const struct plan_spread *p);
 void plan_spread_avoid(struct plan_spread *p, uint64_t number);
 /* The shard of the next one. */
 uint64_t plan_spread_next(struct plan_spread *p);
+/* Like plan_spread_next(), among the shards of class @k. Returns 0 if there is none. */
+uint64_t plan_spread_next_of(struct plan_spread *p, struct shard_class k);
+bool plan_spread_has(const struct plan_spread *p, struct shard_class k);
+/* How many partitions the shards of class @k hold. */
+uint64_t plan_spread_count(const struct plan_spread *p, struct shard_class k);
 /* The shard of partition @number of a topic that is to lie with another. */
 uint64_t plan_shard_with(const struct topic *with, uint32_t number);

@@ -57,6 +57,7 @@ struct broker_config {
         bool auto_create;       /* a topic is made when it is first sent to */
         bool verify_compressed; /* check the records of compressed batches too */
         uint64_t default_partitions;
+        uint64_t default_replicas;
         uint64_t segment_bytes; /* of data shards */
         uint64_t checkpoint_bytes;
         usec_t sync_usec; /* of data shards: see struct shard_log_config */

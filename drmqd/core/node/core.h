@@ -75,6 +75,7 @@ struct broker {
         bool auto_create;
         bool verify_compressed;
         uint32_t default_partitions;
+        unsigned default_replicas; /* 0: new topics go to the default shards */
         uint64_t connections_max;
         uint64_t requests_per_connection;
         uint64_t connection_out_bytes;
@@ -169,6 +170,7 @@ struct broker {
 
         /* requests that change topics, one after the other (topics.c) */
         struct list topic_changes;
+        struct list waiting_topic_changes; /* for on-demand shards */
         bool topics_are_changing, topic_changes_go_on;
         uint64_t n_partitions_gone; /* that topics had, when shards were last compared with them */
 };
