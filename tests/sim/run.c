@@ -17,6 +17,7 @@
 #include "tests/sim/admin.h"
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
+#include "tests/sim/check-store.h"
 #include "tests/sim/keyed.h"
 #include "tests/sim/keeper.h"
 #include "tests/sim/kafka.h"
@@ -76,7 +77,8 @@ struct run {
         uint64_t n_gone;
         struct sim_server *stopping;
         usec_t least_usec;
-        usec_t clock_usec; /* up to when latest_append_ms goes on */
+        usec_t erased_look_usec; /* purges_are_erased() looks again then */
+        usec_t clock_usec;       /* up to when latest_append_ms goes on */
         uint64_t n_requests_least;
 };
 
@@ -134,6 +136,12 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
                 s->config.scrub_interval_usec = scrubs(seed) ? 8 * USEC_PER_SEC : 0;
+                /* With two seeds in three, the cleaner does all of its work within the run. */
+                if (seed % 3 != 1) {
+                        s->config.clean_within_usec = (2 + seed % 7) * USEC_PER_SEC;
+                        s->config.clean_bytes_per_second = seed % 7 < 3 ? 4 << 20 : 0;
+                        s->config.log_lag_bytes = seed % 5 < 2 ? 0 : 3 << 20;
+                }
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
@@ -782,6 +790,19 @@ static bool keeper_is_done(struct run *run) {
         return sim_keeper_is_done(run->keeper);
 }
 
+static bool purges_are_erased(struct run *run) {
+        /* It reads all logs, so not after every event. */
+        if (sim_world_now(run->world) < run->erased_look_usec)
+                return false;
+        run->erased_look_usec = sim_world_now(run->world) + USEC_PER_SEC;
+
+        for (const struct sim_server *s = run->servers; s < run->servers + run->n_servers; s++)
+                if (s->broker && s->config.clean_within_usec < LIVE_USEC &&
+                    !sim_store_is_erased(s->broker))
+                        return false;
+        return true;
+}
+
 static bool auditor_is_done(struct run *run) {
         return run->auditor.is_done;
 }
@@ -1033,8 +1054,13 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
             !run_until(run, admin_has_looked, "the admin is told what topics there are"))
                 return;
         sim_admin_kill(&run->admin);
+        if (run->check && !run_until(run, purges_are_erased, "purged messages have left all disks"))
+                return;
         if (!run_until(run, servers_are_settled, "all replicas have the same"))
                 return;
+        for (unsigned i = 0; run->check && i < run->n_servers; i++)
+                if (run->servers[i].broker)
+                        sim_store_judge(run->servers[i].broker, run->verdict);
         if (run->check)
                 sim_cluster_check_judge(run->check);
         if (!run->verdict->checker && scrubs(o->seed) && !rot_and_heal(run))
