@@ -20,6 +20,7 @@
 #include "tests/sim/check-store.h"
 #include "tests/sim/keyed.h"
 #include "tests/sim/keeper.h"
+#include "tests/sim/kafka-group.h"
 #include "tests/sim/kafka.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
@@ -61,6 +62,7 @@ struct run {
         uint64_t n_looks_before;
         struct sim_prober prober;
         struct sim_kafka *kafka; /* NULL if there is none */
+        struct sim_kafka_group *kafka_group;
         struct sim_keyed keyed;
         struct sim_keeper *keeper; /* NULL if there is none */
         struct sim_owners owners;  /* all is NULL if there are none */
@@ -487,6 +489,7 @@ static void tear_down(struct run *run) {
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
         sim_kafka_free(run->kafka);
+        sim_kafka_group_free(run->kafka_group);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
@@ -678,6 +681,10 @@ static bool senders_are_done(struct run *run) {
 
 static bool kafka_is_done(struct run *run) {
         return sim_kafka_is_done(run->kafka);
+}
+
+static bool kafka_group_is_done(struct run *run) {
+        return sim_kafka_group_is_done(run->kafka_group);
 }
 
 static bool keyed_is_done(struct run *run) {
@@ -976,6 +983,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
         if (run->check && o->seed % 2 == 1)
                 run->kafka = sim_kafka_start(&run->clients, o->seed);
+        if (run->check && o->seed % 4 == 3)
+                run->kafka_group = sim_kafka_group_start(&run->clients, o->seed);
         if (run->n_servers > 1)
                 sim_operator_start(&run->operator);
 
@@ -1002,6 +1011,12 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
+        if (run->kafka_group) {
+                sim_kafka_group_stop(run->kafka_group);
+                if (!run_until(run, kafka_group_is_done, "the Kafka group commits again"))
+                        return;
+                run->kafka_group = sim_kafka_group_free(run->kafka_group);
+        }
         if (run->kafka) {
                 sim_kafka_stop(run->kafka);
                 if (!run_until(run, kafka_is_done, "the Kafka client has read its last message"))
