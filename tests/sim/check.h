@@ -26,6 +26,7 @@
  *                   what groups make of messages (check-groups.h)
  *     deleted, revived
  *                   what topic settings and purges delete (keeper.h)
+ *     latest        compaction keeps the latest value of each key (updater.h)
  *     owners, fenced
  *                   what the members of an ordered group are told (owners.h)
  *     kafka         what a Kafka client is told besides messages (kafka.h)

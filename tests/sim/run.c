@@ -28,6 +28,7 @@
 #include "tests/sim/prober.h"
 #include "tests/sim/rot.h"
 #include "tests/sim/save.h"
+#include "tests/sim/updater.h"
 #include "tests/sim/workers.h"
 
 #define READ_BACK_READERS 2u
@@ -64,8 +65,9 @@ struct run {
         struct sim_kafka *kafka; /* NULL if there is none */
         struct sim_kafka_group *kafka_group;
         struct sim_keyed keyed;
-        struct sim_keeper *keeper; /* NULL if there is none */
-        struct sim_owners owners;  /* all is NULL if there are none */
+        struct sim_keeper *keeper;   /* NULL if there is none */
+        struct sim_updater *updater; /* NULL if there is none */
+        struct sim_owners owners;    /* all is NULL if there are none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
@@ -97,6 +99,10 @@ static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
 
 static bool scrubs(uint64_t seed) {
         return seed % 4 == 2 || seed % 8 == 1;
+}
+
+static bool compacts(uint64_t seed) {
+        return seed % 4 == 3;
 }
 
 static void set_up_servers(struct run *run, uint64_t seed) {
@@ -137,6 +143,12 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
+                /* The key map is so small that most compactions take several passes. */
+                if (compacts(seed)) {
+                        s->config.clean_within_usec = 3 * USEC_PER_SEC;
+                        s->config.compact_memory_bytes = 200;
+                        s->config.log_lag_bytes = seed % 8 == 3 ? 0 : 3 << 20;
+                }
                 s->config.scrub_interval_usec = scrubs(seed) ? 8 * USEC_PER_SEC : 0;
                 /* With two seeds in three, the cleaner does all of its work within the run. */
                 if (seed % 3 != 1) {
@@ -488,6 +500,7 @@ static void tear_down(struct run *run) {
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
+        sim_updater_free(run->updater);
         sim_kafka_free(run->kafka);
         sim_kafka_group_free(run->kafka_group);
         sim_operator_kill(&run->operator);
@@ -793,6 +806,10 @@ static bool owners_hold_all(struct run *run) {
         return metadata && sim_owners_hold_all(&run->owners, n);
 }
 
+static bool updater_is_done(struct run *run) {
+        return sim_updater_is_done(run->updater);
+}
+
 static bool keeper_is_done(struct run *run) {
         return sim_keeper_is_done(run->keeper);
 }
@@ -981,6 +998,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_owners_start(&run->owners);
         if (run->check && o->seed % 2 == 0)
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
+        if (run->check && compacts(o->seed))
+                run->updater = sim_updater_start(&run->clients, o->seed);
         if (run->check && o->seed % 2 == 1)
                 run->kafka = sim_kafka_start(&run->clients, o->seed);
         if (run->check && o->seed % 4 == 3)
@@ -1002,6 +1021,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         sim_trace(run->verdict->trace, "no more faults");
         if (run->keeper)
                 sim_keeper_calm(run->keeper);
+        if (run->updater)
+                sim_updater_calm(run->updater);
         if (run->owners.all) {
                 sim_owners_calm(&run->owners);
                 if (!run_until(run, owners_hold_all, "the ordered group shares its partitions"))
@@ -1035,6 +1056,9 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
             !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
                 return;
         run->keeper = sim_keeper_free(run->keeper);
+        if (run->updater && !run_until(run, updater_is_done, "only the latest values are left"))
+                return;
+        run->updater = sim_updater_free(run->updater);
         /* What a member has not settled is its own as long as it lives. */
         for (unsigned i = 0; i < run->n_workers; i++) {
                 sim_worker_kill(run->workers + i);
