@@ -155,6 +155,15 @@ static bool is_dirty_enough(const struct compactor *k, const struct tally *talli
                 shard_log_is_below_reserve(k->shard->log));
 }
 
+/* Returns how long ago all members had compacted past the mark. The mark has the log's time. If a clock
+ * has been ahead, that time can stay in the future for years, and the wall clock cannot measure the age. */
+static uint64_t mark_age_ms(struct shard *s, const struct horizons *h) {
+        const int64_t wall_ms = shard_now_ms(s);
+        const int64_t now_ms = wall_ms >= h->mark_ms ? wall_ms : shard_append_time_ms(s);
+
+        return (uint64_t) MAX(now_ms - h->mark_ms, INT64_C(0));
+}
+
 static void write_tombstones(const struct compactor *k,
                              const struct tally *tallies,
                              size_t n,
@@ -163,7 +172,6 @@ static void write_tombstones(const struct compactor *k,
         const struct shard *s = k->shard;
         const uint64_t index = MIN(compacted_by_all(k, raft_membership(s->raft)),
                                    compacted_by_all(k, raft_committed_membership(s->raft)));
-        const int64_t now_ms = shard_now_ms(s);
         bool has_news = false;
 
         for (const struct tally *t = tallies; t < tallies + n && w->size < OPS_BYTES_MAX; t++) {
@@ -173,8 +181,7 @@ static void write_tombstones(const struct compactor *k,
                         continue;
                 if (h->mark_ms == 0)
                         has_news = true;
-                else if (now_ms > h->mark_ms && MIN((uint64_t) (now_ms - h->mark_ms), trusted_ms) >=
-                                                        tombstone_ms(t->partition))
+                else if (MIN(mark_age_ms(k->shard, h), trusted_ms) >= tombstone_ms(t->partition))
                         horizons_write_tombstones(w, t->partition->id, h->mark_offset);
         }
         if (has_news)

@@ -215,6 +215,26 @@ TEST(an_idempotent_producer_continues_and_the_shard_becomes_idle) {
         end(&n);
 }
 
+TEST(a_tombstone_is_dropped_on_time_after_a_clock_was_ahead) {
+        const int64_t year_ms = INT64_C(365) * 24 * 3600 * 1000;
+        struct node n;
+
+        begin(&n, 1, 0);
+        set(&n, POLICY_CLEANUP, CLEANUP_COMPACT);
+        set(&n, POLICY_TOMBSTONE_MS, 60000);
+        sim_process_shift_wall(n.f.process, year_ms);
+        ASSERT_EQ(broker_client_try(&n.c, n.id, batch_of("abA", &SEAL_INIT), NULL),
+                  DRMQ_ERROR_NONE);
+        sim_process_shift_wall(n.f.process, -year_ms);
+
+        broker_fixture_run(&n.f, 60 * USEC_PER_SEC);
+        ASSERT_STREQ(contents(&n), ".bA");
+        /* The log's time passes at half speed until the clock has caught up with it. */
+        broker_fixture_run(&n.f, 60 * USEC_PER_SEC + SETTLE_USEC);
+        ASSERT_STREQ(contents(&n), ".b.");
+        end(&n);
+}
+
 TEST(an_undecodable_batch_is_kept) {
         struct slice bad = batch_of("ab", &SEAL_INIT);
         struct batch_header *h = (struct batch_header *) bad.buf->data;
