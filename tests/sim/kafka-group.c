@@ -213,6 +213,7 @@ static void on_committed(struct member *m) {
                           g->read_generation);
         g->acknowledged = MAX(g->acknowledged, m->offset);
         g->is_done = g->is_stopping;
+        sim_count(sim_world_trace(g->all->world), SIM_COUNT_KAFKA_COMMITS);
         m->next = random_chance(&g->random, 1, 2) ? &commit : &sync_group;
 }
 

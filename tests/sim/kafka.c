@@ -280,6 +280,7 @@ static void on_produced(struct sim_kafka *k, const struct part *p) {
         k->acknowledged_offset = p->offset + BATCH_MESSAGES - 1;
         k->acknowledged_ms = batch->time_ms;
         k->is_known = true;
+        sim_count(sim_world_trace(k->all->world), SIM_COUNT_KAFKA_BATCHES);
         sim_cluster_check_on_acknowledged(
                 k->all->check, 0, (unsigned) k->partition, (uint64_t) k->acknowledged_offset);
         slice_done(&batch->bytes);

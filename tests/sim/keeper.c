@@ -132,6 +132,11 @@ static void on_gone(struct sim_keeper *k, uint64_t first, uint64_t end) {
                                       " is gone, although the topic's settings keep it",
                                       offset,
                                       l->id);
+                if (!n->is_gone)
+                        sim_count(sim_world_trace(k->all->world),
+                                  l == k->lanes + LANE_AGE     ? SIM_COUNT_GONE_BY_AGE
+                                  : l == k->lanes + LANE_PURGE ? SIM_COUNT_GONE_BY_PURGE
+                                                               : SIM_COUNT_GONE_BY_ACK);
                 n->is_gone = true;
         }
 }

@@ -31,8 +31,9 @@
 static uint64_t arg_first = 1;
 static uint64_t arg_count = 1;
 static usec_t arg_for = USEC_INFINITY;
-static usec_t arg_fault_usec = FAULT_USEC_DEFAULT;
-static const char *arg_plant; /* NULL: none */
+static usec_t arg_fault_usec;
+static const struct sim_focus *arg_focus; /* NULL: none */
+static const char *arg_plant;             /* NULL: none */
 static bool arg_trace;
 static bool arg_hash;
 static const char *arg_disks;
@@ -63,7 +64,10 @@ static int help(void) {
                "     --hash                   print a hash of what happens\n"
                "     --disks DIR              leave there what the brokers have on their disks at\n"
                "                              the end of the run, for drmqctl\n"
-               "     --plant BUG              switch on a bug:");
+               "     --focus NAME             use only the clients and faults of a scenario:");
+        for (size_t i = 0; sim_focus_at(i); i++)
+                printf(" %s", sim_focus_at(i)->name);
+        printf("\n     --plant BUG              switch on a bug:");
         for (enum bug b = BUG_NONE + 1; bug_name(b); b++)
                 printf(" %s", bug_name(b));
         printf("\n"
@@ -98,6 +102,10 @@ static void parse_seeds(char *value) {
         arg_count = to - arg_first + 1;
 }
 
+static usec_t default_fault_usec(void) {
+        return arg_focus ? arg_focus->fault_usec : FAULT_USEC_DEFAULT;
+}
+
 static void parse_arguments(int argc, char *argv[]) {
         enum {
                 SEED = 1,
@@ -115,6 +123,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 TRACE,
                 HASH,
                 DISKS,
+                FOCUS,
                 PLANT,
                 QUIET,
                 HELP
@@ -135,6 +144,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 { "trace", no_argument, NULL, TRACE },
                 { "hash", no_argument, NULL, HASH },
                 { "disks", required_argument, NULL, DISKS },
+                { "focus", required_argument, NULL, FOCUS },
                 { "plant", required_argument, NULL, PLANT },
                 { "quiet", no_argument, NULL, QUIET },
                 { "help", no_argument, NULL, HELP },
@@ -201,6 +211,11 @@ static void parse_arguments(int argc, char *argv[]) {
                 case DISKS:
                         arg_disks = optarg;
                         break;
+                case FOCUS:
+                        arg_focus = sim_focus_find(optarg);
+                        if (!arg_focus)
+                                usage("focus", optarg);
+                        break;
                 case PLANT:
                         if (bug_plant(optarg) < 0)
                                 usage("plant", optarg);
@@ -219,6 +234,8 @@ static void parse_arguments(int argc, char *argv[]) {
                 fprintf(stderr, "drmq-sim: unexpected argument %s, see --help\n", argv[optind]);
                 exit(2);
         }
+        if (arg_fault_usec == 0)
+                arg_fault_usec = default_fault_usec();
         if (has_for && !has_count)
                 arg_count = UINT64_MAX;
 }
@@ -238,9 +255,11 @@ static void write_replay(uint64_t seed, char *buf, size_t n) {
         size_t at = 0;
 
         at += (size_t) snprintf(buf, n, "drmq-sim --seed %" PRIu64, seed);
+        if (arg_focus)
+                at += (size_t) snprintf(buf + at, n - at, " --focus %s", arg_focus->name);
         if (arg_nodes > 0)
                 at += (size_t) snprintf(buf + at, n - at, " --nodes %u", arg_nodes);
-        if (arg_fault_usec != FAULT_USEC_DEFAULT)
+        if (arg_fault_usec != default_fault_usec())
                 at += (size_t) snprintf(buf + at,
                                         n - at,
                                         " --seconds-simulated %" PRIu64,
@@ -397,9 +416,10 @@ struct told {
 static_assert(sizeof(struct told) <= 4096, "a pipe takes it whole");
 
 static void run_seed(uint64_t seed, struct sim_run_result *ret) {
-        const bool is_short = arg_fault_usec < FAULT_USEC_DEFAULT;
+        const bool is_short = arg_focus || arg_fault_usec < FAULT_USEC_DEFAULT;
         const struct sim_run_options options = {
                 .seed = seed,
+                .focus = arg_focus,
                 .fault_usec = arg_fault_usec,
                 .requests_per_sec = arg_requests_per_sec,
                 .n_servers = arg_nodes,

@@ -95,6 +95,10 @@ const char *sim_act_name(enum sim_act a) {
         return act_names[a];
 }
 
+unsigned sim_act_weight(enum sim_act a, unsigned n_servers) {
+        return act_weights[a] + (n_servers > 1 ? cluster_weights[a] : 0);
+}
+
 #define YEAR_MS (INT64_C(365) * 24 * 3600 * 1000)
 /* Back to before 1970 is not asked of anybody. */
 #define WALL_YEARS_MAX 20u
@@ -118,13 +122,9 @@ void sim_nemesis_init(struct sim_nemesis *n, uint64_t seed) {
         n->waiting = _SIM_ACT_MAX;
         n->next_usec = sim_world_now(n->world) + random_below(&n->random, USEC_PER_SEC);
 
-        for (unsigned i = 0; i < SIM_ACT_WIPE_SECOND; i++) { /* that is never chosen */
-                unsigned weight = act_weights[i];
-
-                if (n->n_servers > 1)
-                        weight += cluster_weights[i];
-                n->weights[i] = random_chance(&n->random, 2, 3) ? weight : 0;
-        }
+        for (unsigned i = 0; i < SIM_ACT_WIPE_SECOND; i++) /* that is never chosen */
+                n->weights[i] =
+                        random_chance(&n->random, 2, 3) ? sim_act_weight(i, n->n_servers) : 0;
         if (!n->allows_damage)
                 n->weights[SIM_ACT_FLIP_LOG] = 0;
         else if (n->n_servers == 1)
@@ -689,7 +689,7 @@ static void lie_in_wait(struct sim_nemesis *n, usec_t now) {
 
 /* Most of the time something is to be wrong. */
 static bool is_behind(const struct sim_nemesis *n) {
-        return 100 * n->faulty_usec < 85 * sim_world_now(n->world);
+        return !n->is_unhurried && 100 * n->faulty_usec < 85 * sim_world_now(n->world);
 }
 
 void sim_nemesis_settle(struct sim_nemesis *n) {

@@ -54,6 +54,8 @@ enum sim_act {
 
 /* For what is printed of many runs. */
 const char *sim_act_name(enum sim_act a);
+/* How often an act is chosen, relative to the others, in a run that has it. */
+unsigned sim_act_weight(enum sim_act a, unsigned n_servers);
 
 struct sim_nemesis {
         struct sim_world *world;
@@ -68,6 +70,7 @@ struct sim_nemesis {
 
         struct random random;
         bool allows_damage;
+        bool is_unhurried; /* it keeps its pauses even if little of the run has had faults */
         unsigned weights[_SIM_ACT_MAX];
         usec_t pause_max_usec;
         usec_t next_usec;

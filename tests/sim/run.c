@@ -45,6 +45,8 @@
 
 struct run {
         struct sim_verdict *verdict;
+        const struct sim_focus *focus; /* NULL: an ordinary run */
+        unsigned parts;                /* enum sim_part */
         struct sim_world *world;
         struct random random;
         struct sim_server servers[SIM_SERVERS_MAX];
@@ -97,12 +99,8 @@ static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
 
 /* ---- What kind of run it is ---- */
 
-static bool scrubs(uint64_t seed) {
-        return seed % 4 == 2 || seed % 8 == 1;
-}
-
-static bool compacts(uint64_t seed) {
-        return seed % 4 == 3;
+static bool has(const struct run *run, enum sim_part part) {
+        return run->parts & part;
 }
 
 static void set_up_servers(struct run *run, uint64_t seed) {
@@ -131,6 +129,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                                        ELECTION_TIMEOUT_USEC_DEFAULT,
                                        ELECTION_TIMEOUT_USEC_DEFAULT);
         c.heartbeat_usec = c.election_timeout_usec / 4;
+        if (run->focus)
+                sim_focus_configure(run->focus, &c);
 
         for (unsigned i = 0; i < run->n_servers; i++) {
                 struct sim_server *s = run->servers + i;
@@ -144,14 +144,10 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
                 /* The key map is so small that most compactions take several passes. */
-                if (compacts(seed)) {
-                        s->config.clean_within_usec = 3 * USEC_PER_SEC;
-                        s->config.compact_memory_bytes = 200;
-                        s->config.log_lag_bytes = seed % 8 == 3 ? 0 : 3 << 20;
-                }
-                s->config.scrub_interval_usec = scrubs(seed) ? 8 * USEC_PER_SEC : 0;
-                /* With two seeds in three, the cleaner does all of its work within the run. */
-                if (seed % 3 != 1) {
+                s->config.compact_memory_bytes = 200;
+                s->config.scrub_interval_usec = has(run, SIM_PART_SCRUBBER) ? 8 * USEC_PER_SEC : 0;
+                /* The cleaner does all of its work within the run. */
+                if (has(run, SIM_PART_CLEANER)) {
                         s->config.clean_within_usec = (2 + seed % 7) * USEC_PER_SEC;
                         s->config.clean_bytes_per_second = seed % 7 < 3 ? 4 << 20 : 0;
                         s->config.log_lag_bytes = seed % 5 < 2 ? 0 : 3 << 20;
@@ -202,6 +198,10 @@ static void set_up_sender(struct run *run, struct sim_sender *s) {
                 s->value_bytes_max = 40000;
                 s->config.codec = CODEC_NONE;
         }
+        if (run->focus && run->focus->value_bytes_max > 0) {
+                s->is_hostile = false;
+                s->value_bytes_max = run->focus->value_bytes_max;
+        }
 }
 
 static void set_up_reader(struct run *run, struct sim_reader *reader, unsigned number) {
@@ -224,7 +224,8 @@ static void set_up_reader(struct run *run, struct sim_reader *reader, unsigned n
 
 /* Of runs in which nothing is lost, or gone, by permission. */
 static void set_up_history(struct run *run) {
-        if (run->clients.may_find_damage || run->clients.has_retention || run->loses_end)
+        if (!has(run, SIM_PART_PROBER) || run->clients.may_find_damage ||
+            run->clients.has_retention || run->loses_end)
                 return;
 
         (void) sim_history_new(&run->history);
@@ -302,7 +303,7 @@ static void set_up_workers(struct run *run) {
         struct random *r = &run->random;
         const unsigned n_groups = (unsigned) random_between(r, 1, 2);
 
-        if (run->clients.may_find_damage || run->loses_end)
+        if (!has(run, SIM_PART_WORKERS) || run->clients.may_find_damage || run->loses_end)
                 return;
 
         (void) sim_groups_new(run->verdict, run->clients.messages, &run->groups);
@@ -404,6 +405,8 @@ static void set_up_sync(struct run *run) {
                     100 * USEC_PER_MSEC,
                     USEC_PER_SEC,
                     USEC_INFINITY);
+        if (run->focus)
+                usec = run->focus->sync_usec;
         for (unsigned i = 0; i < run->n_servers; i++) {
                 run->servers[i].config.sync_usec = usec;
                 run->servers[i].keeps_power = usec > 0 && run->n_servers > 1;
@@ -413,10 +416,14 @@ static void set_up_sync(struct run *run) {
 
 static void set_up(struct run *run, const struct sim_run_options *o) {
         random_init(&run->random, o->seed);
+        run->focus = o->focus;
+        run->parts = sim_focus_parts(o->focus, o->seed);
         run->least_usec = o->least_usec;
         run->n_requests_least = o->n_requests;
         (void) sim_world_new(random_u64(&run->random), run->verdict->trace, &run->world);
         run->n_servers = (unsigned) PICK(&run->random, 1, 1, 1, 3, 3, 3, 3, 5, 5, 7);
+        if (o->focus)
+                run->n_servers = o->focus->n_servers;
         if (o->n_servers > 0)
                 run->n_servers = o->n_servers;
         set_up_servers(run, o->seed);
@@ -427,13 +434,16 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
                 .n_servers = run->n_servers,
                 .requests_per_sec = o->requests_per_sec,
                 .n_topics = (unsigned) PICK(&run->random, 1, 1, 2, 4),
-                .may_find_damage = run->n_servers == 1 && random_chance(&run->random, 1, 5),
+                .may_find_damage =
+                        !o->focus && run->n_servers == 1 && random_chance(&run->random, 1, 5),
                 .has_retention = run->servers[0].config.log_max_bytes > 0 ||
                                  run->servers[0].config.log_max_age_usec > 0,
         };
+        if (o->focus)
+                run->clients.n_topics = 1;
         set_up_sync(run);
         run->rots = run->n_servers > 1 && run->servers[0].config.sync_usec == 0 &&
-                    random_chance(&run->random, 1, 2);
+                    (o->focus ? has(run, SIM_PART_SCRUBBER) : random_chance(&run->random, 1, 2));
         run->clients.rots = run->rots;
         (void) sim_messages_new(
                 run->verdict, &sim_world_net(run->world)->now_usec, &run->clients.messages);
@@ -441,7 +451,7 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         set_up_history(run);
         set_up_operator(run);
         set_up_workers(run);
-        if (!run->clients.may_find_damage && !run->loses_end &&
+        if (has(run, SIM_PART_OWNERS) && !run->clients.may_find_damage && !run->loses_end &&
             run->clients.n_topics * run->servers[0].config.default_partitions > 1) {
                 run->owners.all = &run->clients;
                 random_init(&run->owners.random, ~o->seed);
@@ -485,6 +495,8 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
                 .userdata = run,
         };
         sim_nemesis_init(&run->nemesis, random_u64(&run->random));
+        if (o->focus)
+                sim_focus_aim(o->focus, &run->nemesis);
 }
 
 static void tear_down(struct run *run) {
@@ -985,26 +997,26 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_worker_start(run->workers + i);
 
         /* Where entries are damaged a topic may be lost in them. */
-        if (!run->clients.may_find_damage)
+        if (has(run, SIM_PART_ADMIN) && !run->clients.may_find_damage)
                 sim_admin_start(&run->admin);
         if (run->history)
                 sim_prober_start(&run->prober);
-        if (run->check && o->seed % 2 == 0) {
+        if (run->check && has(run, SIM_PART_KEYED)) {
                 run->keyed = (struct sim_keyed){ .all = &run->clients, .servers = run->servers };
                 random_init(&run->keyed.random, o->seed);
                 sim_keyed_start(&run->keyed);
         }
         if (run->owners.all)
                 sim_owners_start(&run->owners);
-        if (run->check && o->seed % 2 == 0)
+        if (run->check && has(run, SIM_PART_KEEPER))
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
-        if (run->check && compacts(o->seed))
+        if (run->check && has(run, SIM_PART_UPDATER))
                 run->updater = sim_updater_start(&run->clients, o->seed);
-        if (run->check && o->seed % 2 == 1)
+        if (run->check && has(run, SIM_PART_KAFKA))
                 run->kafka = sim_kafka_start(&run->clients, o->seed);
-        if (run->check && o->seed % 4 == 3)
+        if (run->check && has(run, SIM_PART_KAFKA_GROUP))
                 run->kafka_group = sim_kafka_group_start(&run->clients, o->seed);
-        if (run->n_servers > 1)
+        if (run->n_servers > 1 && has(run, SIM_PART_OPERATOR))
                 sim_operator_start(&run->operator);
 
         run->has_nemesis = true;
@@ -1102,7 +1114,7 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                         sim_store_judge(run->servers[i].broker, run->verdict);
         if (run->check)
                 sim_cluster_check_judge(run->check);
-        if (!run->verdict->checker && scrubs(o->seed) && !rot_and_heal(run))
+        if (!run->verdict->checker && has(run, SIM_PART_SCRUBBER) && !rot_and_heal(run))
                 return;
         if (!run->verdict->checker)
                 stop_and_start(run);
@@ -1148,11 +1160,11 @@ void sim_run(const struct sim_run_options *o, struct sim_run_result *ret) {
         ret->faulty_usec = run.nemesis.faulty_usec;
         for (unsigned i = 0; i < _SIM_ACT_MAX; i++)
                 ret->n_acts[i] = run.nemesis.n_acts[i];
-        for (unsigned i = 0; i < _SIM_COUNT_MAX; i++)
-                ret->n_counts[i] = trace.counts[i];
         for (unsigned i = 0; i < _SIM_CHANGE_MAX; i++)
                 ret->n_changes[i] = run.operator.n_changes[i];
         tear_down(&run);
+        for (unsigned i = 0; i < _SIM_COUNT_MAX; i++)
+                ret->n_counts[i] = trace.counts[i];
 
         if (mem_bytes() != bytes_before)
                 sim_violation(&ret->verdict,

@@ -9,18 +9,19 @@
  */
 
 #include "tests/sim/check-cluster.h"
-#include "tests/sim/nemesis.h"
+#include "tests/sim/focus.h"
 #include "tests/sim/operator.h"
 
 struct sim_run_options {
         uint64_t seed;
-        usec_t fault_usec;         /* simulated: how long things go wrong */
-        usec_t least_usec;         /* and how long there is something to do, at least */
-        uint64_t n_requests;       /* that are to be answered meanwhile, at least */
-        unsigned requests_per_sec; /* that clients leave it at, on an average */
-        unsigned n_servers;        /* 0: by the seed */
-        bool is_hashed;            /* the trace */
-        bool is_printed;           /* the trace */
+        const struct sim_focus *focus; /* NULL: an ordinary run */
+        usec_t fault_usec;             /* simulated: how long things go wrong */
+        usec_t least_usec;             /* and how long there is something to do, at least */
+        uint64_t n_requests;           /* that are to be answered meanwhile, at least */
+        unsigned requests_per_sec;     /* that clients leave it at, on an average */
+        unsigned n_servers;            /* 0: by the seed */
+        bool is_hashed;                /* the trace */
+        bool is_printed;               /* the trace */
         const char
                 *disks; /* folder that gets what the brokers have on theirs at the end; or NULL */
 };

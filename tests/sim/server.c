@@ -13,6 +13,9 @@
 #include "base/logging.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/shard/cleaner.h"
+#include "drmqd/core/shard/compactor.h"
 
 /* How long a broker that ended by itself is down: as a service manager would wait. */
 #define RESTART_USEC (100 * USEC_PER_MSEC)
@@ -203,6 +206,26 @@ void sim_server_set_peers(struct sim_server *s, unsigned n_servers) {
         s->config.n_nodes = n;
 }
 
+/* Adds what the broker has done in the background since its start to the counts of the run. */
+static void count_background_work(const struct broker *b, struct sim_trace *t) {
+        if (b->scrubber)
+                t->counts[SIM_COUNT_SCRUB_REPAIRS] += scrubber_stats(b->scrubber).n_repaired;
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct cleaner *c = b->shards[i]->cleaner;
+                struct compactor_status compactor;
+                struct cleaner_status cleaner;
+
+                if (!c)
+                        continue;
+                cleaner_status(c, &cleaner);
+                compactor_status(cleaner_compactor(c), &compactor);
+                t->counts[SIM_COUNT_CLEANER_WRITTEN_BYTES] += cleaner.written_bytes;
+                t->counts[SIM_COUNT_CLEANER_FREED_BYTES] += cleaner.freed_bytes;
+                t->counts[SIM_COUNT_SUPERSEDED] += compactor.sums.n_superseded;
+                t->counts[SIM_COUNT_TOMBSTONES_DROPPED] += compactor.sums.n_tombstones;
+        }
+}
+
 /* The process is gone, in whatever way. */
 static void end_process(struct sim_server *s, bool is_silent) {
         if (s->process) {
@@ -214,6 +237,8 @@ static void end_process(struct sim_server *s, bool is_silent) {
                 s->n_syncs_failed = sim_disk_n_syncs_failed(s->disk);
                 sim_process_kill(s->process, is_silent);
         }
+        if (s->broker && sim_world_trace(s->world))
+                count_background_work(s->broker, sim_world_trace(s->world));
         s->broker = broker_free(s->broker);
         s->process = sim_process_free(s->process);
         s->is_ready = false;

@@ -41,6 +41,16 @@ static const char *const count_names[_SIM_COUNT_MAX] = {
         [SIM_COUNT_PAUSES] = "pauses of a group in a partition",
         [SIM_COUNT_DEAD_LETTERS] = "dead letters",
         [SIM_COUNT_EXPIRED] = "messages expired",
+        [SIM_COUNT_GONE_BY_AGE] = "messages deleted by time retention",
+        [SIM_COUNT_GONE_BY_PURGE] = "messages purged",
+        [SIM_COUNT_GONE_BY_ACK] = "messages deleted by cleanup=acked",
+        [SIM_COUNT_CLEANER_WRITTEN_BYTES] = "bytes written by the cleaner",
+        [SIM_COUNT_CLEANER_FREED_BYTES] = "bytes freed by the cleaner",
+        [SIM_COUNT_SUPERSEDED] = "messages removed by compaction",
+        [SIM_COUNT_TOMBSTONES_DROPPED] = "tombstones dropped",
+        [SIM_COUNT_SCRUB_REPAIRS] = "files repaired by the scrubber",
+        [SIM_COUNT_KAFKA_BATCHES] = "Kafka batches acknowledged",
+        [SIM_COUNT_KAFKA_COMMITS] = "Kafka commits acknowledged",
 };
 
 const char *sim_count_name(enum sim_count c) {

@@ -49,6 +49,18 @@ enum sim_count {
         SIM_COUNT_PAUSES,    /* of a partition's */
         SIM_COUNT_DEAD_LETTERS,
         SIM_COUNT_EXPIRED,
+        /* In storage. */
+        SIM_COUNT_GONE_BY_AGE, /* this and the next two: messages that a reader found deleted */
+        SIM_COUNT_GONE_BY_PURGE,
+        SIM_COUNT_GONE_BY_ACK,
+        SIM_COUNT_CLEANER_WRITTEN_BYTES,
+        SIM_COUNT_CLEANER_FREED_BYTES,
+        SIM_COUNT_SUPERSEDED,
+        SIM_COUNT_TOMBSTONES_DROPPED,
+        SIM_COUNT_SCRUB_REPAIRS,
+        /* In Kafka clients. */
+        SIM_COUNT_KAFKA_BATCHES,
+        SIM_COUNT_KAFKA_COMMITS,
         _SIM_COUNT_MAX,
 };
 

@@ -286,7 +286,8 @@ static void on_produced(struct sim_updater *u) {
                 u->seal.producer_id++;
                 u->seal.base_sequence = 0;
         }
-        if (le32_get(result->error) != DRMQ_ERROR_NONE)
+        if (le32_get(result->error) != DRMQ_ERROR_NONE &&
+            le32_get(result->error) != DRMQ_ERROR_DUPLICATE)
                 return;
 
         u->end = le64_get(result->base_offset);

@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "tests/sim/focus.h"
+
+#define ACT(name) (UINT64_C(1) << (unsigned) SIM_ACT_##name)
+#define CRASHES (ACT(KILL) | ACT(POWER_CUT) | ACT(CRASH_IN_OPERATION))
+#define CUTS (ACT(CUT_PAIR) | ACT(CUT_ONE_WAY) | ACT(ISOLATE) | ACT(ISOLATE_PEERS))
+
+static const struct sim_focus focuses[] = {
+        {
+                .name = "crashes",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 1,
+                .acts = CRASHES | ACT(BREAK) | ACT(FLIP_COPY),
+                .pause_max_usec = 200 * USEC_PER_MSEC,
+        },
+        {
+                .name = "relaxed-sync",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 1,
+                .acts = CRASHES,
+                .pause_max_usec = 800 * USEC_PER_MSEC,
+                .sync_usec = 100 * USEC_PER_MSEC,
+        },
+        {
+                .name = "size-limit",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 1,
+                .acts = CRASHES,
+                .pause_max_usec = 800 * USEC_PER_MSEC,
+                .log_max_bytes = 2U << 20U,
+                .value_bytes_max = 20000,
+        },
+        {
+                .name = "elections",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 3,
+                .acts = CRASHES | CUTS | ACT(POWER_CUT_ALL) | ACT(BREAK) | ACT(SLOW_DISK),
+                .pause_max_usec = 200 * USEC_PER_MSEC,
+                .ambushes_of_8 = 5,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "isolation",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_PROBER,
+                .acts = ACT(ISOLATE_PEERS),
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "network",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 3,
+                .acts = ACT(BREAK) | ACT(BAD_NETWORK) | ACT(LATE_BYTES) | ACT(SLOW_LINK) |
+                        ACT(SLOW_DISK),
+                .pause_max_usec = 200 * USEC_PER_MSEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "catch-up",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_OPERATOR,
+                .acts = ACT(WIPE) | ACT(POWER_CUT) | ACT(ISOLATE),
+                .pause_max_usec = 800 * USEC_PER_MSEC,
+                .log_max_bytes = 2U << 20U,
+                .value_bytes_max = 20000,
+        },
+        {
+                .name = "groups",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_WORKERS | SIM_PART_OWNERS,
+                .acts = CRASHES | ACT(PAUSE) | ACT(KILL_CLIENT),
+                .pause_max_usec = 2 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "policies",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_KEEPER | SIM_PART_CLEANER,
+                .acts = CRASHES | CUTS,
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 500,
+        },
+        {
+                .name = "compaction",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_UPDATER | SIM_PART_CLEANER | SIM_PART_SCRUBBER,
+                .acts = CRASHES | ACT(ISOLATE) | ACT(FLIP_LOG) | ACT(WALL_YEARS),
+                .pause_max_usec = 2 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "kafka",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_KAFKA | SIM_PART_KAFKA_GROUP,
+                .acts = CRASHES | CUTS | ACT(BREAK) | ACT(PAUSE),
+                .pause_max_usec = 2 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+};
+
+const struct sim_focus *sim_focus_at(size_t i) {
+        return i < ELEMENTSOF(focuses) ? focuses + i : NULL;
+}
+
+const struct sim_focus *sim_focus_find(const char *name) {
+        for (size_t i = 0; i < ELEMENTSOF(focuses); i++)
+                if (streq(focuses[i].name, name))
+                        return focuses + i;
+        return NULL;
+}
+
+unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed) {
+        unsigned parts = SIM_PART_ADMIN | SIM_PART_OPERATOR | SIM_PART_PROBER | SIM_PART_WORKERS |
+                         SIM_PART_OWNERS;
+
+        if (f)
+                return f->parts;
+
+        parts |= seed % 2 == 0 ? SIM_PART_KEYED | SIM_PART_KEEPER : SIM_PART_KAFKA;
+        if (seed % 4 == 3)
+                parts |= SIM_PART_KAFKA_GROUP;
+        if (seed % 4 == 3 || seed % 8 == 6)
+                parts |= SIM_PART_UPDATER | SIM_PART_CLEANER;
+        if (seed % 3 != 1)
+                parts |= SIM_PART_CLEANER;
+        if (seed % 4 == 2 || seed % 8 == 1)
+                parts |= SIM_PART_SCRUBBER;
+        return parts;
+}
+
+void sim_focus_configure(const struct sim_focus *f, struct broker_config *c) {
+        c->default_partitions = f->parts & SIM_PART_OWNERS ? 4 : 1;
+        c->segment_bytes = 1U << 20U;
+        c->checkpoint_bytes = 64U << 10U;
+        c->log_max_bytes = f->log_max_bytes;
+        c->log_max_age_usec = 0;
+}
+
+void sim_focus_aim(const struct sim_focus *f, struct sim_nemesis *n) {
+        for (unsigned i = 0; i < _SIM_ACT_MAX; i++)
+                n->weights[i] = f->acts & (UINT64_C(1) << i) ? sim_act_weight(i, n->n_servers) : 0;
+        n->pause_max_usec = f->pause_max_usec;
+        n->ambushes_of_8 = f->ambushes_of_8;
+        n->leaders_of_8 = 6;
+        n->is_unhurried = true;
+}

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * An ordinary run draws everything from its seed, so it seldom meets a bug that needs one particular
+ * combination. A focus (--focus) fixes the number of nodes, the parts of the run and the kinds of faults.
+ * The seed chooses the rest, and the checkers are the same. No focus knows which bug is planted.
+ */
+
+#include "tests/sim/nemesis.h"
+
+/* The optional parts of a run. Senders and readers are always there. */
+enum sim_part {
+        SIM_PART_ADMIN = 1U << 0U,
+        SIM_PART_OPERATOR = 1U << 1U,
+        SIM_PART_PROBER = 1U << 2U,
+        SIM_PART_WORKERS = 1U << 3U,
+        SIM_PART_OWNERS = 1U << 4U,
+        SIM_PART_KEYED = 1U << 5U,
+        SIM_PART_KEEPER = 1U << 6U,
+        SIM_PART_UPDATER = 1U << 7U,
+        SIM_PART_KAFKA = 1U << 8U,
+        SIM_PART_KAFKA_GROUP = 1U << 9U,
+        SIM_PART_CLEANER = 1U << 10U, /* log.clean_within is a few seconds */
+        SIM_PART_SCRUBBER = 1U << 11U,
+};
+
+struct sim_focus {
+        const char *name;
+        usec_t fault_usec; /* the default of --seconds-simulated */
+        unsigned n_servers;
+        unsigned parts;         /* enum sim_part */
+        uint64_t acts;          /* one bit for each enum sim_act */
+        usec_t pause_max_usec;  /* between two acts */
+        unsigned ambushes_of_8; /* elections that an act follows at once */
+        usec_t sync_usec;       /* log.sync */
+        uint64_t log_max_bytes;
+        size_t value_bytes_max; /* 0: by the seed */
+};
+
+/* Returns NULL after the last one. */
+const struct sim_focus *sim_focus_at(size_t i);
+/* Returns NULL if there is none of that name. */
+const struct sim_focus *sim_focus_find(const char *name);
+
+/* The parts of a run. @f: NULL for an ordinary run. */
+unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed);
+/* These two replace what the seed has chosen. */
+void sim_focus_configure(const struct sim_focus *f, struct broker_config *c);
+void sim_focus_aim(const struct sim_focus *f, struct sim_nemesis *n);
