@@ -17,8 +17,10 @@
 #include "tests/sim/admin.h"
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
+#include "tests/sim/check-store.h"
 #include "tests/sim/keyed.h"
 #include "tests/sim/keeper.h"
+#include "tests/sim/kafka-group.h"
 #include "tests/sim/kafka.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
@@ -26,6 +28,7 @@
 #include "tests/sim/prober.h"
 #include "tests/sim/rot.h"
 #include "tests/sim/save.h"
+#include "tests/sim/updater.h"
 #include "tests/sim/workers.h"
 
 #define READ_BACK_READERS 2u
@@ -42,6 +45,8 @@
 
 struct run {
         struct sim_verdict *verdict;
+        const struct sim_focus *focus; /* NULL: an ordinary run */
+        unsigned parts;                /* enum sim_part */
         struct sim_world *world;
         struct random random;
         struct sim_server servers[SIM_SERVERS_MAX];
@@ -60,9 +65,11 @@ struct run {
         uint64_t n_looks_before;
         struct sim_prober prober;
         struct sim_kafka *kafka; /* NULL if there is none */
+        struct sim_kafka_group *kafka_group;
         struct sim_keyed keyed;
-        struct sim_keeper *keeper; /* NULL if there is none */
-        struct sim_owners owners;  /* all is NULL if there are none */
+        struct sim_keeper *keeper;   /* NULL if there is none */
+        struct sim_updater *updater; /* NULL if there is none */
+        struct sim_owners owners;    /* all is NULL if there are none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
@@ -76,7 +83,8 @@ struct run {
         uint64_t n_gone;
         struct sim_server *stopping;
         usec_t least_usec;
-        usec_t clock_usec; /* up to when latest_append_ms goes on */
+        usec_t erased_look_usec; /* purges_are_erased() looks again then */
+        usec_t clock_usec;       /* up to when latest_append_ms goes on */
         uint64_t n_requests_least;
 };
 
@@ -91,8 +99,8 @@ static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
 
 /* ---- What kind of run it is ---- */
 
-static bool scrubs(uint64_t seed) {
-        return seed % 4 == 2 || seed % 8 == 1;
+static bool has(const struct run *run, enum sim_part part) {
+        return run->parts & part;
 }
 
 static void set_up_servers(struct run *run, uint64_t seed) {
@@ -121,6 +129,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                                        ELECTION_TIMEOUT_USEC_DEFAULT,
                                        ELECTION_TIMEOUT_USEC_DEFAULT);
         c.heartbeat_usec = c.election_timeout_usec / 4;
+        if (run->focus)
+                sim_focus_configure(run->focus, &c);
 
         for (unsigned i = 0; i < run->n_servers; i++) {
                 struct sim_server *s = run->servers + i;
@@ -133,7 +143,15 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
-                s->config.scrub_interval_usec = scrubs(seed) ? 8 * USEC_PER_SEC : 0;
+                /* The key map is so small that most compactions take several passes. */
+                s->config.compact_memory_bytes = 200;
+                s->config.scrub_interval_usec = has(run, SIM_PART_SCRUBBER) ? 8 * USEC_PER_SEC : 0;
+                /* The cleaner does all of its work within the run. */
+                if (has(run, SIM_PART_CLEANER)) {
+                        s->config.clean_within_usec = (2 + seed % 7) * USEC_PER_SEC;
+                        s->config.clean_bytes_per_second = seed % 7 < 3 ? 4 << 20 : 0;
+                        s->config.log_lag_bytes = seed % 5 < 2 ? 0 : 3 << 20;
+                }
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
@@ -180,6 +198,10 @@ static void set_up_sender(struct run *run, struct sim_sender *s) {
                 s->value_bytes_max = 40000;
                 s->config.codec = CODEC_NONE;
         }
+        if (run->focus && run->focus->value_bytes_max > 0) {
+                s->is_hostile = false;
+                s->value_bytes_max = run->focus->value_bytes_max;
+        }
 }
 
 static void set_up_reader(struct run *run, struct sim_reader *reader, unsigned number) {
@@ -202,7 +224,8 @@ static void set_up_reader(struct run *run, struct sim_reader *reader, unsigned n
 
 /* Of runs in which nothing is lost, or gone, by permission. */
 static void set_up_history(struct run *run) {
-        if (run->clients.may_find_damage || run->clients.has_retention || run->loses_end)
+        if (!has(run, SIM_PART_PROBER) || run->clients.may_find_damage ||
+            run->clients.has_retention || run->loses_end)
                 return;
 
         (void) sim_history_new(&run->history);
@@ -280,7 +303,7 @@ static void set_up_workers(struct run *run) {
         struct random *r = &run->random;
         const unsigned n_groups = (unsigned) random_between(r, 1, 2);
 
-        if (run->clients.may_find_damage || run->loses_end)
+        if (!has(run, SIM_PART_WORKERS) || run->clients.may_find_damage || run->loses_end)
                 return;
 
         (void) sim_groups_new(run->verdict, run->clients.messages, &run->groups);
@@ -382,6 +405,8 @@ static void set_up_sync(struct run *run) {
                     100 * USEC_PER_MSEC,
                     USEC_PER_SEC,
                     USEC_INFINITY);
+        if (run->focus)
+                usec = run->focus->sync_usec;
         for (unsigned i = 0; i < run->n_servers; i++) {
                 run->servers[i].config.sync_usec = usec;
                 run->servers[i].keeps_power = usec > 0 && run->n_servers > 1;
@@ -391,10 +416,14 @@ static void set_up_sync(struct run *run) {
 
 static void set_up(struct run *run, const struct sim_run_options *o) {
         random_init(&run->random, o->seed);
+        run->focus = o->focus;
+        run->parts = sim_focus_parts(o->focus, o->seed);
         run->least_usec = o->least_usec;
         run->n_requests_least = o->n_requests;
         (void) sim_world_new(random_u64(&run->random), run->verdict->trace, &run->world);
         run->n_servers = (unsigned) PICK(&run->random, 1, 1, 1, 3, 3, 3, 3, 5, 5, 7);
+        if (o->focus)
+                run->n_servers = o->focus->n_servers;
         if (o->n_servers > 0)
                 run->n_servers = o->n_servers;
         set_up_servers(run, o->seed);
@@ -405,13 +434,16 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
                 .n_servers = run->n_servers,
                 .requests_per_sec = o->requests_per_sec,
                 .n_topics = (unsigned) PICK(&run->random, 1, 1, 2, 4),
-                .may_find_damage = run->n_servers == 1 && random_chance(&run->random, 1, 5),
+                .may_find_damage =
+                        !o->focus && run->n_servers == 1 && random_chance(&run->random, 1, 5),
                 .has_retention = run->servers[0].config.log_max_bytes > 0 ||
                                  run->servers[0].config.log_max_age_usec > 0,
         };
+        if (o->focus)
+                run->clients.n_topics = 1;
         set_up_sync(run);
         run->rots = run->n_servers > 1 && run->servers[0].config.sync_usec == 0 &&
-                    random_chance(&run->random, 1, 2);
+                    (o->focus ? has(run, SIM_PART_SCRUBBER) : random_chance(&run->random, 1, 2));
         run->clients.rots = run->rots;
         (void) sim_messages_new(
                 run->verdict, &sim_world_net(run->world)->now_usec, &run->clients.messages);
@@ -419,7 +451,7 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         set_up_history(run);
         set_up_operator(run);
         set_up_workers(run);
-        if (!run->clients.may_find_damage && !run->loses_end &&
+        if (has(run, SIM_PART_OWNERS) && !run->clients.may_find_damage && !run->loses_end &&
             run->clients.n_topics * run->servers[0].config.default_partitions > 1) {
                 run->owners.all = &run->clients;
                 random_init(&run->owners.random, ~o->seed);
@@ -463,6 +495,8 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
                 .userdata = run,
         };
         sim_nemesis_init(&run->nemesis, random_u64(&run->random));
+        if (o->focus)
+                sim_focus_aim(o->focus, &run->nemesis);
 }
 
 static void tear_down(struct run *run) {
@@ -478,7 +512,9 @@ static void tear_down(struct run *run) {
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
+        sim_updater_free(run->updater);
         sim_kafka_free(run->kafka);
+        sim_kafka_group_free(run->kafka_group);
         sim_operator_kill(&run->operator);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
@@ -672,6 +708,10 @@ static bool kafka_is_done(struct run *run) {
         return sim_kafka_is_done(run->kafka);
 }
 
+static bool kafka_group_is_done(struct run *run) {
+        return sim_kafka_group_is_done(run->kafka_group);
+}
+
 static bool keyed_is_done(struct run *run) {
         return sim_keyed_is_done(&run->keyed);
 }
@@ -778,8 +818,25 @@ static bool owners_hold_all(struct run *run) {
         return metadata && sim_owners_hold_all(&run->owners, n);
 }
 
+static bool updater_is_done(struct run *run) {
+        return sim_updater_is_done(run->updater);
+}
+
 static bool keeper_is_done(struct run *run) {
         return sim_keeper_is_done(run->keeper);
+}
+
+static bool purges_are_erased(struct run *run) {
+        /* It reads all logs, so not after every event. */
+        if (sim_world_now(run->world) < run->erased_look_usec)
+                return false;
+        run->erased_look_usec = sim_world_now(run->world) + USEC_PER_SEC;
+
+        for (const struct sim_server *s = run->servers; s < run->servers + run->n_servers; s++)
+                if (s->broker && s->config.clean_within_usec < LIVE_USEC &&
+                    !sim_store_is_erased(s->broker))
+                        return false;
+        return true;
 }
 
 static bool auditor_is_done(struct run *run) {
@@ -940,22 +997,26 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_worker_start(run->workers + i);
 
         /* Where entries are damaged a topic may be lost in them. */
-        if (!run->clients.may_find_damage)
+        if (has(run, SIM_PART_ADMIN) && !run->clients.may_find_damage)
                 sim_admin_start(&run->admin);
         if (run->history)
                 sim_prober_start(&run->prober);
-        if (run->check && o->seed % 2 == 0) {
+        if (run->check && has(run, SIM_PART_KEYED)) {
                 run->keyed = (struct sim_keyed){ .all = &run->clients, .servers = run->servers };
                 random_init(&run->keyed.random, o->seed);
                 sim_keyed_start(&run->keyed);
         }
         if (run->owners.all)
                 sim_owners_start(&run->owners);
-        if (run->check && o->seed % 2 == 0)
+        if (run->check && has(run, SIM_PART_KEEPER))
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
-        if (run->check && o->seed % 2 == 1)
+        if (run->check && has(run, SIM_PART_UPDATER))
+                run->updater = sim_updater_start(&run->clients, o->seed);
+        if (run->check && has(run, SIM_PART_KAFKA))
                 run->kafka = sim_kafka_start(&run->clients, o->seed);
-        if (run->n_servers > 1)
+        if (run->check && has(run, SIM_PART_KAFKA_GROUP))
+                run->kafka_group = sim_kafka_group_start(&run->clients, o->seed);
+        if (run->n_servers > 1 && has(run, SIM_PART_OPERATOR))
                 sim_operator_start(&run->operator);
 
         run->has_nemesis = true;
@@ -972,6 +1033,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         sim_trace(run->verdict->trace, "no more faults");
         if (run->keeper)
                 sim_keeper_calm(run->keeper);
+        if (run->updater)
+                sim_updater_calm(run->updater);
         if (run->owners.all) {
                 sim_owners_calm(&run->owners);
                 if (!run_until(run, owners_hold_all, "the ordered group shares its partitions"))
@@ -981,6 +1044,12 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
+        if (run->kafka_group) {
+                sim_kafka_group_stop(run->kafka_group);
+                if (!run_until(run, kafka_group_is_done, "the Kafka group commits again"))
+                        return;
+                run->kafka_group = sim_kafka_group_free(run->kafka_group);
+        }
         if (run->kafka) {
                 sim_kafka_stop(run->kafka);
                 if (!run_until(run, kafka_is_done, "the Kafka client has read its last message"))
@@ -999,6 +1068,9 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
             !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
                 return;
         run->keeper = sim_keeper_free(run->keeper);
+        if (run->updater && !run_until(run, updater_is_done, "only the latest values are left"))
+                return;
+        run->updater = sim_updater_free(run->updater);
         /* What a member has not settled is its own as long as it lives. */
         for (unsigned i = 0; i < run->n_workers; i++) {
                 sim_worker_kill(run->workers + i);
@@ -1033,11 +1105,16 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
             !run_until(run, admin_has_looked, "the admin is told what topics there are"))
                 return;
         sim_admin_kill(&run->admin);
+        if (run->check && !run_until(run, purges_are_erased, "purged messages have left all disks"))
+                return;
         if (!run_until(run, servers_are_settled, "all replicas have the same"))
                 return;
+        for (unsigned i = 0; run->check && i < run->n_servers; i++)
+                if (run->servers[i].broker)
+                        sim_store_judge(run->servers[i].broker, run->verdict);
         if (run->check)
                 sim_cluster_check_judge(run->check);
-        if (!run->verdict->checker && scrubs(o->seed) && !rot_and_heal(run))
+        if (!run->verdict->checker && has(run, SIM_PART_SCRUBBER) && !rot_and_heal(run))
                 return;
         if (!run->verdict->checker)
                 stop_and_start(run);
@@ -1083,11 +1160,11 @@ void sim_run(const struct sim_run_options *o, struct sim_run_result *ret) {
         ret->faulty_usec = run.nemesis.faulty_usec;
         for (unsigned i = 0; i < _SIM_ACT_MAX; i++)
                 ret->n_acts[i] = run.nemesis.n_acts[i];
-        for (unsigned i = 0; i < _SIM_COUNT_MAX; i++)
-                ret->n_counts[i] = trace.counts[i];
         for (unsigned i = 0; i < _SIM_CHANGE_MAX; i++)
                 ret->n_changes[i] = run.operator.n_changes[i];
         tear_down(&run);
+        for (unsigned i = 0; i < _SIM_COUNT_MAX; i++)
+                ret->n_counts[i] = trace.counts[i];
 
         if (mem_bytes() != bytes_before)
                 sim_violation(&ret->verdict,
