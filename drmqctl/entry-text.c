@@ -103,6 +103,34 @@ static void describe_cluster(struct byte_reader *b, uint8_t op, char *line, size
                                 id);
 }
 
+/* Shows neither verifiers nor hashes. */
+static void describe_access(struct byte_reader *b, char *line, size_t n_line) {
+        static const char *const what[] = {
+                [ACCESS_OP_USER] = "set user",
+                [ACCESS_OP_USER_REMOVE] = "remove user",
+                [ACCESS_OP_RULE] = "set a permission of user",
+                [ACCESS_OP_TOKEN] = "create a token of user",
+        };
+        struct byte_reader head = *b;
+        const uint8_t op = byte_reader_u8(&head);
+        _cleanup_(mem_freep) char *user = NULL;
+        struct access scratch;
+
+        access_init(&scratch);
+        if (access_apply(&scratch, b) < 0)
+                b->failed = true;
+        access_done(&scratch);
+
+        if (b->failed)
+                (void) snprintf(line, n_line, "malformed change of users");
+        else if (op == ACCESS_OP_TOKEN_REMOVE)
+                (void) snprintf(line, n_line, "revoke token %016" PRIx64, byte_reader_le64(&head));
+        else {
+                user = byte_reader_string(&head, USER_NAME_MAX);
+                (void) snprintf(line, n_line, "%s %s", what[op], user ?: "?");
+        }
+}
+
 static void describe_setting(struct byte_reader *b, char *line, size_t n_line) {
         _cleanup_(mem_freep) char *key = byte_reader_string(b, SETTING_KEY_MAX);
         _cleanup_(mem_freep) char *value = byte_reader_string(b, SETTING_VALUE_MAX);
@@ -337,6 +365,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case ADMIN_SHARD_CLASS:
                 describe_class(b, line, n_line);
+                break;
+        case ADMIN_ACCESS:
+                describe_access(b, line, n_line);
                 break;
         case ADMIN_ORDERED:
                 describe_ordered(b, line, n_line);

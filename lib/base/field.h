@@ -3,7 +3,7 @@
 
 /*
  * What a record is about, for programs: the DRMQ_… fields of a journal entry. The text says it too,
- * for people. There are these ten and no others; drmqd(8) lists them.
+ * for people. There are these and no others; drmqd(8) lists them.
  *
  *     trace(t, LOG_NOTICE, DRMQ_MESSAGE_…, FIELDS(FIELD_SHARD(1), FIELD_TERM(7)), "Node 2 leads …");
  */
@@ -49,6 +49,11 @@ struct field {
         { .name = "DRMQ_PEER", .kind = FIELD_TEXT, .text = (s) }
 #define FIELD_FILE(s)                                                                              \
         { .name = "DRMQ_FILE", .kind = FIELD_TEXT, .text = (s) }
+/* Of the audit: who made a request, and what it asked for. */
+#define FIELD_USER(s)                                                                              \
+        { .name = "DRMQ_USER", .kind = FIELD_TEXT, .text = (s) }
+#define FIELD_OPERATION(s)                                                                         \
+        { .name = "DRMQ_OPERATION", .kind = FIELD_TEXT, .text = (s) }
 #define FIELD_ERROR(e)                                                                             \
         { .name = "DRMQ_ERROR", .kind = FIELD_ERRNO, .error = (e) }
 

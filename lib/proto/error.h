@@ -52,7 +52,11 @@
         X(39, KEY_REUSED, EEXIST, false, "the idempotency key was used for other messages")        \
         X(40, DELAY_TOO_LONG, EINVAL, false, "the delay exceeds the topic's retention")            \
         X(41, KEY_REQUIRED, EINVAL, false, "a compacted topic requires a key")                     \
-        X(42, COMPACTED, EINVAL, false, "a compacted topic allows no delay or TTL")
+        X(42, COMPACTED, EINVAL, false, "a compacted topic allows no delay or TTL")                \
+        X(43, LOGIN_FAILED, EACCES, false, "wrong user name, password or token")                   \
+        X(44, LOGIN_THROTTLED, EUSERS, true, "too many failed logins; try again later")            \
+        X(45, UNKNOWN_USER, ENOENT, false, "there is no such user, rule or token")                 \
+        X(46, USER_EXISTS, EEXIST, false, "a user with that name already exists")
 
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,

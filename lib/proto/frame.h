@@ -107,6 +107,10 @@ enum frame_type {
         FRAME_CLEAN = 60,
         FRAME_SCRUB = 61,
         FRAME_RANGE_READ = 62, /* between nodes */
+        /* access control */
+        FRAME_LOGIN = 63,
+        FRAME_ACCESS_LIST = 64,
+        FRAME_ACCESS_CHANGE = 65,
         _FRAME_TYPE_MAX,
 };
 

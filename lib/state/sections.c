@@ -23,6 +23,7 @@ static const struct section sections[] = {
         { 5, delays_are_used, delays_encode, delays_decode },
         { 6, position_metadata_is_used, position_metadata_encode, position_metadata_decode },
         { 7, placement_is_used, placement_encode, placement_decode },
+        { 8, access_is_used, access_encode, access_decode },
         { 0 },
 };
 

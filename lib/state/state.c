@@ -86,6 +86,7 @@ int state_new(struct state **ret) {
         ordered_init(&s->ordered);
         keys_init(&s->keys);
         policies_init(&s->policies);
+        access_init(&s->access);
 
         *ret = s;
         return 0;
@@ -550,6 +551,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return policies_apply_op(s, b);
         if (op == ADMIN_ORDERED)
                 return ordered_apply(s, b);
+        if (op == ADMIN_ACCESS)
+                return access_apply(&s->access, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -1140,6 +1143,7 @@ struct state *state_free(struct state *s) {
         }
 
         policies_done(&s->policies);
+        access_done(&s->access);
         cluster_done(&s->cluster);
         mem_free(s->membership);
         return mem_free(s);

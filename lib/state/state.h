@@ -58,6 +58,7 @@
  *                   call: number (8 bytes) of what asked for the operations before it
  *                   policy: see state/policy.h
  *                   ordered: see state/ordered.h
+ *                   access: see state/access.h
  *                   node labels, shard class: see state/placement.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
@@ -69,6 +70,7 @@
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/entry.h"
+#include "state/access.h"
 #include "state/cluster.h"
 #include "state/group.h"
 #include "state/keys.h"
@@ -108,6 +110,7 @@ enum admin_op {
         ADMIN_ORDERED = 16,
         ADMIN_NODE_LABELS = 17,
         ADMIN_SHARD_CLASS = 18,
+        ADMIN_ACCESS = 19,
 };
 
 struct topic {
@@ -202,6 +205,7 @@ struct state {
         struct ordered_groups ordered;
         struct keys keys;
         struct policies policies;
+        struct access access;
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
         uint64_t calls[CALLS_MAX];

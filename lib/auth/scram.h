@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677), both sides, without channel binding. The password
+ * never travels, and the server stores only a verifier. As in Kafka, a password is used byte for byte,
+ * without SASLprep. Nothing here allocates, or draws random numbers: the caller passes them in.
+ *
+ *     client                      server
+ *     scram_client_start()   -->  scram_server_start(), scram_server_challenge()
+ *     scram_client_prove()   -->  scram_server_finish()
+ *     scram_client_finish()
+ */
+
+#include "base/bytes.h"
+
+#define SCRAM_KEY_MAX 64u
+#define SCRAM_SALT_BYTES 16u
+#define SCRAM_NONCE_BYTES 18u
+#define SCRAM_NAME_MAX 128u
+/* Of each message, without the terminating NUL. */
+#define SCRAM_MESSAGE_MAX 1023u
+/* The range that Kafka clients accept. New verifiers use the minimum, as PostgreSQL does. */
+#define SCRAM_ITERATIONS_MIN 4096u
+#define SCRAM_ITERATIONS_MAX 16384u
+#define PASSWORD_BYTES_MAX 1024u
+
+enum scram_hash {
+        SCRAM_SHA_256,
+        SCRAM_SHA_512,
+};
+
+/* This layout is stored and sent as it is. */
+struct scram_verifier {
+        le32_t iterations;
+        uint8_t salt[SCRAM_SALT_BYTES];
+        uint8_t stored_key_256[32], server_key_256[32];
+        uint8_t stored_key_512[64], server_key_512[64];
+};
+static_assert(sizeof(struct scram_verifier) == 212, "layout");
+
+/* Both take a few milliseconds, and may run on any thread. Return: 0; -ENOMEM. */
+int scram_verifier_make(const char *password,
+                        const uint8_t salt[static SCRAM_SALT_BYTES],
+                        uint32_t iterations,
+                        struct scram_verifier *ret);
+/* Also -EACCES if the password is wrong. */
+int scram_verifier_check(const struct scram_verifier *v, const char *password);
+
+/* The state of one exchange, on either side. Each step leaves the message to send in @out. */
+struct scram {
+        enum scram_hash hash;
+        char user[SCRAM_NAME_MAX + 1];
+        char out[SCRAM_MESSAGE_MAX + 1];
+        char binding[2 * SCRAM_NAME_MAX + 2]; /* the GS2 header in base64 */
+        char nonce[SCRAM_MESSAGE_MAX / 2];
+        size_t client_nonce_bytes;
+        char transcript[3 * (SCRAM_MESSAGE_MAX + 1)];
+        uint8_t stored_key[SCRAM_KEY_MAX], server_key[SCRAM_KEY_MAX];
+};
+
+/* All of these return 0; -EBADMSG if the peer's message is malformed; -ENOMEM. */
+
+/* Parses the client's first message, and sets s->user. */
+int scram_server_start(struct scram *s, enum scram_hash hash, const void *message, size_t n);
+int scram_server_challenge(struct scram *s,
+                           const struct scram_verifier *v,
+                           const uint8_t random[static SCRAM_NONCE_BYTES]);
+/* Also -EACCES if the client does not know the password. */
+int scram_server_finish(struct scram *s, const void *message, size_t n);
+
+/* Also -EINVAL if the name is empty, too long, or has ',' or '='. */
+int scram_client_start(struct scram *s,
+                       enum scram_hash hash,
+                       const char *user,
+                       const uint8_t random[static SCRAM_NONCE_BYTES]);
+/* A server that asks for fewer than @iterations_min is rejected: the proof would be cheap to attack. */
+int scram_client_prove(struct scram *s,
+                       const char *password,
+                       uint32_t iterations_min,
+                       const void *message,
+                       size_t n);
+/* Also -EACCES if the server does not have the verifier. */
+int scram_client_finish(struct scram *s, const void *message, size_t n);
+
+/* Padded base64. @dest needs BASE64_BYTES(n) bytes. */
+#define BASE64_BYTES(n) (((n) + 2) / 3 * 4 + 1)
+void base64_write(char *dest, const void *p, size_t n);
+/* Return: the number of bytes; -EBADMSG if it is malformed or does not fit. */
+ssize_t base64_read(const char *text, size_t n, uint8_t *dest, size_t n_dest);

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "auth/token.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define PREFIX "drmq_"
+
+void token_format(char dest[static TOKEN_TEXT_BYTES],
+                  uint64_t id,
+                  const uint8_t random[static TOKEN_RANDOM_BYTES]) {
+        dest += snprintf(dest, TOKEN_TEXT_BYTES, PREFIX "%016" PRIx64 "_", id);
+        for (size_t i = 0; i < TOKEN_RANDOM_BYTES; i++)
+                dest += snprintf(dest, 3, "%02x", random[i]);
+}
+
+uint64_t token_id(const void *text, size_t n) {
+        static const char digits[] = "0123456789abcdef";
+        const char *p = text;
+        uint64_t id = 0;
+
+        if (n != TOKEN_TEXT_BYTES - 1 || memcmp(p, PREFIX, strlen(PREFIX)) != 0)
+                return 0;
+        for (size_t i = 0; i < 16; i++) {
+                const char *digit = memchr(digits, p[strlen(PREFIX) + i], 16);
+
+                if (!digit)
+                        return 0;
+                id = id << 4 | (uint64_t) (digit - digits);
+        }
+        return id;
+}
+
+int token_hash(const void *text, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]) {
+        static const char key[] = "DRMQ bearer token";
+
+        return auth_hmac_sha256(key, strlen(key), text, n, ret);
+}

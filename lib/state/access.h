@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Users, their permission rules, their bearer tokens and their quotas: a part of the state of shard 0.
+ * It holds no secret in the clear. A password is stored as a SCRAM verifier (auth/scram.h), and a token
+ * as a hash. The broker turns this data into decisions in drmqd/core/conn/identity.h.
+ *
+ *  I1  A user id is never reused, so a user who is added again under an old name is a different user.
+ *  I2  Every rule and every token belongs to a user who exists, and a rule has at least one right.
+ *  I3  `version` grows with every operation, and is the same on all replicas.
+ *
+ * An ADMIN_ACCESS operation is one enum access_op, followed by:
+ *     user          name, role, verifier (empty: no password), four quotas
+ *     user remove   name
+ *     rule          user, resource, pattern, rights (0 removes the rule)
+ *     token         user, id (8 bytes), hash (32 bytes), created ms, expires ms, label
+ *     token remove  id (8 bytes)
+ */
+
+#include "base/bytes.h"
+#include "base/list.h"
+#include "base/map.h"
+
+/* Users, rules and tokens are logged. */
+#define FEATURE_LEVEL_ACCESS 7u
+
+#define USER_NAME_MAX 128u
+#define USER_NAME_RULE "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', or uid:NUMBER"
+#define ACCESS_PATTERN_MAX 249u
+#define ACCESS_VERIFIER_BYTES 212u
+#define ACCESS_HASH_BYTES 32u
+#define ACCESS_LABEL_MAX 100u
+/* Each list fits into one response. */
+#define ACCESS_USERS_MAX 10000u
+#define ACCESS_RULES_MAX 25000u
+#define ACCESS_TOKENS_MAX 20000u
+#define ACCESS_TOKENS_PER_USER_MAX 200u
+
+struct state;
+
+enum access_op {
+        ACCESS_OP_USER = 1,
+        ACCESS_OP_USER_REMOVE = 2,
+        ACCESS_OP_RULE = 3,
+        ACCESS_OP_TOKEN = 4,
+        ACCESS_OP_TOKEN_REMOVE = 5,
+};
+
+/* The values of the next four enums are also those of drmq.proto and drmq.h. */
+enum access_role {
+        ROLE_USER = 0,    /* has the rights that its rules grant */
+        ROLE_MONITOR = 1, /* also sees all names, metrics and settings, but no messages */
+        ROLE_ADMIN = 2,   /* may do everything */
+        _ROLE_MAX,
+};
+
+enum access_resource {
+        RESOURCE_TOPIC = 0,
+        RESOURCE_GROUP = 1,
+        _RESOURCE_MAX,
+};
+
+enum access_right {
+        RIGHT_READ = 1 << 0,
+        RIGHT_WRITE = 1 << 1,
+        RIGHT_MANAGE = 1 << 2,
+        RIGHTS_ALL = RIGHT_READ | RIGHT_WRITE | RIGHT_MANAGE,
+        /* Never in a rule: any other right implies it. It shows the name, offsets and settings. */
+        RIGHT_DESCRIBE = 1 << 3,
+};
+
+enum access_quota {
+        QUOTA_PRODUCE = 0,  /* bytes per second */
+        QUOTA_CONSUME = 1,  /* bytes per second */
+        QUOTA_REQUESTS = 2, /* per second */
+        QUOTA_CONNECTIONS = 3,
+        _QUOTA_MAX,
+};
+
+struct access_user {
+        struct map_node by_name;
+        char *name;
+        uint64_t id;
+        enum access_role role;
+        /* How often a right was taken away. Connections from before the last time are closed. */
+        uint64_t n_revocations;
+        bool has_password;
+        uint8_t verifier[ACCESS_VERIFIER_BYTES]; /* a struct scram_verifier */
+        uint64_t quotas[_QUOTA_MAX];             /* 0: no limit */
+        struct map rules[_RESOURCE_MAX];         /* by pattern */
+        struct list tokens;
+        size_t n_tokens;
+};
+
+struct access_rule {
+        struct map_node by_pattern;
+        char *pattern; /* '*' matches any run of characters */
+        unsigned rights;
+};
+
+struct access_token {
+        struct map_node by_id;
+        struct list in_user;
+        struct access_user *user;
+        uint64_t id;
+        uint8_t hash[ACCESS_HASH_BYTES];
+        int64_t created_ms;
+        int64_t expires_ms; /* 0: never */
+        char *label;
+};
+
+struct access {
+        uint64_t version; /* I3; a new user takes it as its id */
+        struct map users;
+        struct map tokens;
+        size_t n_rules;
+};
+
+void access_init(struct access *a);
+void access_done(struct access *a);
+
+/* These return NULL if there is none. The pointers are valid until the next entry is applied. */
+struct access_user *access_find_user(const struct access *a, const char *name);
+struct access_token *access_find_token(const struct access *a, uint64_t id);
+struct access_rule *
+access_find_rule(const struct access_user *u, enum access_resource resource, const char *pattern);
+
+/* The rights that the rules of @u grant on a name. It looks only at rules whose text up to the first '*'
+ * is a prefix of the name, so other rules cost next to nothing. */
+unsigned
+access_rule_rights(const struct access_user *u, enum access_resource resource, const char *name);
+
+bool user_name_is_valid(const char *name);
+bool access_pattern_is_valid(enum access_resource resource, const char *pattern);
+bool access_pattern_matches(const char *pattern, const char *name);
+const char *access_role_name(enum access_role role);
+
+/* Each writes one operation of an ENTRY_ADMIN. Of a user, they log the name, role, verifier and quotas. */
+void access_write_user(struct byte_writer *w, const struct access_user *u);
+void access_write_user_remove(struct byte_writer *w, const char *name);
+void access_write_rule(struct byte_writer *w,
+                       const char *user,
+                       enum access_resource resource,
+                       const char *pattern,
+                       unsigned rights);
+void access_write_token(struct byte_writer *w, const struct access_token *t);
+void access_write_token_remove(struct byte_writer *w, uint64_t id);
+
+/* Applies what follows ADMIN_ACCESS. An operation on a user who does not exist has no effect.
+ * Return: 0; -EBADMSG; -ENOMEM. */
+int access_apply(struct access *a, struct byte_reader *b);
+
+/* The section of a checkpoint: see sections.h. */
+bool access_is_used(const struct state *s);
+void access_encode(const struct state *s, struct byte_writer *w);
+int access_decode(struct state *s, struct byte_reader *b);
