@@ -50,10 +50,11 @@ static void reply_store(struct reply *reply,
         const size_t n_bytes = n_body * sizeof(struct slice) + table.size;
         _cleanup_(mem_freep) struct slice *slices = mem_alloc(n_bytes + 1); /* and the table */
 
-        if (!slices || message_unpack(type == FRAME_ERROR ? &drmq__proto__error_response__descriptor
-                                                          : reply->descriptor,
-                                      header,
-                                      &message) < 0) {
+        if (!slices || !kafka_charge_reply(call, header.size + n_bytes) ||
+            message_unpack(type == FRAME_ERROR ? &drmq__proto__error_response__descriptor
+                                               : reply->descriptor,
+                           header,
+                           &message) < 0) {
                 reply_fail(reply, DRMQ_ERROR_NO_MEMORY);
                 return;
         }
@@ -66,7 +67,6 @@ static void reply_store(struct reply *reply,
                 memcpy(slices + n_body, table.data, table.size);
         for (size_t i = 0; i < n_body; i++)
                 slices[i] = slice_ref(body[i]);
-        call->reply_bytes += header.size + n_bytes;
         reply->result = (struct kafka_reply){
                 .error_text = "",
                 .message = TAKE_PTR(message),

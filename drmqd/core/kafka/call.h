@@ -13,7 +13,8 @@
  *      its connection have ended, except that Produce may overlap with Produce.
  *  I2  A call is freed only between steps: after its response, or when its connection closes. Its
  *      native requests then continue, and their results are discarded.
- *  I3  The request, the arena and an unsent response are charged to a budget.
+ *  I3  The request, the arena and an unsent response are charged to a budget. If that is far past
+ *      its limit, a large call or response closes its connection.
  */
 
 #include "drmqd/core/conn/request.h"
@@ -104,5 +105,7 @@ int kafka_respond(struct kafka_call *call, const void *response);
 /* Frees the replies so far, which become invalid. For a handler that asks in a loop. */
 void kafka_free_replies(struct kafka_call *call);
 
+/* For ask.c. Charges a reply before it is stored. Returns false if it has closed the connection. */
+bool kafka_charge_reply(struct kafka_call *call, size_t n_bytes);
 /* For conn.c. */
 void kafka_abandon_requests(struct kafka_call *call);

@@ -12,6 +12,9 @@
 
 /* What a handler may allocate, mostly for its response. */
 #define CALL_ARENA_BYTES_MAX ((size_t) 128 << 20)
+/* How far calls and responses that are already in memory may take a budget past its limit. */
+#define OVERDRAFT_BYTES_MAX ((size_t) 64 << 20)
+#define STEPS_PER_TURN 64u
 
 struct kafka_conn {
         struct list calls; /* in the order of arrival */
@@ -52,12 +55,38 @@ static size_t call_bytes(const struct kafka_call *call) {
                call->reply_bytes + call->response.n_bytes - call->response.records_bytes;
 }
 
+/* I3. What a request costs is known only after it has been accepted, so it is charged regardless of
+ * the limit. Returns whether @n_bytes are too many for a budget of which others use @used_bytes. */
+static bool is_overdrawn(const struct budget *b, size_t used_bytes, size_t n_bytes) {
+        return n_bytes > SMALL_ANSWER_BYTES && used_bytes > b->limit_bytes + OVERDRAFT_BYTES_MAX;
+}
+
+/* Returns 0 or -ENOBUFS. */
+static int call_recharge(struct kafka_call *call) {
+        struct request *r = call->request;
+        const size_t n_bytes = call_bytes(call);
+
+        request_recharge(r, n_bytes);
+        return is_overdrawn(
+                       r->budget, r->budget->used_bytes - n_bytes, n_bytes - r->frame.body.size)
+                       ? -ENOBUFS
+                       : 0;
+}
+
 static void call_close(struct kafka_call *call, int error) {
         conn_close(call->conn,
                    error == -ENOMEM || error == -ENOBUFS ? CONN_END_MEMORY
                    : error == -ECANCELED                 ? CONN_END_STOP
                                                          : CONN_END_PROTOCOL);
         conn_touch(call->conn);
+}
+
+bool kafka_charge_reply(struct kafka_call *call, size_t n_bytes) {
+        call->reply_bytes += n_bytes;
+        if (call_recharge(call) >= 0)
+                return true;
+        call_close(call, -ENOBUFS);
+        return false;
 }
 
 static void call_on_timer(struct io_timer *t, void *userdata) {
@@ -118,29 +147,39 @@ int kafka_respond(struct kafka_call *call, const void *response) {
         return 0;
 }
 
+/* A handler that loops over the items of its request must let the event loop run now and then. */
+static int call_yield(struct kafka_call *call, kafka_step_t step) {
+        (void) kafka_charge_as_poll(call);
+        return kafka_sleep(call, step, 0);
+}
+
 static void call_run(struct kafka_call *call) {
-        while (call->next && call->n_pending == 0 && !call->is_sleeping) {
+        for (unsigned n = 0; call->next && call->n_pending == 0 && !call->is_sleeping; n++) {
                 const kafka_step_t step = TAKE_PTR(call->next);
                 int r;
 
                 io_timer_cancel(call->broker->io, &call->timer);
-                r = step(call);
+                r = n < STEPS_PER_TURN ? step(call) : call_yield(call, step);
+                r = call_recharge(call) ?: r;
                 if (r < 0) {
                         call->next = NULL;
                         call_close(call, r);
                 }
-                request_recharge(call->request, call_bytes(call));
         }
 }
 
 static void call_send(struct kafka_call *call) {
         const struct kafka_message *m = &call->response;
+        const struct budget *answers = &call->broker->answers;
+        const size_t n_bytes = m->n_bytes - m->records_bytes;
         int r;
 
         call->broker->metrics.kafka[call->api->wire.key].n_errors += m->has_error;
         if (m->n_bytes == 0)
                 return;
-        r = request_charge_answer(call->request, m->n_bytes - m->records_bytes);
+        r = is_overdrawn(answers, answers->used_bytes, n_bytes)
+                    ? -ENOBUFS
+                    : request_charge_answer(call->request, n_bytes);
         if (r >= 0)
                 r = frame_queue_slices(&call->conn->out, m->slices, m->n_slices);
         if (r < 0)
@@ -218,8 +257,7 @@ static int call_decode(struct kafka_call *call) {
         else
                 r = wire->key == KAFKA_KEY_API_VERSIONS ? 0 : -EPROTONOSUPPORT;
         call->arena.limit_bytes = CALL_ARENA_BYTES_MAX;
-        request_recharge(call->request, call_bytes(call));
-        return r;
+        return call_recharge(call) ?: r;
 }
 
 /* Takes the frame, whose body is the Kafka message. */

@@ -1,0 +1,39 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Kafka requests cannot take unlimited memory, or keep a node from serving other clients.
+
+load ../lib/drmq
+load ../lib/cluster
+load kafka
+
+setup() { cluster_setup; }
+teardown() { cluster_teardown; }
+
+start_nodes() { # COUNT
+        cluster_start "$1"
+        export KAFKA=$DRMQ_BROKERS
+}
+
+@test "responses that clients do not read take limited memory" {
+        start_nodes 1
+        py_case limits unread_responses "$(cluster_pid 1)"
+}
+
+@test "requests that wait for a shard take limited memory" {
+        start_nodes 3
+        drmqctl shards add --replicas 1
+        cluster_keep_leaders 2
+        other=$(cluster_leader 2)
+        node=$((other % 3 + 1))
+        for shard in 0 1; do drmqctl transfer-leader "$shard" --to "$node"; done
+        drmqctl topics create t --partitions 2
+        cluster_kill "$other" KILL
+        KAFKA=$(cluster_address "$node") py_case limits repeated_offsets t "$(cluster_pid "$node")"
+}
+
+@test "a request that names very many groups does not hold up other clients" {
+        start_nodes 1
+        drmqctl topics create wide --partitions 10000
+        py_case limits many_groups
+}
