@@ -45,11 +45,13 @@ compare fetch "$(median "${native_out[@]}")" "$(median "${kafka_out[@]}")"
 
 bench_cluster 3
 drmqctl topics create load >/dev/null
-load_start env KAFKA="$DRMQ_BROKERS" PYTHONPATH="$root/tests/kafka" /usr/bin/python3 -B \
-        -c 'import failover; failover.longest_pause("load")'
 pauses=()
 for ((i = 0; i < 3 * rounds; i++)); do
         wait_whole
+        # Each kill gets a new producer. One that has seen earlier kills can still be backing off from the new leader, for
+        # up to reconnect.backoff.max.ms (10 s).
+        load_start env KAFKA="$DRMQ_BROKERS" PYTHONPATH="$root/tests/kafka" /usr/bin/python3 -B \
+                -c 'import failover; failover.longest_pause("load")'
         load_go_on 500
         leader=$(cluster_leader 1)
         load_longest >/dev/null
@@ -57,11 +59,11 @@ for ((i = 0; i < 3 * rounds; i++)); do
         cluster_until 30 cluster_has_leader 1 "$leader" || die "no other node leads"
         load_go_on 3000
         pauses+=("$(load_longest)")
+        input=${LOAD[1]}
+        exec {input}>&-
+        wait "$load_pid"
         cluster_node_start "$leader"
 done
-input=${LOAD[1]}
-exec {input}>&-
-wait "$load_pid"
 note "pauses: ${pauses[*]}"
 figure "kill -9 of the leader: no acknowledgement, median" - "$(median "${pauses[@]}")" ms
 figure "kill -9 of the leader: worst of ${#pauses[@]}" "<2000" "$(printf '%s\n' "${pauses[@]}" | sort -g | tail -n 1)" ms

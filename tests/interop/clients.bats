@@ -33,7 +33,7 @@ END
 }
 
 @test "every client continues on three nodes when the leader and the coordinator are killed" {
-        run_with_failures
+        run_with_failures 1 0
 }
 
 @test "the Java examples in docs/kafka.md" {

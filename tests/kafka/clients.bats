@@ -6,6 +6,7 @@
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/volume
 load scenario
 
 export NODE_PATH=$root/build/kafka-node/node_modules RSYSLOG_DIR=$root/build/rsyslog
@@ -33,8 +34,9 @@ END
         run_on_one_node
 }
 
-@test "every client continues on three nodes when the leader and the coordinator are killed" {
-        run_with_failures
+@test "every client continues on three nodes when the leader is killed" {
+        read -ra shards <<<"$(volume 1 '1 0')"
+        run_with_failures "${shards[@]}"
 }
 
 @test "the Kafka example in the README" {

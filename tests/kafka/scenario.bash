@@ -52,13 +52,14 @@ run_on_one_node() {
         check_clients
 }
 
+# run_with_failures SHARD... kills the leader of each shard in turn.
 # Shard 1 has the messages and the committed offsets. The leader of shard 0 is the group coordinator.
 run_with_failures() {
         local shard leader
 
         start_nodes 3
         start_clients
-        for shard in 1 0; do
+        for shard; do
                 cluster_wait_healthy
                 leader=$(cluster_leader "$shard")
                 cluster_kill "$leader"
