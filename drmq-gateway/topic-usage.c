@@ -2,10 +2,9 @@
 
 /* The routes for the sizes of topics, their retention settings, and purging. */
 
-#include "drmq-gateway/areas.h"
+#include "drmq-gateway/topic-usage.h"
 
-#define SETTING_FIELDS                                                                             \
-        "cleanup retention_ms retention_forever retention_bytes tombstone_retention_ms"
+#include "drmq-gateway/areas.h"
 
 static const char *const cleanups[] = {
         [DRMQ_CLEANUP_DELETE] = "delete",
@@ -130,17 +129,12 @@ parse_setting(struct http_request *q, enum drmq_setting key, const json_t *json,
         return http_fail(q, 400, "\"cleanup\" must be \"delete\", \"compact\" or \"acked\".");
 }
 
-static int change_settings(struct http_request *q, drmq_client *c) {
-        struct drmq_topic_setting settings[ELEMENTSOF(setting_names)];
+int topic_settings_from_json(struct http_request *q,
+                             struct drmq_topic_setting settings[static DRMQ_SETTINGS_MAX]) {
         bool is_forever = false;
-        size_t n = 0;
-        int r;
+        int r, n = 0;
 
-        r = http_query_allow(q, "");
-        if (r >= 0)
-                r = http_json(q, SETTING_FIELDS);
-        if (r >= 0)
-                r = http_json_bool(q, "retention_forever", &is_forever);
+        r = http_json_bool(q, "retention_forever", &is_forever);
         for (enum drmq_setting key = 0; r >= 0 && key < ELEMENTSOF(setting_names); key++) {
                 const json_t *json = json_object_get(q->json, setting_names[key]);
 
@@ -156,12 +150,24 @@ static int change_settings(struct http_request *q, drmq_client *c) {
                         r = parse_setting(q, key, json, &settings[n++].value);
                 }
         }
+        return r < 0 ? r : n;
+}
+
+static int change_settings(struct http_request *q, drmq_client *c) {
+        struct drmq_topic_setting settings[DRMQ_SETTINGS_MAX];
+        int r;
+
+        r = http_query_allow(q, "");
+        if (r >= 0)
+                r = http_json(q, SETTING_FIELDS);
+        if (r >= 0)
+                r = topic_settings_from_json(q, settings);
         if (r < 0)
                 return r;
-        if (n == 0)
+        if (r == 0)
                 return http_fail(
                         q, 400, "The body changes no setting. The fields are: " SETTING_FIELDS ".");
-        r = drmq_topic_alter(c, q->topic, /* n_partitions= */ 0, settings, n);
+        r = drmq_topic_alter(c, q->topic, /* n_partitions= */ 0, settings, (size_t) r);
         return r < 0 ? r : http_reply_empty(q, 204);
 }
 

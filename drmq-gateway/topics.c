@@ -6,6 +6,7 @@
 
 #include "drmq-gateway/areas.h"
 #include "drmq-gateway/replicas.h"
+#include "drmq-gateway/topic-usage.h"
 
 #define PARTITIONS_MAX 10000u
 
@@ -152,15 +153,19 @@ static int check_replication(struct http_request *q, drmq_client *c, uint64_t wa
 }
 
 static int create_topic(struct http_request *q, drmq_client *c) {
+        struct drmq_topic_setting settings[DRMQ_SETTINGS_MAX];
         uint64_t n_partitions = 0, n_replicas = 1;
         bool is_rack_aware = false;
-        int r;
+        int r, n_settings;
 
-        if (http_json(q, "num_partitions replication_factor rack_awareness") < 0 ||
+        if (http_json(q, "num_partitions replication_factor rack_awareness " SETTING_FIELDS) < 0 ||
             http_json_uint(q, "num_partitions", 1, PARTITIONS_MAX, &n_partitions) < 0 ||
             http_json_uint(q, "replication_factor", 1, INT32_MAX, &n_replicas) < 0 ||
             http_json_bool(q, "rack_awareness", &is_rack_aware) < 0)
                 return -EINVAL;
+        n_settings = topic_settings_from_json(q, settings);
+        if (n_settings < 0)
+                return n_settings;
         r = n_replicas > 1 ? check_replication(q, c, n_replicas) : 0;
         if (r < 0)
                 return r;
@@ -170,7 +175,15 @@ static int create_topic(struct http_request *q, drmq_client *c) {
                         422,
                         "rack_awareness cannot be honored: the nodes of this cluster have no racks. Omit it or set it to false.");
 
-        r = drmq_topic_create(c, q->topic, (uint32_t) n_partitions, /* if_missing= */ false);
+        r = drmq_topics_create_configured(c,
+                                          &(const char *){ q->topic },
+                                          1,
+                                          (uint32_t) n_partitions,
+                                          /* if_missing= */ false,
+                                          /* with= */ NULL,
+                                          settings,
+                                          (size_t) n_settings,
+                                          /* ret_results= */ NULL);
         if (r < 0)
                 return r;
         /* The topic exists even if one of its shards cannot be asked right now. */

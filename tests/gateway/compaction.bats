@@ -44,3 +44,16 @@ receives() { # QUEUE VALUE
         # Most of the gaps were passed over by the leader, without a lease for each offset.
         drmqctl groups describe workers --json | jq -e '.expired > 3900'
 }
+
+@test "a topic is created with its settings, or not at all" {
+        for body in '{"cleanup":"soon"}' '{"cleanup":"compact","retention_bytes":4096}'; do
+                http POST /topics/rates -d "$body"
+                problem 400
+        done
+        http POST /topics/rates -d '{"num_partitions":2,"cleanup":"compact","tombstone_retention_ms":60000}'
+        replies 201
+        http POST /topics/rates -d '{"cleanup":"acked"}'
+        problem 409
+        http GET /topics/rates/usage
+        replies 200 '[.num_partitions, .cleanup, .tombstone_retention_ms] == [2, "compact", 60000]'
+}
