@@ -69,6 +69,7 @@ holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
         holds "$expected" lz4 -g few --take 3
         holds "$expected" snappy -g ordered --ordered
         drmqctl groups list --json | jq -es 'length == 3 and all(.lag == 0)'
+        [ "$(drmqctl topics purge none --yes --json | jq .purged)" -eq "$n" ]
 }
 
 @test "a quiet topic is compacted by itself, and its tombstones go after their retention" {

@@ -139,7 +139,7 @@ static uint64_t live_below(const struct partition *p, uint64_t offset) {
 
         for (size_t i = 0; i < p->policy.n_dead && p->policy.dead[i].first < offset; i++)
                 n -= MIN(offset, p->policy.dead[i].end) - p->policy.dead[i].first;
-        return n;
+        return MIN(n, partition_live_messages(p)); /* compaction leaves offsets without messages */
 }
 
 /* The offsets are absolute and not past the end, so a retry deletes nothing that was sent later. */
