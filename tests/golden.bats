@@ -101,7 +101,7 @@ salvages() { # VERSION STATE
 # The directory of tests/golden/make-store.sh.
 stored_messages() { # [OPTION]...
         local topic
-        for topic in kept sized jobs cut; do
+        for topic in kept sized jobs cut prices; do
                 drmq-recv "$topic" -e -f '%t %p %o %T %k %v\n' "$@" | sort
         done | cmp - <(zcat "$golden/store/messages.gz")
 }
@@ -120,6 +120,8 @@ serves_store() { # NODE
         [ "$(drmq-recv jobs -g workers -n 1)" = 151 ]
         [ "$(drmqctl groups why workers jobs 0 --json | jq -r .state)" = delayed ]
         [ "$(drmq-recv cut -g inorder --ordered -n 1)" = 70 ]
+        drmqctl groups describe owners --json | jq -e '[.member_list[].name] == ["c1"]'
+        drmqctl topics describe prices --json | jq -e '.cleanup == "compact" and .live_messages == 3'
         stop_drmqd "$1"
         drmqctl log verify "$data"
 }

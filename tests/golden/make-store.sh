@@ -2,8 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # tests/golden/make-store.sh NAME BIN: like make.sh, for what feature level 6 has added. The directory has packs of both
-# kinds, topic settings, a purge and a dead range inside a batch, an idempotency key, a held lease, an ordered group and
-# a delayed message. The key and the lease expire, so tests can only check that they are decoded.
+# kinds, topic settings, a purge and a dead range inside a batch, an idempotency key, a held lease, an ordered group with
+# a member, a compacted topic with a tombstone, and a delayed message. The key and the lease expire, so tests can only
+# check that they are decoded.
 #
 #     stopped.tar.gz     the directory "data"
 #     backup.tar.zst     an archive of the running node
@@ -37,6 +38,10 @@ drmqctl topics create jobs --cleanup acked
 for codec in none gzip snappy lz4 zstd; do
         seq 20 | sed 's/.*/key&:value &/' | drmq-send sized -K : -z "$codec"
 done
+drmqctl topics create prices --cleanup compact --tombstone-retention 36500d
+drmq-send prices -K : -z zstd gone:1 first:1 hot:1 hot:2
+drmq-send prices -k gone --tombstone
+curl -sSf --noproxy '*' "$url/consumer-groups/owners/register" -d '{"consumer_id":"c1","topics":["sized"],"session_timeout_ms":300000}'
 drmq-send jobs later --delay 3650d
 seq 200 | drmq-send jobs
 drmq-recv jobs -g workers -n 150 >/dev/null
@@ -52,7 +57,7 @@ await "[ \$(drmq-recv jobs -e | wc -l) -eq 51 ]"
 drmqctl clean --wait
 drmq-send kept last
 
-for topic in kept sized jobs cut; do
+for topic in kept sized jobs cut prices; do
         drmq-recv "$topic" -e -f '%t %p %o %T %k %v\n' | sort
 done | gzip -n9 >"$out/messages.gz"
 drmq-snapshot create --name golden --level 19 --to "$out/backup.tar.zst"
