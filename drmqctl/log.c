@@ -759,6 +759,9 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                         log_warning("%" PRIu64 " partition(s) are empty: their shards had no "
                                     "replica on that node",
                                     sums.n_anew);
+                if (sums.has_lost_compacted)
+                        log_warning("A compacted topic has lost messages, so it may now show an "
+                                    "older value of a key, or a deleted key");
                 if (sums.n_lost_places + sums.n_nameless > 0) {
                         log_error("%" PRIu64 " corrupt region(s): %" PRIu64 " entries and "
                                   "%" PRIu64 " batches could not be read, %" PRIu64 " offsets are "

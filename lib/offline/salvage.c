@@ -296,6 +296,7 @@ static void course_miss(const struct course *c, uint64_t partition_id, uint64_t 
                 const uint64_t end = dead ? MIN(dead->first, to) : to;
 
                 s->sums.n_lost_offsets += end - from;
+                s->sums.has_lost_compacted |= p && partition_is_compacted(p);
                 s->sums.n_lost_places++;
                 if (s->events->on_lost)
                         s->events->on_lost(s->userdata, partition_id, from, end - 1);

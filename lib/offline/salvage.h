@@ -31,6 +31,7 @@ struct salvage_sums {
         uint64_t n_lost_places;  /* damage of any kind that may have cost something */
         uint64_t n_nameless;     /* partitions whose topic is not known */
         uint64_t n_anew;         /* partitions that the node had no replica of: they are empty */
+        bool has_lost_compacted; /* some of the lost offsets are in a compacted topic */
 };
 
 struct salvage_events {
