@@ -363,6 +363,18 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         case ADMIN_NODE_LABELS:
                 describe_labels(b, line, n_line);
                 break;
+        case ADMIN_BALANCING:
+                x = byte_reader_uleb(b);
+                y = byte_reader_u8(b);
+                if (x == 0)
+                        (void) snprintf(line, n_line, "%s balancing", y ? "pause" : "resume");
+                else
+                        (void) snprintf(line,
+                                        n_line,
+                                        "%s the leader of shard %" PRIu64,
+                                        y ? "pin" : "unpin",
+                                        x);
+                break;
         case ADMIN_SHARD_CLASS:
                 describe_class(b, line, n_line);
                 break;

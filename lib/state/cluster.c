@@ -215,6 +215,7 @@ static int get_shard(struct cluster *c, struct byte_reader *b) {
                 (void) map_insert(&c->shards, &number, &s->by_number, NULL); /* looked above */
         }
 
+        s->is_pinned = s->is_pinned && s->nodes[0] == wanted.nodes[0];
         s->n_replicas = wanted.n_replicas;
         s->n_nodes = wanted.n_nodes;
         memcpy(s->nodes, wanted.nodes, sizeof(s->nodes));

@@ -59,6 +59,8 @@
 #define FEATURE_LEVEL_SCRUB 6u
 /* Node labels and shard classes are logged (state/placement.h). */
 #define FEATURE_LEVEL_PLACEMENT 7u
+/* The balancer runs, and its pause and pins are logged (state/balancing.h). */
+#define FEATURE_LEVEL_BALANCER 7u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u
@@ -98,6 +100,7 @@ struct cluster_shard {
         uint64_t
                 token; /* who asked for it, so that asking again makes no second one; 0: birth did */
         struct shard_class class;
+        bool is_pinned; /* the balancer leaves the leadership with nodes[0] */
 };
 
 /* A key of the configuration, for each node that is not told otherwise. Here it is text: nodes know
@@ -112,6 +115,7 @@ struct cluster {
         struct map nodes;
         struct map shards;
         struct map settings;
+        bool is_balancer_paused;
         uint64_t feature_level; /* 0: none was logged yet */
         uint64_t n_changes;     /* of all this, since it was in memory: to see that there was one */
         uint64_t n_setting_changes; /* of settings alone */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/sections.h"
 
+#include "state/balancing.h"
 #include "state/position-metadata.h"
 #include "state/state.h"
 
@@ -24,6 +25,7 @@ static const struct section sections[] = {
         { 6, position_metadata_is_used, position_metadata_encode, position_metadata_decode },
         { 7, placement_is_used, placement_encode, placement_decode },
         { 8, access_is_used, access_encode, access_decode },
+        { 9, balancing_is_used, balancing_encode, balancing_decode },
         { 0 },
 };
 

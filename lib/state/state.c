@@ -21,6 +21,7 @@
 #include "base/bug.h"
 #include "base/parse.h"
 #include "state/position-metadata.h"
+#include "state/balancing.h"
 #include "state/sections.h"
 
 #define STATE_VERSION 7u
@@ -575,6 +576,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return cluster_apply_setting(&s->cluster, b);
         case ADMIN_NODE_LABELS:
                 return placement_apply_labels(&s->cluster, b);
+        case ADMIN_BALANCING:
+                return balancing_apply(&s->cluster, b);
         case ADMIN_SHARD_CLASS:
                 return placement_apply_class(&s->cluster, b);
         default:

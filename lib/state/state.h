@@ -60,6 +60,7 @@
  *                   ordered: see state/ordered.h
  *                   access: see state/access.h
  *                   node labels, shard class: see state/placement.h
+ *                   balancing: see state/balancing.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -111,6 +112,7 @@ enum admin_op {
         ADMIN_NODE_LABELS = 17,
         ADMIN_SHARD_CLASS = 18,
         ADMIN_ACCESS = 19,
+        ADMIN_BALANCING = 20,
 };
 
 struct topic {
