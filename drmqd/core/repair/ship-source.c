@@ -79,6 +79,7 @@ struct ship_source {
         void *userdata;
         uint64_t rate;
         usec_t next_usec; /* when the next read may begin */
+        uint64_t sent_bytes;
         struct list holds;
         struct list waiting; /* reads */
         struct list reading;
@@ -587,6 +588,25 @@ static void on_read(struct io_job *job, int r) {
         s->on_event_done(s->userdata);
 }
 
+void ship_source_charge(struct ship_source *s, uint64_t n_bytes) {
+        s->sent_bytes += n_bytes;
+        if (s->rate > 0)
+                s->next_usec = usec_add(MAX(s->next_usec, usec_sub(io_now(s->io), BURST_USEC)),
+                                        n_bytes * USEC_PER_SEC / s->rate);
+}
+
+usec_t ship_source_free_usec(const struct ship_source *s) {
+        if (s->rate == 0)
+                return 0;
+        /* Reads go first, because a hold that is read too slowly ends. */
+        return s->n_waiting > 0 ? usec_add(MAX(s->next_usec, io_now(s->io)), POLL_USEC)
+                                : s->next_usec;
+}
+
+uint64_t ship_source_sent_bytes(const struct ship_source *s) {
+        return s->sent_bytes;
+}
+
 static void reads_try(struct ship_source *s) {
         while (s->n_waiting > 0 && s->n_reading < SHIP_READS_MAX) {
                 struct ship_read *d = list_first(&s->waiting, struct ship_read, link);
@@ -597,9 +617,7 @@ static void reads_try(struct ship_source *s) {
                         if (io_timer_set(s->io, &s->timer, s->next_usec) >= 0)
                                 return; /* S3 */
                 }
-                if (s->rate > 0)
-                        s->next_usec = usec_add(MAX(s->next_usec, usec_sub(now, BURST_USEC)),
-                                                (usec_t) d->n_bytes * USEC_PER_SEC / s->rate);
+                ship_source_charge(s, d->n_bytes);
 
                 s->n_waiting--;
                 list_remove(&d->link);

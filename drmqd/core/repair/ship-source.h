@@ -63,6 +63,11 @@ int ship_source_new(struct io *io,
 struct ship_source *ship_source_free(struct ship_source *s);
 DEFINE_CLEANUP(struct ship_source *, ship_source_free)
 void ship_source_set_rate(struct ship_source *s, uint64_t bytes_per_second);
+/* Entries for new replicas share the rate: when the next may be sent, and how many bytes were. */
+usec_t ship_source_free_usec(const struct ship_source *s);
+void ship_source_charge(struct ship_source *s, uint64_t n_bytes);
+/* All bytes that were charged. */
+uint64_t ship_source_sent_bytes(const struct ship_source *s);
 
 /* @node_id: who asks, and alone may read what is held for it. @shard: NULL: there is none of that
  * number here. */

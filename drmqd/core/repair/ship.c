@@ -79,6 +79,7 @@ struct ships {
         struct ship_source *source;
         struct list offers;
         struct list receipts;
+        struct io_timer copy_timer;
         bool is_stopping;
 };
 
@@ -710,6 +711,16 @@ void handle_catch_up_close(struct request *r) {
 
 /* ---- Life ---- */
 
+static void on_copy_timer(struct io_timer *t, void *userdata) {
+        struct broker *b = userdata;
+        const size_t first = (uint32_t) io_random_u64(b->io); /* so that no shard starves */
+
+        (void) t;
+        for (size_t i = 0; i < b->n_shards; i++)
+                shard_on_room(b->shards[(first + i) % b->n_shards]);
+        broker_settle(b);
+}
+
 int ships_new(struct broker *b, uint64_t bytes_per_second, struct ships **ret) {
         _cleanup_(ships_freep) struct ships *ships = NULL;
         int r;
@@ -721,6 +732,7 @@ int ships_new(struct broker *b, uint64_t bytes_per_second, struct ships **ret) {
         if (!ships)
                 return -ENOMEM;
         ships->broker = b;
+        ships->copy_timer = (struct io_timer){ .on_timer = on_copy_timer, .userdata = b };
         list_init(&ships->offers);
         list_init(&ships->receipts);
         r = ship_source_new(
@@ -736,6 +748,7 @@ struct ships *ships_free(struct ships *ships) {
         if (!ships)
                 return NULL;
 
+        io_timer_cancel(ships->broker->io, &ships->copy_timer);
         LIST_FOREACH(&ships->offers, o, struct offer, link)
                 offer_free(o);
         LIST_FOREACH(&ships->receipts, c, struct receipt, link)
@@ -755,6 +768,22 @@ void ship_forget(struct ships *ships, const struct shard *s) {
                 if (c->number == s->number)
                         receipt_free(c);
         ship_source_forget(ships->source, s);
+}
+
+bool ships_may_copy(struct ships *ships) {
+        const usec_t free_usec = ship_source_free_usec(ships->source);
+
+        /* Without memory for a timer, the entries are not held back. */
+        return free_usec <= io_now(ships->broker->io) ||
+               io_timer_set(ships->broker->io, &ships->copy_timer, free_usec) < 0;
+}
+
+void ships_on_copied(struct ships *ships, uint64_t n_bytes) {
+        ship_source_charge(ships->source, n_bytes);
+}
+
+uint64_t ships_sent_bytes(const struct ships *ships) {
+        return ship_source_sent_bytes(ships->source);
 }
 
 void ships_set_rate(struct ships *ships, uint64_t bytes_per_second) {

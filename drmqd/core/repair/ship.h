@@ -55,6 +55,11 @@ struct ships *ships_free(struct ships *s);
 DEFINE_CLEANUP(struct ships *, ships_free)
 /* 0: no limit. From now on. */
 void ships_set_rate(struct ships *s, uint64_t bytes_per_second);
+/* For shard_events.may_copy and on_copied: entries for new replicas share the rate limit with files. */
+bool ships_may_copy(struct ships *s);
+void ships_on_copied(struct ships *s, uint64_t n_bytes);
+/* The bytes of files and entries that were sent under the rate limit. */
+uint64_t ships_sent_bytes(const struct ships *s);
 /* Nothing new; what is under way ends. What was received stays for the next start. */
 void ships_stop(struct ships *s);
 

@@ -156,6 +156,15 @@ static int shard_prev_term(struct shard *s, const struct raft_next *next, uint64
         return 0;
 }
 
+/* Whether the append copies entries to a learner that are older than its membership. Only those are
+ * throttled, so the learner catches up even if clients write faster than the limit. */
+static bool is_copying(const struct shard *s, unsigned i, const struct raft_next *next) {
+        const struct raft_membership *m = raft_membership(s->raft);
+
+        return s->number > 0 && s->events->may_copy && m->members[i].flags == RAFT_LEARNER &&
+               next->prev_index < next->last_index && next->prev_index + 1 < m->index;
+}
+
 /* Hands one append over. Return: whether to go on. */
 static bool shard_send(struct shard *s, unsigned i, const struct raft_next *next, struct wire *w) {
         struct raft_message m;
@@ -164,6 +173,8 @@ static bool shard_send(struct shard *s, unsigned i, const struct raft_next *next
         if (shard_prev_term(s, next, &prev_term) < 0)
                 return false;
 
+        if (is_copying(s, i, next))
+                s->events->on_copied(s->userdata, w->n_bytes);
         raft_append_sent(s->raft,
                          io_now(s->io),
                          i,
@@ -237,6 +248,9 @@ static bool shard_send_to(struct shard *s, unsigned i) {
 
         if (!raft_next_append(s->raft, i, &next) ||
             !s->transport->has_room(s->transport->userdata, next.to, next.to_incarnation))
+                return false;
+
+        if (is_copying(s, i, &next) && !s->events->may_copy(s->userdata))
                 return false;
 
         w.last_index = next.prev_index;

@@ -92,6 +92,10 @@ struct shard_events {
         /* We lead: whether a follower that needs what is behind @prev_index is to be sent files,
          * although the log has it. NULL: never. */
         bool (*wants_files)(void *userdata, struct shard *s, uint64_t prev_index);
+        /* We lead: whether a new replica may be sent more of the old entries now. If not, shard_on_room()
+         * follows. on_copied() reports what was sent. Both or neither may be NULL. */
+        bool (*may_copy)(void *userdata);
+        void (*on_copied)(void *userdata, uint64_t n_bytes);
         /* An entry is damaged here, and may be good elsewhere: shard_on_entry() follows. NULL: as false,
          * nobody can be asked. */
         bool (*wants_entry)(void *userdata, struct shard *s, uint64_t index);
