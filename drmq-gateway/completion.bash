@@ -6,9 +6,13 @@ _drmq_gateway() {
         # shellcheck disable=SC2034 # _drmq_begin sets args
         local cur prev args
 
-        _drmq_begin "-b --brokers --listen --allow-host --allow-origin --timeout --client-timeout --max-body --max-memory --max-connections"
+        _drmq_begin "-b --brokers --ca --cert --cert-key --listen --allow-host --allow-origin --timeout --client-timeout --max-body --max-memory --max-connections"
 
         case $prev in
+        --ca | --cert | --cert-key)
+                _drmq_files
+                return
+                ;;
         -b | --brokers)
                 _drmq_brokers
                 return
@@ -19,7 +23,8 @@ _drmq_gateway() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer -b --brokers= --listen= --allow-host= --allow-origin= --timeout= --client-timeout= \
+                _drmq_offer -b --brokers= \
+                        --ca= --cert= --cert-key= --listen= --allow-host= --allow-origin= --timeout= --client-timeout= \
                         --max-body= --max-memory= --max-connections= --list-routes -h --help --version
                 return
         fi

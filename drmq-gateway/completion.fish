@@ -4,6 +4,9 @@
 
 complete -c drmq-gateway -f
 complete -c drmq-gateway -s b -l brokers -x -a '(__drmq_brokers)' -d 'broker addresses: host:port,unix:/path,...'
+complete -c drmq-gateway -l ca -r -F -d 'verify TLS brokers with these CAs'
+complete -c drmq-gateway -l cert -r -F -d 'present this client certificate'
+complete -c drmq-gateway -l cert-key -r -F -d 'the private key of --cert'
 complete -c drmq-gateway -l listen -x -d 'listen on host:port or unix:/path'
 complete -c drmq-gateway -l allow-host -x -d 'accept requests for this host name'
 complete -c drmq-gateway -l allow-origin -x -d 'accept requests from web pages of this origin'

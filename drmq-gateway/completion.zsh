@@ -5,6 +5,9 @@
 
 _arguments -s -S \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
+        '--ca=[verify TLS brokers with these CAs]:file:_files' \
+        '--cert=[present this client certificate]:file:_files' \
+        '--cert-key=[the private key of --cert]:file:_files' \
         '*--listen=[listen on host\:port or unix\:/path]:address: ' \
         '*--allow-host=[accept requests for this host name]:name: ' \
         '*--allow-origin=[accept requests from web pages of this origin]:origin: ' \

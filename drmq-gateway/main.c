@@ -32,6 +32,7 @@ enum {
 
 static const struct option_spec options[] = {
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        OPTIONS_TLS,
         { ARG_LISTEN,
           "listen",
           "ADDRESS",

@@ -6,7 +6,7 @@ _drmq_recv() {
         local cur prev args
 
         _drmq_begin "-g --group --exec -P --parallel --to --take --lease --tries --backoff --from --partition --read-from -n --count --idle -f --format --commit-interval --dir -b \
-                --brokers --timeout --stop-timeout --config"
+                --brokers --ca --cert --cert-key --timeout --stop-timeout --config"
 
         case $prev in
         -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --stop-timeout)
@@ -32,6 +32,10 @@ _drmq_recv() {
                 _drmq_folders
                 return
                 ;;
+        --ca | --cert | --cert-key)
+                _drmq_files
+                return
+                ;;
         -b | --brokers)
                 _drmq_brokers
                 return
@@ -42,7 +46,8 @@ _drmq_recv() {
                 _drmq_offer -g --group= --ordered --exec= -P --parallel= --to= --keep-headers --no-commit --peek --take= --lease= --tries= --backoff= \
                         --single --from= --partition= --read-from= -e --exit-at-end -n --count= --idle= \
                         --fail-if-empty -0 --null -f --format= --json --framed --commit-interval= --dir= \
-                        --stop-timeout= --config= --uncommitted --progress -b --brokers= --timeout= -h --help --version
+                        --stop-timeout= --config= --uncommitted --progress -b --brokers= \
+                        --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 

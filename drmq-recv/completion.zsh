@@ -35,6 +35,9 @@ _arguments -s -S \
         '--uncommitted[with --dir\: also print uncommitted messages]' \
         '--progress[show rates and totals on stderr]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
+        '--ca=[verify TLS brokers with these CAs]:file:_files' \
+        '--cert=[present this client certificate]:file:_files' \
+        '--cert-key=[the private key of --cert]:file:_files' \
         '--timeout=[fail if a request gets no response within TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \

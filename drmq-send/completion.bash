@@ -6,7 +6,7 @@ _drmq_send() {
         local cur prev args
 
         _drmq_begin "-D --delimiter -k --key -K --key-separator -H --header --partition --partitioner -z \
-                --compress --acks --linger --batch --rate --delay --at --ttl -b --brokers --timeout"
+                --compress --acks --linger --batch --rate --delay --at --ttl -b --brokers --ca --cert --cert-key --timeout"
 
         case $prev in
         -D | --delimiter | -k | --key | -K | --key-separator | -H | --header | --partition | --linger | \
@@ -25,6 +25,10 @@ _drmq_send() {
                 _drmq_offer all leader none
                 return
                 ;;
+        --ca | --cert | --cert-key)
+                _drmq_files
+                return
+                ;;
         -b | --brokers)
                 _drmq_brokers
                 return
@@ -35,7 +39,8 @@ _drmq_send() {
                 _drmq_offer -0 --null -D --delimiter= --file --json --ignore-topic --framed \
                         -k --key= -K --key-separator= \
                         -H --header= --partition= --partitioner= -z --compress= --acks= --linger= --batch= \
-                        --rate= --delay= --at= --ttl= --tombstone --atomic --offsets --progress -b --brokers= --timeout= \
+                        --rate= --delay= --at= --ttl= --tombstone --atomic --offsets --progress -b --brokers= \
+                        --ca= --cert= --cert-key= --timeout= \
                         -h --help --version
                 return
         fi

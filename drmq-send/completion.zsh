@@ -28,6 +28,9 @@ _arguments -s -S \
         '--offsets[print the topic, partition and offset of each message once it is stored]' \
         '--progress[show rates and totals on stderr]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
+        '--ca=[verify TLS brokers with these CAs]:file:_files' \
+        '--cert=[present this client certificate]:file:_files' \
+        '--cert-key=[the private key of --cert]:file:_files' \
         '--timeout=[fail if a message is not acknowledged within TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \

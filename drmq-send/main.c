@@ -104,6 +104,7 @@ static const struct option_spec options[] = {
           false },
         { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", false },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        OPTIONS_TLS,
         { ARG_TIMEOUT,
           "timeout",
           "TIME",

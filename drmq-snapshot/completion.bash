@@ -5,7 +5,7 @@
 _drmq_snapshot() {
         local cur prev args
 
-        _drmq_begin "--to --dir --name --level --keep --data-dir -b --brokers --timeout"
+        _drmq_begin "--to --dir --name --level --keep --data-dir -b --brokers --ca --cert --cert-key --timeout"
 
         case $prev in
         --to)
@@ -19,6 +19,10 @@ _drmq_snapshot() {
         --name | --level | --keep | --timeout)
                 return
                 ;;
+        --ca | --cert | --cert-key)
+                _drmq_files
+                return
+                ;;
         -b | --brokers)
                 _drmq_brokers
                 return
@@ -27,7 +31,8 @@ _drmq_snapshot() {
 
         if [[ $cur == -* ]]; then
                 _drmq_offer --to= --dir= --name= --level= --keep= --data-dir= --progress --json --table \
-                        -b --brokers= --timeout= -h --help --version
+                        -b --brokers= \
+                        --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 

@@ -5,7 +5,7 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --ca --cert --cert-key --timeout"
 
         case $prev in
         --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
@@ -43,6 +43,10 @@ _drmqctl() {
                 _drmq_folders
                 return
                 ;;
+        --ca | --cert | --cert-key)
+                _drmq_files
+                return
+                ;;
         -b | --brokers)
                 _drmq_brokers
                 return
@@ -52,7 +56,8 @@ _drmqctl() {
         if [[ $cur == -* ]]; then
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= --timeout= -h --help --version
+                        --replicas= --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
+                        --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 

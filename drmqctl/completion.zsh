@@ -35,6 +35,9 @@ _arguments -C -s -S \
         '--wait[clean, scrub start\: wait until the work is finished]' \
         '--progress[clean, scrub start, log verify, salvage\: show progress]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
+        '--ca=[verify TLS brokers with these CAs]:file:_files' \
+        '--cert=[present this client certificate]:file:_files' \
+        '--cert-key=[the private key of --cert]:file:_files' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \

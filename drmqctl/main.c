@@ -128,6 +128,7 @@ static const struct option_spec options[] = {
           "clean, scrub start, log verify, salvage: show progress",
           true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        OPTIONS_TLS,
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
 };

@@ -149,6 +149,17 @@ const struct config_key config_keys[] = {
           FEATURE_LEVEL_MIN, UINT16_MAX, "auto", false,
           "the highest feature level that the node offers", { { "auto", 0 } } },
 
+        { "tls.certificate_file", CONFIG_FILENAME, MEMBER(tls.certificate_file), 0, 0, "none", false,
+          "the node's certificate and its chain", {} },
+        { "tls.key_file", CONFIG_FILENAME, MEMBER(tls.key_file), 0, 0, "the certificate's file", false,
+          "the private key of the certificate", {} },
+        { "tls.advertise", CONFIG_ADDRESS, MEMBER(tls.advertise), 0, 0, "the node's host and its TLS port", false,
+          "address that TLS clients connect to", {} },
+        { "tls.client_ca_file", CONFIG_FILENAME, MEMBER(tls.client_ca_file), 0, 0, "none", false,
+          "the CAs that sign client certificates", {} },
+        { "tls.require_client_certificate", CONFIG_BOOL, MEMBER(tls.requires_certificate), 0, 1, "no", false,
+          "reject TLS clients that have no certificate", {} },
+
         { "metrics.partitions", CONFIG_COUNT, MEMBER(broker.metrics_partitions),
           0, METRICS_PARTITIONS_MAX, "1000", false,
           "maximum number of partitions with their own metric series", {} },
@@ -184,6 +195,11 @@ void config_done(struct config *c) {
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
         c->secret_file = mem_free(c->secret_file);
+        c->tls.certificate_file = mem_free(c->tls.certificate_file);
+        c->tls.key_file = mem_free(c->tls.key_file);
+        c->tls.client_ca_file = mem_free(c->tls.client_ca_file);
+        c->tls.node_ca_file = mem_free(c->tls.node_ca_file);
+        c->tls.advertise = mem_free(c->tls.advertise);
         for (size_t i = 0; i < config_n_keys; i++) {
                 c->origins[i].where = mem_free(c->origins[i].where);
                 c->pending[i] = mem_free(c->pending[i]);

@@ -91,6 +91,11 @@ struct config {
         char *peers;        /* "2:host:port,3:host:port" */
         char *join;         /* "host:port,host:port" */
         char *secret_file;
+        struct {
+                char *certificate_file, *key_file, *client_ca_file, *node_ca_file;
+                char *advertise;
+                bool requires_certificate;
+        } tls;
         uint64_t sector_bytes; /* 0: ask the device */
 
         /* The core's part. Its names are set by the shell when it opens the broker. */

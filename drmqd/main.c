@@ -59,7 +59,7 @@ static const struct option_spec option_specs[] = {
         { OPTION_LISTEN,
           "listen",
           "ADDRESS",
-          "listen on HOST:PORT or unix:PATH; may be repeated",
+          "listen on HOST:PORT, tls://HOST:PORT or unix:PATH; may be repeated",
           false },
         { OPTION_ADVERTISE,
           "advertise",

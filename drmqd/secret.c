@@ -109,6 +109,8 @@ static bool is_local(const char *name) {
         struct address a;
         bool is;
 
+        if (strncmp(name, TLS_SCHEME, strlen(TLS_SCHEME)) == 0)
+                name += strlen(TLS_SCHEME);
         if (parse_address(name, DEFAULT_PORT, &a) < 0)
                 return false;
         is = a.path || streq(a.host, "localhost") || streq(a.host, "::1") ||

@@ -16,6 +16,7 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "drmqd/certificates.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-listeners.h"
 #include "drmqd/reload.h"
@@ -28,6 +29,7 @@
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
+#include "loop/stream.h"
 
 /* Clients that came before the broker served. */
 #define EARLY_MAX 64u
@@ -45,6 +47,7 @@ struct shell {
         const struct config_sources *sources;
         struct broker_setting *settings; /* what the broker tells of the configuration */
         struct secret secret;
+        struct certificates certificates;
         struct broker_peer *nodes; /* that the configuration names */
         size_t n_nodes;
         bool is_open; /* other machines can reach it */
@@ -84,6 +87,7 @@ static void shell_done(struct shell *s) {
         if (s->loop)
                 io_timer_cancel(io_loop_io(s->loop), &s->watchdog_timer);
         io_loop_free(s->loop);
+        certificates_done(&s->certificates);
         sd_event_unref(s->event);
 }
 
@@ -190,6 +194,11 @@ static void shell_let_in(struct shell *s, struct io_stream *stream, uint16_t por
 static void on_accept(struct listener *l, struct io_stream *stream, void *userdata) {
         struct shell *s = userdata;
 
+        if (sockets_is_tls(&s->sockets, l) &&
+            stream_start_tls(stream, s->certificates.clients) < 0) {
+                io_stream_close(stream);
+                return;
+        }
         if (s->is_ready || s->lets_in)
                 shell_let_in(s, stream, listener_port(l));
         else if (s->n_early < EARLY_MAX) {
@@ -255,9 +264,10 @@ static void on_broker_fatal(void *userdata, int error, const char *what) {
 }
 
 static void on_broker_usage(void *userdata, struct broker_usage *ret) {
-        const struct shell *s = userdata;
+        struct shell *s = userdata;
 
         usage_read(ret);
+        certificates_report(&s->certificates, ret);
         ret->n_file_waits = fd_cache_n_waits(io_base_fd_cache(io_loop_io(s->loop)));
         ret->start_time_usec = s->start_time_usec;
         io_loop_traffic(s->loop, &ret->received_bytes, &ret->sent_bytes);
@@ -403,6 +413,8 @@ static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si,
                           FIELDS(FIELD_ERROR(r)),
                           "Reload failed, keeping the old configuration: %s",
                           r == -EINVAL ? "the new configuration is invalid" : strerrordesc_np(-r));
+        if (certificates_reload(&s->certificates) < 0)
+                r = -EINVAL;
         if (s->is_ready)
                 notify_ready();
         reload_respond(si, MIN(r, 0));
@@ -510,6 +522,8 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                 return EX_OSERR;
         }
         r = check_listeners(s, &listeners);
+        if (r == EX_OK)
+                r = certificates_add_listeners(&s->certificates, c, &s->sockets, &listeners);
         if (r != EX_OK)
                 return r;
 
@@ -614,6 +628,8 @@ static int shell_start(struct shell *s) {
                 return start_failed(r, "Cannot use the sockets passed by the service manager");
 
         r = secret_read(s->config, getenv("CREDENTIALS_DIRECTORY"), &s->secret);
+        if (r == EX_OK)
+                r = certificates_open(&s->certificates, s->config, getenv("CREDENTIALS_DIRECTORY"));
         if (r != EX_OK)
                 return r;
 
@@ -636,6 +652,7 @@ static int shell_start(struct shell *s) {
                 r = io_loop_new(s->event, NULL, &s->loop);
         if (r < 0)
                 return start_failed(r, "Cannot create the event loop");
+        io_loop_set_node_tls(s->loop, s->certificates.nodes);
 
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);
@@ -684,6 +701,7 @@ static int shell_start(struct shell *s) {
 
 int shell_check(const struct config *c) {
         _cleanup_(secret_done) struct secret secret = {};
+        _cleanup_(certificates_done) struct certificates certificates = {};
         const char *names[LISTEN_MAX];
         char *texts[LISTEN_MAX] = {};
         bool is_open;
@@ -693,6 +711,8 @@ int shell_check(const struct config *c) {
         assert(c);
 
         r = secret_read(c, getenv("CREDENTIALS_DIRECTORY"), &secret);
+        if (r == EX_OK)
+                r = certificates_open(&certificates, c, getenv("CREDENTIALS_DIRECTORY"));
         for (; r == EX_OK && n < c->n_listen; n++) {
                 names[n] = texts[n] = format_address(c->listen + n);
                 if (!names[n])

@@ -59,10 +59,11 @@ static char *stored_name(const struct address *a) {
         return name;
 }
 
-static void add(struct sockets *s, struct listener *l, const char *how) {
+static void add(struct sockets *s, struct listener *l, bool is_tls, const char *how) {
         assert(s->n < SOCKETS_MAX);
 
-        log_info("Listening on %s%s", listener_name(l), how);
+        log_info("Listening on %s%s%s", is_tls ? TLS_SCHEME : "", listener_name(l), how);
+        s->is_tls[s->n] = is_tls;
         s->listeners[s->n++] = l;
         if (listener_port(l) == 0)
                 notify_store(listener_fd(l), STORED_UNIX);
@@ -271,7 +272,7 @@ static int open_configured(struct opening *o) {
                 }
                 if (o->is_ours[k] && !a->path)
                         store(o->configured[k], a);
-                add(o->out, TAKE_PTR(o->configured[k]), how);
+                add(o->out, TAKE_PTR(o->configured[k]), a->is_tls, how);
         }
 
         return EX_OK;
@@ -314,7 +315,7 @@ static void open_by_name(struct opening *o) {
                 return;
         r = listener_new(o->loop, &a, o->on_accept, o->userdata, &l);
         if (r >= 0)
-                add(o->out, l, "");
+                add(o->out, l, /* is_tls= */ false, "");
         else if (r == -EADDRINUSE)
                 log_event(LOG_WARNING,
                           DRMQ_MESSAGE_LISTEN_SKIPPED,
@@ -360,10 +361,10 @@ static int default_address(struct opening *o) {
         return 0;
 }
 
-/* The first TCP address, else the last there is. */
+/* The first plain TCP address, else the last there is. */
 static int set_advertise(struct config *c, const struct sockets *s) {
         for (size_t i = 0; !c->advertise && i < s->n; i++)
-                if (listener_port(s->listeners[i]) != 0 || i + 1 == s->n) {
+                if ((listener_port(s->listeners[i]) != 0 && !s->is_tls[i]) || i + 1 == s->n) {
                         c->advertise = mem_strdup(listener_name(s->listeners[i]));
                         if (!c->advertise)
                                 return -ENOMEM;
@@ -386,7 +387,10 @@ static int open_all(struct opening *o) {
         if (r != EX_OK)
                 return r;
         while (o->passed.n > 0)
-                add(o->out, passed_remove(&o->passed, 0), " (passed by the service manager)");
+                add(o->out,
+                    passed_remove(&o->passed, 0),
+                    /* is_tls= */ false,
+                    " (passed by the service manager)");
         open_by_name(o);
 
         if (set_advertise(o->config, o->out) < 0)
@@ -426,9 +430,16 @@ int sockets_open(struct io_loop *loop,
 /* As set_advertise() takes it. */
 static const struct address *first_tcp(const struct config *c) {
         for (size_t i = 0; i < c->n_listen; i++)
-                if (!c->listen[i].path)
+                if (!c->listen[i].path && !c->listen[i].is_tls)
                         return c->listen + i;
         return NULL;
+}
+
+static bool has_only_tls(const struct config *c) {
+        for (size_t i = 0; i < c->n_listen; i++)
+                if (c->listen[i].is_tls)
+                        return !first_tcp(c);
+        return false;
 }
 
 int sockets_check_advertised(const struct config *c) {
@@ -438,6 +449,14 @@ int sockets_check_advertised(const struct config *c) {
 
         assert(c);
 
+        if (has_only_tls(c)) {
+                log_event(LOG_ERR,
+                          DRMQ_MESSAGE_START_FAILED,
+                          NULL,
+                          "A cluster node needs an address without tls:// in node.listen: other "
+                          "nodes connect to it, and encrypt their links with the cluster secret");
+                return EX_CONFIG;
+        }
         if (!c->advertise && !first)
                 return EX_OK;
         name = c->advertise ? mem_strdup(c->advertise) : format_address(first);
@@ -453,6 +472,13 @@ int sockets_check_advertised(const struct config *c) {
                   "node.advertise to an address that other nodes can connect to",
                   name);
         return EX_CONFIG;
+}
+
+bool sockets_is_tls(const struct sockets *s, const struct listener *l) {
+        for (size_t i = 0; i < s->n; i++)
+                if (s->listeners[i] == l)
+                        return s->is_tls[i];
+        return false;
 }
 
 void sockets_close(struct sockets *s) {

@@ -22,6 +22,7 @@
 
 struct sockets {
         struct listener *listeners[SOCKETS_MAX];
+        bool is_tls[SOCKETS_MAX];
         size_t n;
 };
 
@@ -49,5 +50,6 @@ int sockets_open(struct io_loop *loop,
  * Return: as sockets_open(); EX_CONFIG it listens on all addresses, and says none.
  */
 int sockets_check_advertised(const struct config *c);
+bool sockets_is_tls(const struct sockets *s, const struct listener *l);
 /* Clients that connect to what somebody else holds too wait from now on. */
 void sockets_close(struct sockets *s);

@@ -62,6 +62,14 @@ const char *drmq_client_cluster_id(const drmq_client *c);
 /* How long a blocking call waits in all, retries included. Default 30 s; UINT64_MAX: for ever. A
  * producer takes it over with its first message, a consumer with its first subscription. */
 int drmq_client_set_timeout(drmq_client *c, uint64_t timeout_usec);
+/* Sets the PEM files for tls:// brokers: the trusted CAs, a client certificate and its key. NULL stands
+ * for $DRMQ_CA, $DRMQ_CERT and $DRMQ_CERT_KEY; without those, for the system's CAs, no certificate, and
+ * a key in the certificate's file. Return: 0; -EPROTOTYPE the brokers are not tls:// addresses; -EINVAL a
+ * file cannot be loaded. */
+int drmq_client_set_tls(drmq_client *c,
+                        const char *ca_file,
+                        const char *certificate_file,
+                        const char *key_file);
 /* Makes the call that blocks, and those after it, return -ECANCELED soon; safe in a signal handler
  * and from any thread. */
 void drmq_client_interrupt(drmq_client *c);

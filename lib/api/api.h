@@ -26,6 +26,7 @@ struct drmq_client {
         sd_event *event;
         struct io_loop *loop;
         struct io *io;
+        struct tls_context *tls; /* NULL: the brokers are not tls:// addresses */
         struct roster *roster;
         usec_t timeout_usec;
         int wake_fd; /* drmq_client_interrupt() writes to it */
@@ -105,7 +106,12 @@ int client_timed_out(drmq_client *c, const char *what);
 /* Memory of what a call hands out: until client_forget(). NULL: none. */
 void *client_keep(drmq_client *c, size_t n_bytes);
 char *client_keep_string(drmq_client *c, const char *s);
+/* Like client_keep_string(), for the address of a node: a TLS client gets it with "tls://". */
+char *client_keep_address(drmq_client *c, const char *address);
 void client_forget(drmq_client *c);
+
+/* Return: 0; -EINVAL only some of the addresses are tls:// ones; -ENOMEM. */
+int client_init_tls(drmq_client *c, const struct address *addresses, size_t n);
 
 /* Names a change in all its attempts, so that it is done once, also where one of them comes late. */
 static inline uint64_t client_new_call(const drmq_client *c) {

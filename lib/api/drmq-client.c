@@ -22,6 +22,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/parse.h"
+#include "loop/tls.h"
 
 #define DEFAULT_PORT 9092u
 #define SYSTEM_SOCKETS "/run/drmq"
@@ -216,6 +217,8 @@ _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
                 r = sd_event_add_io(c->event, &c->wake, c->wake_fd, EPOLLIN, on_wake, c);
         if (r >= 0)
                 r = io_loop_new(c->event, /* config= */ NULL, &c->loop);
+        if (r >= 0)
+                r = client_init_tls(c, addresses, n_addresses);
         if (r >= 0) {
                 c->io = io_loop_io(c->loop);
                 r = roster_new(c->io, addresses, n_addresses, &c->roster);
@@ -244,6 +247,7 @@ void client_unref(drmq_client *c) {
         operations_free_orphans(c);
         roster_free(c->roster);
         io_loop_free(c->loop);
+        tls_context_free(c->tls);
         sd_event_source_disable_unref(c->wake);
         sd_event_unref(c->event);
         fd_close(c->wake_fd);

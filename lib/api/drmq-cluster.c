@@ -29,7 +29,7 @@ take_node(drmq_client *c, const Drmq__Proto__ClusterNode *m, struct drmq_cluster
         *n = (struct drmq_cluster_node){
                 .node_id = m->id,
                 .incarnation = m->incarnation,
-                .address = client_keep_string(c, m->address),
+                .address = client_keep_address(c, m->address),
                 .state = client_keep_string(c, m->state),
                 .version = client_keep_string(c, m->version),
                 .refused = client_keep_string(c, m->refused),

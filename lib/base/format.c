@@ -172,9 +172,10 @@ char *format_address(const struct address *a) {
 
         if (a->path)
                 return mem_asprintf("unix:%s", a->path);
-        if (strchr(a->host, ':'))
-                return mem_asprintf("[%s]:%u", a->host, a->port);
-        return mem_asprintf("%s:%u", a->host, a->port);
+        return mem_asprintf(strchr(a->host, ':') ? "%s[%s]:%u" : "%s%s:%u",
+                            a->is_tls ? TLS_SCHEME : "",
+                            a->host,
+                            a->port);
 }
 
 static const char base64_digits[] =

@@ -672,6 +672,19 @@ static size_t list_item_length(const char *s) {
         return n;
 }
 
+static int parse_list_item(const char *s, uint16_t default_port, struct address *ret) {
+        const size_t n = strlen(TLS_SCHEME);
+        int r;
+
+        if (strncasecmp(s, TLS_SCHEME, n) != 0 || strncmp(s + n, "unix:", 5) == 0)
+                return parse_address(address_skip_scheme(s), default_port, ret);
+
+        r = parse_address(s + n, TLS_DEFAULT_PORT, ret);
+        if (r >= 0)
+                ret->is_tls = true;
+        return r;
+}
+
 int parse_address_list(const char *s, uint16_t default_port, struct address **ret, size_t *ret_n) {
         struct address *addresses = NULL;
         size_t n = 0, n_allocated = 0;
@@ -690,7 +703,7 @@ int parse_address_list(const char *s, uint16_t default_port, struct address **re
                         r = -ENOMEM;
                         break;
                 }
-                r = parse_address(address_skip_scheme(one), default_port, &addresses[n]);
+                r = parse_list_item(one, default_port, &addresses[n]);
                 if (r < 0)
                         break;
                 n++;

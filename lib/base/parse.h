@@ -43,6 +43,7 @@ struct address {
         char *path; /* of a Unix socket, else NULL */
         char *host; /* else NULL */
         uint16_t port;
+        bool is_tls;      /* it was written with "tls://" */
         uint32_t avoided; /* of the addresses of host the one with this checksum is tried last */
 };
 
@@ -59,8 +60,11 @@ bool address_is_any(const struct address *a);
  * into an address that is stored in the cluster or sent to an older node or client. */
 const char *address_skip_scheme(const char *s);
 
-/* Addresses separated by commas or whitespace, each with an optional "tcp://"; a trailing comma is
- * ignored. Returns new array; address_array_free(). -EINVAL on an empty list or part. */
+#define TLS_SCHEME "tls://"
+#define TLS_DEFAULT_PORT 9093u
+
+/* Addresses separated by commas or whitespace, each with an optional "tcp://" or "tls://"; a trailing
+ * comma is ignored. Returns new array; address_array_free(). -EINVAL on an empty list or part. */
 int parse_address_list(const char *s, uint16_t default_port, struct address **ret, size_t *ret_n);
 struct address *address_array_free(struct address *a, size_t n);
 

@@ -11,8 +11,10 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/parse.h"
 #include "base/plural.h"
 #include "cli/local-member.h"
+#include "cli/options.h"
 
 #define CLUSTER_ID_BYTES 16u
 /* How long a local node may be silent before the other nodes are asked about it. */
@@ -29,11 +31,21 @@ static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **re
         r = drmq_client_new(brokers, &c);
         if (r == -ENOTUNIQ)
                 return r;
+        if (r == -EINVAL && given && strstr(given, TLS_SCHEME))
+                return log_error_errno(
+                        r, "'%s' is not a list of addresses that are all tls://host:port", given);
         if (r == -EINVAL)
                 return log_error_errno(
                         r, "'%s' is not a list of addresses (host:port,unix:/path)", given ?: "");
         if (r < 0)
                 return log_error_errno(r, "Cannot create a client: %m");
+
+        r = drmq_client_set_tls(c, NULL, NULL, NULL);
+        if (r == -EPROTOTYPE && options_have_tls())
+                return log_error_errno(
+                        -EINVAL, "--ca, --cert and --cert-key need a broker address with tls://");
+        if (r < 0 && r != -EPROTOTYPE)
+                return connect_error(c, r, "Cannot use TLS");
 
         r = drmq_client_set_timeout(c, timeout_usec);
         if (r < 0)

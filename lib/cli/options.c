@@ -6,6 +6,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/format.h"
@@ -122,7 +123,7 @@ void options_select(struct options *o, int id) {
         o->is_seen[o->current - o->program->options] = true;
 }
 
-int options_next(struct options *o, const char **ret_value) {
+static int next_option(struct options *o, const char **ret_value) {
         int id;
 
         assert(o);
@@ -148,6 +149,45 @@ int options_next(struct options *o, const char **ret_value) {
 
         *ret_value = optarg;
         return id;
+}
+
+static bool have_tls;
+
+bool options_have_tls(void) {
+        return have_tls;
+}
+
+/* The environment variable that an option sets, or NULL. */
+static const char *variable_of(int id) {
+        switch (id) {
+        case OPTION_CA:
+                return "DRMQ_CA";
+        case OPTION_CERT:
+                return "DRMQ_CERT";
+        case OPTION_CERT_KEY:
+                return "DRMQ_CERT_KEY";
+        default:
+                return NULL;
+        }
+}
+
+int options_next(struct options *o, const char **ret_value) {
+        for (;;) {
+                const char *value = "";
+                const int id = next_option(o, &value);
+
+                if (!variable_of(id)) {
+                        if (id > 0)
+                                *ret_value = value;
+                        return id;
+                }
+                if (!*value)
+                        return options_error(
+                                o, "Option --%s needs %s", o->current->name, o->current->argument);
+                if (setenv(variable_of(id), value, /* overwrite= */ 1) < 0)
+                        return log_oom();
+                have_tls = have_tls || (id >= OPTION_CA && id <= OPTION_CERT_KEY);
+        }
 }
 
 int options_exit_code(int r) {

@@ -51,6 +51,20 @@ struct option_spec {
                 OPTION_VERSION, "version", NULL, "show the version", false                         \
         }
 
+/* For the table of every program that has -b. options_next() puts their values into $DRMQ_CA,
+ * $DRMQ_CERT and $DRMQ_CERT_KEY, where every client of the process and of its children finds them. */
+#define OPTION_CA OPTION_LONG(4097)
+#define OPTION_CERT OPTION_LONG(4098)
+#define OPTION_CERT_KEY OPTION_LONG(4099)
+/* clang-format off */
+#define OPTIONS_TLS \
+        { OPTION_CA, "ca", "FILE", "verify tls:// brokers with the CAs in FILE", false }, \
+        { OPTION_CERT, "cert", "FILE", "present this client certificate to tls:// brokers", false }, \
+        { OPTION_CERT_KEY, "cert-key", "FILE", "the private key of --cert", false }
+/* clang-format on */
+/* Whether options_next() has seen one of them. */
+bool options_have_tls(void);
+
 struct verb;
 
 /* A program as its help shows it. */

@@ -14,7 +14,7 @@
 #include "base/format.h"
 
 static int address_copy(const struct address *a, struct address *ret) {
-        struct address copy = { .port = a->port };
+        struct address copy = { .port = a->port, .is_tls = a->is_tls };
 
         if (a->path) {
                 copy.path = mem_strdup(a->path);
@@ -42,7 +42,9 @@ int bootstrap_init(struct bootstrap *b, struct io *io, const struct address *add
         made.errors = new0(int, n);
         made.n_addresses = new0(unsigned, n);
         made.n_useless = new0(unsigned, n);
-        if (!made.addresses || !made.errors || !made.n_addresses || !made.n_useless) {
+        made.texts = new0(char *, n);
+        if (!made.addresses || !made.errors || !made.n_addresses || !made.n_useless ||
+            !made.texts) {
                 bootstrap_done(&made);
                 return -ENOMEM;
         }
@@ -75,6 +77,9 @@ void bootstrap_done(struct bootstrap *b) {
 
         for (size_t i = 0; b->addresses && i < b->n; i++)
                 address_done(&b->addresses[i]);
+        for (size_t i = 0; b->texts && i < b->n; i++)
+                mem_free(b->texts[i]);
+        b->texts = mem_free(b->texts);
         b->addresses = mem_free(b->addresses);
         b->errors = mem_free(b->errors);
         b->n_addresses = mem_free(b->n_addresses);
@@ -94,6 +99,8 @@ void bootstrap_result(struct bootstrap *b, int error, const struct io_stream *s)
 
         b->errors[b->next] = error;
         b->n_addresses[b->next] = n_addresses;
+        mem_free(b->texts[b->next]);
+        b->texts[b->next] = s && s->error_text ? mem_strdup(s->error_text) : NULL;
         if (error == 0)
                 return;
         if (s && s->address != 0)
@@ -136,6 +143,8 @@ static const char *error_words(int error) {
                 return "does not speak DRMQ";
         case EPROTONOSUPPORT:
                 return "speaks another version of the protocol";
+        case ENOPROTOOPT:
+                return "expects TLS; put " TLS_SCHEME " before its address";
         case ENOENT:
                 return "no such socket";
         case EREMCHG:
@@ -150,7 +159,7 @@ static const char *error_words(int error) {
 }
 
 int bootstrap_describe(const struct bootstrap *b, char *dest, size_t n_dest) {
-        bool all_permission = true, all_protocol = true, any_unborn = false;
+        bool all_permission = true, all_protocol = true, any_unborn = false, any_tls = false;
         size_t at = 0;
         int n;
 
@@ -167,13 +176,21 @@ int bootstrap_describe(const struct bootstrap *b, char *dest, size_t n_dest) {
                              "%s%s: %s",
                              i > 0 ? ", " : "",
                              name ?: "?",
-                             e < 0 ? error_words(e) : "no response");
+                             b->texts[i]
+                                     ?: e < 0 ? error_words(e)
+                                              : "no response");
                 mem_free(name);
                 at = MIN(at + (size_t) n, n_dest - 1);
 
                 all_permission = all_permission && (e == -EACCES || e == -EPERM);
-                all_protocol = all_protocol && (e == -EPROTO || e == -EPROTONOSUPPORT);
+                all_protocol = all_protocol &&
+                               (e == -EPROTO || e == -EPROTONOSUPPORT || e == -ENOPROTOOPT);
                 any_unborn = any_unborn || e == -EUNATCH;
+                any_tls = any_tls || e == IO_TLS_FAILED || e == -ENOPROTOOPT;
+        }
+        if (any_tls) {
+                (void) snprintf(dest + at, n_dest - at, "); see \"TLS\" in drmq(7)");
+                return all_protocol ? -EPROTO : -EPERM;
         }
         (void) snprintf(
                 dest + at,

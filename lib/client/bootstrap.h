@@ -14,6 +14,7 @@ struct bootstrap {
         int *errors; /* of each one's last attempt: 0 not tried, or it answered; negative errno */
         unsigned *n_addresses; /* of the name at that attempt; 0: none took the connection */
         unsigned *n_useless;   /* such connections that came to nothing, in all */
+        char **texts;          /* io_stream.error_text of that attempt, or NULL */
         size_t n;
         size_t next;
 };
@@ -48,7 +49,7 @@ bool bootstrap_is_exhausted(const struct bootstrap *b);
  * "cannot reach any broker (tried 127.0.0.1:9092: Connection refused); is drmqd running?" into
  * @dest, cut where it does not fit.
  *
- * Return: what it comes to: -EPERM where all refused for that; -EPROTO where all speak something
+ * Return: what it comes to: -EPERM where all refused for that, or TLS failed; -EPROTO where all speak something
  * else; else -ENOTCONN.
  */
 int bootstrap_describe(const struct bootstrap *b, char *dest, size_t n_dest);

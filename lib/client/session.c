@@ -373,6 +373,14 @@ static int session_take_greeting(struct session *s) {
         return 1;
 }
 
+/* A TLS port responds to a plain greeting with an alert record. */
+static bool session_has_tls_alert(const struct session *s) {
+        size_t n;
+        const uint8_t *p = frame_reader_peek(&s->reader, &n);
+
+        return n >= 2 && p[0] == 21 && p[1] == 3;
+}
+
 /* Return: 0; negative: the stream is broken, or the peer breaks the rules. */
 static int session_read(struct session *s) {
         size_t n_read = 0;
@@ -400,7 +408,7 @@ static int session_read(struct session *s) {
                 if (s->state == SESSION_CONNECTING)
                         return -EPROTO; /* a node never speaks first */
                 if (s->state == SESSION_GREETING) {
-                        r = session_take_greeting(s);
+                        r = session_has_tls_alert(s) ? -ENOPROTOOPT : session_take_greeting(s);
                         if (r < 0)
                                 return r;
                 }

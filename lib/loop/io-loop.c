@@ -178,6 +178,13 @@ static int make_jobs(struct io_loop *l, const struct io_loop_config *config) {
         if (r < 0)
                 return r;
 
+        r = make_pool(l, "drmq-tls", 1, THREAD_IDLE_USEC, &l->handshakes);
+        if (r < 0)
+                return r;
+        r = make_pool(l, "drmq-tls-nodes", 1, THREAD_IDLE_USEC, &l->node_handshakes);
+        if (r < 0)
+                return r;
+
         return log_writer_new(
                 l->inbox, !config->log_threads_only, on_log_at_loop, l, &l->log_writer);
 }
@@ -239,6 +246,7 @@ int io_loop_new(sd_event *event, const struct io_loop_config *config, struct io_
         l->base.ops.want = stream_want;
         l->base.ops.finish = stream_finish;
         l->base.ops.hurry = stream_hurry;
+        l->base.ops.encrypt = stream_encrypt;
         l->base.ops.close_stream = stream_close;
 
         r = make_sources(l);
@@ -266,6 +274,8 @@ struct io_loop *io_loop_free(struct io_loop *l) {
         worker_pool_free(l->readers);
         worker_pool_free(l->background);
         worker_pool_free(l->resolvers);
+        worker_pool_free(l->handshakes);
+        worker_pool_free(l->node_handshakes);
         for (struct io_job *job; (job = list_pop(&l->completed, struct io_job, link));)
                 job->io = NULL;
         sd_event_source_disable_unref(l->inbox_source);
@@ -280,6 +290,14 @@ struct io_loop *io_loop_free(struct io_loop *l) {
 
 struct io *io_loop_io(struct io_loop *l) {
         return &l->base.io;
+}
+
+void io_loop_set_client_tls(struct io_loop *l, struct tls_context *context) {
+        l->client_tls = context;
+}
+
+void io_loop_set_node_tls(struct io_loop *l, struct tls_context *context) {
+        l->node_tls = context;
 }
 
 usec_t io_loop_deadline(const struct io_loop *l) {

@@ -19,6 +19,7 @@
 #include "io/io.h"
 
 struct io_loop;
+struct tls_context;
 
 struct io_loop_config {
         const char *root;      /* where relative paths begin; NULL: the working folder */
@@ -40,6 +41,10 @@ DEFINE_CLEANUP(struct io_loop *, io_loop_free)
 
 /* Borrows. */
 struct io *io_loop_io(struct io_loop *l);
+/* From now on, every io_connect() uses TLS with @context. Borrows. */
+void io_loop_set_client_tls(struct io_loop *l, struct tls_context *context);
+/* The context for io_stream_encrypt(). Borrows. */
+void io_loop_set_node_tls(struct io_loop *l, struct tls_context *context);
 /* When the loop has something to do though no descriptor of the event loop becomes readable: 0 at
  * once; USEC_INFINITY never. For who waits for the event loop's descriptor by other means. */
 usec_t io_loop_deadline(const struct io_loop *l);

@@ -33,6 +33,9 @@ struct io_loop {
         struct list completed; /* taken from the inbox, not yet handed back */
         struct log_writer *log_writer;
         struct worker_pool *readers, *background, *resolvers;
+        /* Two pools, so that no link between nodes waits for the handshakes of clients. */
+        struct worker_pool *handshakes, *node_handshakes;
+        struct tls_context *client_tls, *node_tls;
 
         int epoll_fd; /* of the streams' sockets (stream.c) */
         sd_event_source *sockets;

@@ -15,6 +15,10 @@
  *  I4  A lookup belongs to its thread until its job is done; a stream that is closed before lets go
  *      of it. Of a name there is one at a time, for all who ask: what is given up and asked for again,
  *      while nobody answers, would be in the way of all other names.
+ *  I5  The accepting side of a TLS handshake runs as a job, so that no number of handshakes delays the
+ *      loop. While the job is pending, it alone uses s->tls and s->fd.
+ *  I6  epoll knows nothing of input that s->tls holds. A stream that has some, and whose owner wants
+ *      to read, is in loop->broken and is reported from there.
  */
 #include "loop/stream.h"
 
@@ -25,6 +29,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <resolv.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -38,6 +43,7 @@
 #include "base/map.h"
 #include "base/parse.h"
 #include "loop/loop.h"
+#include "loop/tls-conn.h"
 
 /* A name may have more; the first ones are tried. */
 #define ADDRESSES_MAX 16u
@@ -52,6 +58,7 @@
 enum stream_state {
         STREAM_LOOKING_UP,
         STREAM_CONNECTING,
+        STREAM_HANDSHAKE, /* TLS */
         STREAM_OPEN,
         STREAM_BROKEN, /* the connection never came to stand */
 };
@@ -102,7 +109,13 @@ struct stream {
         struct place *places;
         size_t n_places, next_place;
         uint32_t avoided;
-        struct io_timer next_timer;
+        struct io_timer next_timer; /* also the deadline of the TLS handshake */
+
+        char *host; /* that was connected to; NULL: the stream was accepted */
+        struct tls_conn *tls;
+        struct tls_context *context; /* of an accepted stream, until its handshake has ended */
+        struct io_job handshake;     /* I5 */
+        atomic_bool is_overdue;
 };
 
 static struct stream *stream_of(struct io_stream *s) {
@@ -142,7 +155,17 @@ static void register_events(struct stream *s) {
 
         if (s->state == STREAM_CONNECTING)
                 events = EPOLLOUT;
-        else {
+        else if (s->state == STREAM_HANDSHAKE) {
+                if (!io_job_is_pending(&s->handshake))
+                        events = tls_conn_has_output(s->tls) ? EPOLLOUT : EPOLLIN;
+        } else {
+                if (s->tls && tls_conn_has_output(s->tls))
+                        events |= EPOLLOUT;
+                if (s->tls && (s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls)) {
+                        if (list_is_empty(&s->broken_link))
+                                list_append(&s->loop->broken, &s->broken_link); /* I6 */
+                        loop_arm_late(s->loop);
+                }
                 if (s->wanted & IO_STREAM_READABLE)
                         events |= EPOLLIN;
                 if (s->wanted & IO_STREAM_WRITABLE)
@@ -188,6 +211,7 @@ static void break_stream(struct stream *s, int error) {
         io_timer_cancel(s->stream.io, &s->next_timer);
         s->state = STREAM_BROKEN;
         s->error = error;
+        list_remove(&s->broken_link);
         list_append(&s->loop->broken, &s->broken_link);
         if (s->wanted != 0)
                 loop_arm_late(s->loop);
@@ -274,6 +298,115 @@ static void note_remote(struct stream *s) {
                         ntohs(there.in.sin_port));
 }
 
+/* TLS */
+
+static struct worker_pool *handshake_pool(const struct stream *s) {
+        return s->context == s->loop->node_tls ? s->loop->node_handshakes : s->loop->handshakes;
+}
+
+static void end_handshake(struct stream *s, int r) {
+        const struct tls_config *config = s->context ? tls_context_config(s->context) : NULL;
+
+        if (r == -EAGAIN && atomic_load(&s->is_overdue))
+                r = -ETIMEDOUT;
+        if (r == -EAGAIN) {
+                register_events(s);
+                return;
+        }
+
+        s->context = NULL;
+        if (r == 0) {
+                io_timer_cancel(s->stream.io, &s->next_timer);
+                tls_conn_describe(s->tls, &s->stream);
+                s->state = STREAM_OPEN;
+                register_events(s);
+                return;
+        }
+
+        s->stream.error_text = r == -ETIMEDOUT ? "it did not complete the TLS handshake in time"
+                                               : tls_conn_text(s->tls);
+        /* A probe that only connects is no failure. */
+        if (config && config->on_failure && tls_conn_has_begun(s->tls))
+                config->on_failure(config->userdata,
+                                   s->stream.remote,
+                                   s->stream.error_text ?: strerrordesc_np(-r));
+        break_stream(s, r);
+}
+
+static int run_handshake(struct io_job *job) {
+        struct stream *s = CONTAINER_OF(job, struct stream, handshake);
+
+        return atomic_load(&s->is_overdue) ? -ETIMEDOUT : tls_conn_handshake(s->tls, s->fd);
+}
+
+static void on_handshake_done(struct io_job *job, int r) {
+        end_handshake(CONTAINER_OF(job, struct stream, handshake), r);
+}
+
+static void continue_handshake(struct stream *s) {
+        if (io_job_is_pending(&s->handshake))
+                return; /* I1 */
+
+        if (s->context) { /* I5 */
+                s->handshake.io = s->stream.io;
+                if (worker_pool_submit(handshake_pool(s), &s->handshake) >= 0) {
+                        register_events(s);
+                        return;
+                }
+                s->handshake.io = NULL;
+        }
+        end_handshake(s, run_handshake(&s->handshake));
+}
+
+static int begin_handshake(struct stream *s) {
+        const int r = io_timer_set(s->stream.io,
+                                   &s->next_timer,
+                                   usec_add(io_now(s->stream.io), STREAM_HANDSHAKE_USEC));
+
+        if (r < 0)
+                return r;
+
+        s->state = STREAM_HANDSHAKE;
+        if (s->context)
+                register_events(s);
+        else
+                continue_handshake(s);
+        return 0;
+}
+
+int stream_start_tls(struct io_stream *stream, struct tls_context *context) {
+        struct stream *s = stream_of(stream);
+        int r;
+
+        if (s->state != STREAM_OPEN || s->tls || !context)
+                return -EOPNOTSUPP;
+        r = tls_conn_new(context, s->host, &s->tls);
+        if (r < 0)
+                return r;
+
+        s->context = s->host ? NULL : context;
+        r = begin_handshake(s);
+        if (r < 0)
+                break_stream(s, r);
+        return r;
+}
+
+int stream_encrypt(struct io_stream *stream) {
+        return stream_start_tls(stream, stream_of(stream)->loop->node_tls);
+}
+
+/* Ends a read or a write that returned @k, and adds it to @count. */
+static ssize_t after_tls(struct stream *s, ssize_t k, uint64_t *count) {
+        if (k > 0)
+                *count += (uint64_t) k;
+        s->stream.error_text = tls_conn_text(s->tls);
+        if (!s->in_handler)
+                register_events(s);
+        return k;
+}
+
+/* Events */
+
 static void on_connect_event(struct stream *s) {
         socklen_t n = sizeof(int);
         int error = 0;
@@ -294,7 +427,10 @@ static void on_connect_event(struct stream *s) {
         note_peer(s);
         set_unsent(s, STREAM_UNSENT_BYTES);
         set_hurry(s);
-        register_events(s);
+        if (!s->tls)
+                register_events(s);
+        else if (begin_handshake(s) < 0)
+                break_stream(s, -ENOMEM);
 }
 
 static void on_stream_event(struct stream *s, uint32_t revents) {
@@ -304,14 +440,21 @@ static void on_stream_event(struct stream *s, uint32_t revents) {
                 on_connect_event(s);
                 return;
         }
+        if (s->state == STREAM_HANDSHAKE) {
+                continue_handshake(s);
+                return;
+        }
 
         if (revents & (EPOLLIN | EPOLLHUP | EPOLLERR))
                 events |= IO_STREAM_READABLE;
         if (revents & (EPOLLOUT | EPOLLHUP | EPOLLERR))
                 events |= IO_STREAM_WRITABLE;
+        if (s->tls && (events & IO_STREAM_WRITABLE) && tls_conn_has_output(s->tls) &&
+            tls_conn_flush(s->tls) == -EAGAIN)
+                events &= ~IO_STREAM_WRITABLE;
         events &= s->wanted;
 
-        if (events != 0 && tell(s, events))
+        if (events == 0 || tell(s, events))
                 register_events(s);
 }
 
@@ -400,7 +543,15 @@ static int begin_connect(struct stream *s, const struct place *p) {
 }
 
 static void on_next_timer(_unused_ struct io_timer *t, void *userdata) {
-        try_next_place(userdata, -ETIMEDOUT);
+        struct stream *s = userdata;
+
+        if (s->state != STREAM_HANDSHAKE) {
+                try_next_place(s, -ETIMEDOUT);
+                return;
+        }
+        atomic_store(&s->is_overdue, true);
+        if (!io_job_is_pending(&s->handshake))
+                end_handshake(s, -ETIMEDOUT);
 }
 
 /* @error: what became of the one before, or 0. */
@@ -593,6 +744,9 @@ static struct stream *new_stream(struct io_loop *l, io_stream_handler_t handler,
         s->fd = -EBADF;
         s->next_timer.on_timer = on_next_timer;
         s->next_timer.userdata = s;
+        s->handshake.run = run_handshake;
+        s->handshake.done = on_handshake_done;
+        s->handshake.lane = IO_LANE_BACKGROUND;
         list_init(&s->broken_link);
         list_append(&l->streams, &s->link);
         return s;
@@ -612,7 +766,12 @@ int stream_connect(struct io *io,
         if (!s)
                 return -ENOMEM;
 
-        r = a->path ? begin_local(s, a->path) : begin_lookup(s, a);
+        s->host = mem_strdup(a->host ?: "localhost");
+        r = s->host ? 0 : -ENOMEM;
+        if (r >= 0 && s->loop->client_tls)
+                r = tls_conn_new(s->loop->client_tls, s->host, &s->tls);
+        if (r >= 0)
+                r = a->path ? begin_local(s, a->path) : begin_lookup(s, a);
         if (r < 0) {
                 stream_close(&s->stream);
                 return r;
@@ -663,6 +822,8 @@ ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
                 return s->error;
         if (s->state != STREAM_OPEN)
                 return -EAGAIN;
+        if (s->tls)
+                return after_tls(s, tls_conn_read(s->tls, p, n), &s->loop->received_bytes);
 
         for (;;) {
                 ssize_t k = recv(s->fd, p, n, MSG_DONTWAIT);
@@ -690,6 +851,8 @@ ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t 
                 return s->error;
         if (s->state != STREAM_OPEN)
                 return -EAGAIN;
+        if (s->tls)
+                return after_tls(s, tls_conn_writev(s->tls, iov, n_iov), &s->loop->sent_bytes);
 
         for (;;) {
                 ssize_t k = sendmsg(s->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
@@ -717,7 +880,10 @@ void stream_want(struct io_stream *stream, unsigned events) {
 void stream_finish(struct io_stream *stream) {
         struct stream *s = stream_of(stream);
 
-        if (s->state == STREAM_OPEN && s->error == 0)
+        if (s->state == STREAM_OPEN && s->tls) {
+                tls_conn_finish(s->tls);
+                register_events(s);
+        } else if (s->state == STREAM_OPEN && s->error == 0)
                 (void) shutdown(s->fd, SHUT_WR); /* where the peer has gone, reading tells */
 }
 
@@ -725,7 +891,7 @@ void stream_hurry(struct io_stream *stream) {
         struct stream *s = stream_of(stream);
 
         s->is_in_hurry = true;
-        if (s->state == STREAM_OPEN)
+        if (s->state == STREAM_OPEN || s->state == STREAM_HANDSHAKE)
                 set_hurry(s);
 }
 
@@ -734,8 +900,14 @@ void stream_close(struct io_stream *stream) {
 
         if (s->is_gone)
                 *s->is_gone = true; /* I2 */
+        if (io_job_is_pending(&s->handshake))
+                worker_pool_cancel(handshake_pool(s), &s->handshake);
+        if (s->state == STREAM_OPEN && s->tls)
+                tls_conn_finish(s->tls);
         io_timer_cancel(s->stream.io, &s->next_timer);
         drop_socket(s);
+        tls_conn_free(s->tls);
+        mem_free(s->host);
         list_remove(&s->broken_link);
         list_remove(&s->link);
         mem_free(s->places);
@@ -753,6 +925,12 @@ void stream_tell_broken(struct io_loop *l) {
 
                 if (!s) /* a handler closed it */
                         return;
+                if (s->state == STREAM_OPEN) { /* I6 */
+                        if ((s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls) &&
+                            tell(s, IO_STREAM_READABLE))
+                                register_events(s);
+                        continue;
+                }
 
                 list_append(&l->broken, &s->broken_link);
                 if (s->wanted != 0 && tell(s, s->wanted) && s->wanted != 0)

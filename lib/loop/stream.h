@@ -14,6 +14,7 @@
 #include "io/io.h"
 
 struct io_loop;
+struct tls_context;
 
 /* Of a stream that is in a hurry (io_stream_hurry()): what the kernel takes beyond what is on its
  * way, and how long that may stay unconfirmed. */
@@ -25,6 +26,7 @@ struct io_loop;
 /* All addresses of a name but the last one have this together: so that one comes to the last before who asked
  * gives up. */
 #define STREAM_SILENT_USEC (3 * USEC_PER_SEC)
+#define STREAM_HANDSHAKE_USEC (10 * USEC_PER_SEC)
 
 /**
  * stream_adopt() - make a stream of a connected socket
@@ -40,6 +42,11 @@ int stream_adopt(struct io_loop *l,
                  void *userdata,
                  struct io_stream **ret);
 
+/* Starts TLS on an open stream, as the server if the stream was adopted. The stream is neither readable
+ * nor writable until the handshake has ended, which takes at most STREAM_HANDSHAKE_USEC. Borrows
+ * @context until then. Return: 0; -ENOMEM; -EOPNOTSUPP the stream is not open, or has TLS already. */
+int stream_start_tls(struct io_stream *stream, struct tls_context *context);
+
 /* The operations of struct io, for io-loop.c. */
 int stream_connect(struct io *io,
                    const struct address *a,
@@ -51,8 +58,9 @@ ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t 
 void stream_want(struct io_stream *stream, unsigned events);
 void stream_finish(struct io_stream *stream);
 void stream_hurry(struct io_stream *stream);
+int stream_encrypt(struct io_stream *stream);
 void stream_close(struct io_stream *stream);
-/* Calls the handlers of connections that failed, as long as they want to hear of it. */
+/* Calls the handlers of connections that failed or hold decrypted input, as long as they want to hear of it. */
 void stream_tell_broken(struct io_loop *l);
 /* The part of struct io_loop that is the streams': their epoll, and its source. Return: 0; -EMFILE;
  * -ENOMEM; stream_loop_done() in any case. */

@@ -96,6 +96,8 @@ struct broker_config {
         const void *secret; /* that the nodes of a cluster share; NULL: none */
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
+        bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
+        bool requires_tls;     /* of clients that connect over TCP */
         bool auto_join;        /* admit new nodes that were not added first */
         uint64_t mesh_nodes;   /* this and the next two: cluster/mesh.h; 0: the default */
         usec_t gossip_interval_usec;
@@ -128,6 +130,8 @@ struct broker_usage {
         uint64_t virtual_bytes;
         usec_t start_time_usec;              /* since the Unix epoch */
         uint64_t received_bytes, sent_bytes; /* on all connections */
+        int64_t certificate_expiry;          /* seconds since the Unix epoch; 0: there is none */
+        uint64_t n_failed_handshakes;
 };
 
 enum broker_condition {

@@ -880,6 +880,16 @@ static void report_process(struct report *r) {
                COUNTER,
                "File operations that had to wait because no file descriptor was available.",
                u.n_file_waits);
+        single(r,
+               "drmq_tls_certificate_expiry_seconds",
+               GAUGE,
+               "Time at which the node's certificate chain expires, since the Unix epoch; 0 without a certificate.",
+               (uint64_t) MAX(u.certificate_expiry, (int64_t) 0));
+        single(r,
+               "drmq_tls_handshake_failures_total",
+               COUNTER,
+               "Incoming connections whose TLS handshake failed.",
+               u.n_failed_handshakes);
         report_standard_process(r, &u);
 }
 

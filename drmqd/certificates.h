@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The daemon's TLS: the contexts for clients and for links between nodes, the files that they come
+ * from, and the address that TLS clients are given. Failures are logged here.
+ */
+
+#include "drmqd/config-listeners.h"
+#include "drmqd/sockets.h"
+#include "loop/tls.h"
+
+struct certificates {
+        struct tls_context *clients; /* NULL: no address is a tls:// one */
+        struct tls_context *nodes;
+        char *advertise; /* of the listener "tls" */
+        uint64_t n_failed_handshakes;
+        usec_t next_warning_usec;
+};
+
+/* Loads the files that the configuration names, or else the credentials of those names in the
+ * directory @credentials, which may be NULL. Call certificates_done() whatever the result.
+ * Returns an exit status: EX_OK, EX_CONFIG or EX_OSERR. */
+int certificates_open(struct certificates *t, const struct config *c, const char *credentials);
+void certificates_done(struct certificates *t);
+
+/* Adds the listener "tls" for each TLS port that node.advertise_on does not name. @l borrows from @t.
+ * Returns an exit status. */
+int certificates_add_listeners(struct certificates *t,
+                               const struct config *c,
+                               const struct sockets *s,
+                               struct config_listeners *l);
+
+/* Reads the files again. Return: 0; -EINVAL the old ones stay in use. */
+int certificates_reload(struct certificates *t);
+void certificates_report(struct certificates *t, struct broker_usage *usage);

@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The TLS settings of a client. If its brokers are tls:// addresses, all its connections use TLS. */
+
+#include <stdlib.h>
+
+#include "api/api.h"
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "loop/tls.h"
+
+static const char *or_environment(const char *value, const char *name) {
+        if (!value)
+                value = secure_getenv(name);
+        return value && *value ? value : NULL;
+}
+
+static int new_context(const char *ca_file,
+                       const char *certificate_file,
+                       const char *key_file,
+                       struct tls_context **ret) {
+        return tls_context_new(
+                &(struct tls_config){
+                        .role = TLS_CLIENT,
+                        .ca_file = or_environment(ca_file, "DRMQ_CA"),
+                        .certificate_file = or_environment(certificate_file, "DRMQ_CERT"),
+                        .key_file = or_environment(key_file, "DRMQ_CERT_KEY"),
+                },
+                ret);
+}
+
+int client_init_tls(drmq_client *c, const struct address *addresses, size_t n) {
+        int r;
+
+        for (size_t i = 1; i < n; i++)
+                if (addresses[i].is_tls != addresses[0].is_tls)
+                        return -EINVAL;
+        if (!addresses[0].is_tls)
+                return 0;
+
+        r = new_context(NULL, NULL, NULL, &c->tls);
+        io_loop_set_client_tls(c->loop, c->tls);
+        return r;
+}
+
+char *client_keep_address(drmq_client *c, const char *address) {
+        _cleanup_(mem_freep) char *text = NULL;
+
+        if (!c->tls || !*address || strncmp(address, "unix:", strlen("unix:")) == 0)
+                return client_keep_string(c, address);
+        text = mem_asprintf(TLS_SCHEME "%s", address);
+        return text ? client_keep_string(c, text) : NULL;
+}
+
+_public_ int drmq_client_set_tls(drmq_client *c,
+                                 const char *ca_file,
+                                 const char *certificate_file,
+                                 const char *key_file) {
+        _cleanup_(tls_context_freep) struct tls_context *context = NULL;
+        char text[TLS_TEXT_MAX];
+
+        assert_return(c, -EINVAL);
+
+        if (!c->tls) {
+                client_say(c, "the brokers are not " TLS_SCHEME " addresses");
+                return -EPROTOTYPE;
+        }
+        if (new_context(ca_file, certificate_file, key_file, &context) < 0)
+                return client_no_memory(c);
+        if (tls_context_config(context)->key_file &&
+            !tls_context_config(context)->certificate_file) {
+                client_say(c, "a private key was given without a certificate");
+                return -EINVAL;
+        }
+        if (tls_context_load(context, text) < 0) {
+                client_say(c, "%s", text);
+                return -EINVAL;
+        }
+
+        tls_context_free(c->tls);
+        c->tls = TAKE_PTR(context);
+        io_loop_set_client_tls(c->loop, c->tls);
+        return 0;
+}
