@@ -3,10 +3,9 @@
 #include "drmq-gateway/replicas.h"
 
 #include "cli/connect.h"
+#include "cli/in-sync.h"
 
 #include "drmq-gateway/backend.h"
-
-#define IN_SYNC_LAG_USEC (10 * USEC_PER_SEC)
 
 json_t *replicas_find(json_t *shards, uint64_t shard) {
         for (size_t i = 0; i < json_array_size(shards); i++)
@@ -14,11 +13,6 @@ json_t *replicas_find(json_t *shards, uint64_t shard) {
                     (json_int_t) shard)
                         return json_array_get(shards, i);
         return NULL;
-}
-
-static bool is_in_sync(const struct drmq_member_info *m) {
-        return streq(m->state, "leader") || (streq(m->state, "replicate") && m->is_active &&
-                                             !m->is_damaged && m->lag_usec < IN_SYNC_LAG_USEC);
 }
 
 static void append_id(json_t *list, uint64_t id) {
@@ -30,10 +24,8 @@ static json_t *shard_to_json(const struct drmq_shard_view *s) {
                *target = json_array();
 
         for (const struct drmq_member_info *m = s->members; m < s->members + s->n_members; m++) {
-                const bool is_voter = m->is_voter || m->is_old_voter;
-
-                append_id(is_voter ? replicas : learners, m->node_id);
-                if (is_voter && is_in_sync(m))
+                append_id(member_is_replica(m) ? replicas : learners, m->node_id);
+                if (member_is_in_sync(m))
                         append_id(in_sync, m->node_id);
         }
         for (size_t i = 0; i < s->n_nodes; i++)
@@ -60,11 +52,19 @@ static json_t *shard_to_json(const struct drmq_shard_view *s) {
                          target);
 }
 
-static bool leads_any(json_t *shards, uint64_t node_id) {
-        for (size_t i = 0; i < json_array_size(shards); i++)
-                if (json_integer_value(json_object_get(json_array_get(shards, i), "leader")) ==
-                    (json_int_t) node_id)
+/* Whether the node leads a shard, or holds one whose leader is not known yet. */
+static bool may_lead_any(json_t *shards, uint64_t node_id) {
+        for (size_t i = 0; i < json_array_size(shards); i++) {
+                json_t *shard = json_array_get(shards, i);
+                json_t *leader = json_object_get(shard, "leader");
+                json_t *target = json_object_get(shard, "target");
+
+                if (json_integer_value(leader) == (json_int_t) node_id)
                         return true;
+                for (size_t k = 0; json_is_null(leader) && k < json_array_size(target); k++)
+                        if (json_integer_value(json_array_get(target, k)) == (json_int_t) node_id)
+                                return true;
+        }
         return false;
 }
 
@@ -104,7 +104,7 @@ int replicas_load(struct http_request *q, drmq_client *c, json_t **ret) {
         for (const struct drmq_cluster_node *node = cluster->nodes;
              node < cluster->nodes + cluster->n_nodes;
              node++)
-                if (node->node_id != node_id && node->is_up && leads_any(shards, node->node_id))
+                if (node->node_id != node_id && node->is_up && may_lead_any(shards, node->node_id))
                         ask_leader(q, node, shards);
         *ret = TAKE_PTR(shards);
         return 0;

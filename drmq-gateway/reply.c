@@ -151,6 +151,7 @@ unsigned http_status_of_errno(int error) {
         case ERANGE:
                 return 416;
         case EXDEV:
+        case ENODEV:
                 return 422;
         case EOPNOTSUPP:
                 return 501;

@@ -38,6 +38,11 @@ static void put_cell(struct writer *w, const struct cell *c, enum output_kind ki
         case OUTPUT_TEXT:
                 put_string(w, c->text);
                 break;
+        case OUTPUT_NUMBERS:
+                writer_put_byte(w, '[');
+                writer_put_string(w, c->text);
+                writer_put_byte(w, ']');
+                break;
         case OUTPUT_TIME:
                 put_string(w, format_time_ms(text, c->number));
                 break;

@@ -39,6 +39,8 @@ cell_text(const struct cell *c, enum output_kind kind, bool is_for_people, char 
         switch (kind) {
         case OUTPUT_TEXT:
                 return c->text;
+        case OUTPUT_NUMBERS:
+                return c->text[0] ? c->text : "-";
         case OUTPUT_BYTES:
                 if (is_for_people)
                         return format_bytes(dest, v);

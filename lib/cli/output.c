@@ -11,6 +11,9 @@
 
 #include <unistd.h>
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/alloc.h"
 #include "cli/output-internal.h"
 
@@ -71,7 +74,8 @@ void output_text(struct output *o, const char *s) {
         struct cell *c;
 
         assert(o);
-        assert(next_column(o)->kind == OUTPUT_TEXT || o->error < 0);
+        assert(next_column(o)->kind == OUTPUT_TEXT || next_column(o)->kind == OUTPUT_NUMBERS ||
+               o->error < 0);
 
         if (!s) {
                 output_none(o);
@@ -86,6 +90,18 @@ void output_text(struct output *o, const char *s) {
                 return;
         c->is_set = true;
         c->text = TAKE_PTR(copy);
+}
+
+void output_numbers(struct output *o, const uint64_t *v, size_t n) {
+        const size_t size = n * sizeof("18446744073709551615,") + 1;
+        _cleanup_(mem_freep) char *text = new0(char, size);
+        size_t at = 0;
+
+        if (!text && o->error == 0)
+                o->error = -ENOMEM;
+        for (size_t i = 0; text && i < n; i++)
+                at += (size_t) snprintf(text + at, size - at, "%s%" PRIu64, i > 0 ? "," : "", v[i]);
+        output_text(o, text);
 }
 
 void output_number(struct output *o, uint64_t v) {

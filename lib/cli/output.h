@@ -34,6 +34,7 @@ enum output_kind {
         OUTPUT_DURATION, /* microseconds; people: "1.5s" */
         OUTPUT_TIME,     /* milliseconds since 1970; all: "2026-11-20T10:00:00.000Z"; 0: none */
         OUTPUT_YES_NO,   /* JSON: true, false */
+        OUTPUT_NUMBERS,  /* "1,2,3"; JSON: an array */
         OUTPUT_LIST,     /* in a record only, after all else */
 };
 
@@ -76,6 +77,7 @@ DEFINE_CLEANUP(struct output *, output_free)
 void output_text(struct output *o, const char *s);
 /* Of every kind but text and list. */
 void output_number(struct output *o, uint64_t v);
+void output_numbers(struct output *o, const uint64_t *v, size_t n);
 void output_time(struct output *o, int64_t ms);
 /* No value: "-", null. */
 void output_none(struct output *o);

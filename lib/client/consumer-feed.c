@@ -71,6 +71,20 @@ static uint64_t source_pick_replica(const struct source *s, const uint64_t *repl
         return replicas[at];
 }
 
+/* A replica in the consumer's rack that is not failing; 0 if there is none. */
+static uint64_t source_pick_near(const struct source *s, const uint64_t *replicas, size_t n) {
+        struct consumer *k = s->subscription->consumer;
+
+        for (size_t i = 0; k->config.rack[0] && i < n; i++) {
+                const uint64_t id = replicas[(s->id + i) % n];
+
+                if (roster_node_is_in_rack(k->roster, id, k->config.rack) &&
+                    !node_is_failing(k, id))
+                        return id;
+        }
+        return 0;
+}
+
 int source_choose(struct source *s, bool is_other) {
         struct consumer *k = s->subscription->consumer;
         uint64_t node_id = 0, leader;
@@ -96,6 +110,10 @@ int source_choose(struct source *s, bool is_other) {
                 n = roster_replicas(k->roster, s->shard, &replicas);
                 if (n == 0 || roster_n_nodes(k->roster) <= 1)
                         break;
+                /* After a failure all replicas take turns, because those in the rack may be corrupt. */
+                node_id = s->feed ? 0 : source_pick_near(s, replicas, n);
+                if (node_id != 0)
+                        break;
                 if (!is_other)
                         for (size_t i = 0; s->feed && i < n; i++)
                                 if (replicas[i] == s->feed->node_id)
@@ -109,6 +127,25 @@ int source_choose(struct source *s, bool is_other) {
                 return -ENOMEM;
         s->feed = f;
         return 0;
+}
+
+void subscription_return_to_rack(struct subscription *sub) {
+        struct consumer *k = sub->consumer;
+
+        if (k->config.read_from != CONSUMER_READ_ANY || !k->config.rack[0])
+                return;
+        LIST_FOREACH(&sub->sources, s, struct source, of_topic) {
+                const uint64_t *replicas;
+                const size_t n = roster_replicas(k->roster, s->shard, &replicas);
+
+                if (!s->feed || s->feed->node_id == 0 ||
+                    roster_node_is_in_rack(k->roster, s->feed->node_id, k->config.rack) ||
+                    source_pick_near(s, replicas, n) == 0)
+                        continue;
+                source_leave_fetch(s);
+                s->feed = NULL;
+                source_place(s);
+        }
 }
 
 size_t source_n_choices(const struct source *s) {

@@ -91,6 +91,7 @@ static void subscription_read(struct subscription *s) {
         s->was_read = true;
         if (!s->wanted && !s->consumer->config.stop_at_end)
                 subscription_wait(s, subscription_pause(s, CONSUMER_METADATA_USEC));
+        subscription_return_to_rack(s);
         consumer_pump(s->consumer);
 }
 

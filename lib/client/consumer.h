@@ -78,9 +78,10 @@ struct consumer_config {
         bool wait_for_topic;
         enum consumer_out_of_range out_of_range;
         enum consumer_read_from read_from;
-        uint64_t read_node; /* CONSUMER_READ_NODE */
-        bool auto_commit;   /* where there is a group */
-        usec_t commit_usec; /* at most this often */
+        uint64_t read_node;             /* CONSUMER_READ_NODE */
+        char rack[ROSTER_RACK_MAX + 1]; /* that CONSUMER_READ_ANY prefers; empty: none */
+        bool auto_commit;               /* where there is a group */
+        usec_t commit_usec;             /* at most this often */
 };
 
 #define CONSUMER_CONFIG_DEFAULT                                                                    \

@@ -52,6 +52,7 @@ struct link {
 
 struct node {
         uint64_t id;
+        char rack[ROSTER_RACK_MAX + 1];
         struct address address;
 };
 
@@ -479,7 +480,7 @@ const char *roster_cluster_id(const struct roster *c) {
         return c->has_id ? c->id_text : NULL;
 }
 
-static void node_set(struct roster *c, uint64_t id, const char *words) {
+static void node_set(struct roster *c, uint64_t id, const char *words, const char *rack) {
         struct node *node = node_find(c, id);
         struct address address = { 0 };
 
@@ -500,11 +501,13 @@ static void node_set(struct roster *c, uint64_t id, const char *words) {
         }
         address_done(&node->address);
         node->address = address;
+        if (rack)
+                (void) snprintf(node->rack, sizeof(node->rack), "%s", rack);
 }
 
 static void roster_learn_nodes(struct roster *c, const Drmq__Proto__MetadataResponse *m) {
         for (size_t i = 0; i < m->n_node; i++)
-                node_set(c, m->node[i]->id, m->node[i]->address);
+                node_set(c, m->node[i]->id, m->node[i]->address, m->node[i]->rack);
 
         /* Who is not told of any more is gone. */
         for (size_t i = 0; m->n_node > 0 && i < c->n_nodes;) {
@@ -847,6 +850,12 @@ size_t roster_replicas(const struct roster *c, uint64_t shard, const uint64_t **
         return s ? s->n_replicas : 0;
 }
 
+bool roster_node_is_in_rack(const struct roster *c, uint64_t node_id, const char *rack) {
+        const struct node *node = node_find(c, node_id);
+
+        return node && streq(node->rack, rack);
+}
+
 uint64_t roster_session_node(const struct roster *c, const struct session *session) {
         const struct link *l = link_of_session(c, session);
 
@@ -886,7 +895,7 @@ void roster_on_refused(struct roster *c,
             (error->leader_term > s->term || error->leader_term == 0)) {
                 s->n_hops++; /* C2 */
                 if (!node_find(c, error->leader_node_id) && error->leader && error->leader[0])
-                        node_set(c, error->leader_node_id, error->leader);
+                        node_set(c, error->leader_node_id, error->leader, /* rack= */ NULL);
                 s->leader = error->leader_node_id;
                 s->term = MAX(s->term, error->leader_term);
                 shard_settle(c, s);

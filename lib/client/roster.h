@@ -51,6 +51,7 @@
 #define ROSTER_NODES_MAX 256u
 #define ROSTER_SHARDS_MAX 65536u
 #define ROSTER_REPLICAS_MAX 64u
+#define ROSTER_RACK_MAX 64u
 
 struct roster;
 
@@ -113,6 +114,7 @@ uint64_t roster_leader(const struct roster *c, uint64_t shard);
 /* The nodes with a replica of the shard; borrows until the next event. Return: how many; 0: not
  * known. */
 size_t roster_replicas(const struct roster *c, uint64_t shard, const uint64_t **ret);
+bool roster_node_is_in_rack(const struct roster *c, uint64_t node_id, const char *rack);
 /* Which node a session of this roster is connected to; 0: not known. */
 uint64_t roster_session_node(const struct roster *c, const struct session *s);
 

@@ -30,6 +30,8 @@ static enum kafka_error change_error(enum drmq_error error, enum kafka_error inv
                 return KAFKA_INVALID_TOPIC;
         case DRMQ_ERROR_INVALID_ARGUMENT:
                 return invalid;
+        case DRMQ_ERROR_UNPLACEABLE:
+                return KAFKA_INVALID_REPLICATION_FACTOR;
         case DRMQ_ERROR_TOPIC_EXISTS:
                 return KAFKA_TOPIC_ALREADY_EXISTS;
         case DRMQ_ERROR_UNKNOWN_TOPIC:
@@ -124,10 +126,13 @@ int16_t kafka_replication_factor(const struct kafka_call *call, const struct top
         const struct cluster *cluster = &broker_metadata_state(call->broker)->cluster;
         unsigned n = 1;
 
+        if (!t && call->broker->default_replicas > 0 &&
+            cluster->feature_level >= FEATURE_LEVEL_PLACEMENT)
+                return (int16_t) call->broker->default_replicas;
         MAP_FOREACH(&cluster->shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
 
-                if (s->number != SHARD_METADATA)
+                if (s->number != SHARD_METADATA && (t || shard_class_is_default(s->class)))
                         n = MAX(n, s->n_nodes);
         }
         for (uint32_t i = 0; t && i < t->n_partitions; i++) {

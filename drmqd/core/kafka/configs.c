@@ -302,7 +302,7 @@ KAFKA_SCHEMA(kafka_node,
              KAFKA_FIELD(id),
              KAFKA_FIELD(host),
              KAFKA_FIELD(port),
-             KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true)) /* rack */
+             KAFKA_FIELD(rack, .is_nullable = true))
 
 struct cluster_info {
         enum kafka_error error;

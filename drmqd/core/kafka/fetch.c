@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fetch. One native fetch reads the partitions that this node leads, and the response shares its
- * batches. There are no fetch sessions: every response lists every partition. */
+/* Fetch. One native fetch reads the partitions that this node leads, or follows in the client's rack, and
+ * the response shares its batches. There are no fetch sessions: every response lists every partition. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -23,8 +23,11 @@ struct fetch_partition {
         int64_t high_watermark;
         int64_t stable_offset;
         int64_t first_offset;
+        int32_t preferred_replica;
         struct kafka_records records;
         uint64_t id;
+        uint64_t redirect; /* the node that the client should read from instead; 0: none */
+        bool is_follower;
 };
 
 struct fetch_topic {
@@ -65,6 +68,7 @@ struct fetch_request {
         size_t n_topics;
         struct forgotten_topic *forgotten;
         size_t n_forgotten;
+        const char *rack; /* NULL or empty: none */
 
         const struct kafka_reply *reply;
         usec_t deadline_usec;
@@ -80,7 +84,7 @@ KAFKA_SCHEMA(fetch_request,
              KAFKA_FIELD(session_epoch, .since = 7),
              KAFKA_STRUCTS(topics, wanted_topic),
              KAFKA_STRUCTS(forgotten, forgotten_topic, .since = 7),
-             KAFKA_FIXED(KAFKA_STRING, 0, .since = 11)) /* rack */
+             KAFKA_FIELD(rack, .since = 11))
 
 KAFKA_SCHEMA(fetch_partition,
              KAFKA_FIELD(index),
@@ -89,7 +93,7 @@ KAFKA_SCHEMA(fetch_partition,
              KAFKA_FIELD(stable_offset),
              KAFKA_FIELD(first_offset, .since = 5),
              KAFKA_FIXED(KAFKA_INT64, 0, .is_array = true), /* aborted transactions */
-             KAFKA_FIXED(KAFKA_INT32, -1, .since = 11),     /* preferred replica */
+             KAFKA_FIELD(preferred_replica, .since = 11),
              KAFKA_FIELD(records))
 KAFKA_SCHEMA(fetch_topic,
              KAFKA_FIELD(name, .before = 13),
@@ -208,7 +212,8 @@ static int respond(struct kafka_call *call) {
                 const Drmq__Proto__Error *e = NULL;
                 uint64_t first, next;
 
-                if (p->error == KAFKA_NONE && q->reply)
+                p->preferred_replica = p->redirect != 0 ? (int32_t) p->redirect : -1;
+                if (p->error == KAFKA_NONE && q->reply && p->redirect == 0)
                         p->error = kafka_partition_error(q->reply->error);
                 if (p->error == KAFKA_NONE && native && c.partition < native->n_partition &&
                     native->partition[c.partition]->partition_id == p->id) {
@@ -218,6 +223,9 @@ static int respond(struct kafka_call *call) {
                 }
                 if (e)
                         p->error = kafka_partition_error(e->code);
+                /* A follower may lag, so only the leader can say that an offset does not exist. */
+                if (p->error != KAFKA_NONE && p->is_follower)
+                        p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
                 partition_bounds(call->broker, p->id, &first, &next);
                 /* The replica or the topic may have gone since it was read. */
                 if (p->error == KAFKA_NONE && next < (uint64_t) p->offset)
@@ -246,6 +254,48 @@ static uint32_t native_limit(const struct shard *s, const struct fetch_partition
         return (uint32_t) (limit - MIN(2 * average, limit / 2));
 }
 
+static bool is_in_client_rack(const struct kafka_call *call, uint64_t node_id) {
+        const struct fetch_request *q = call->body;
+
+        return q->rack && q->rack[0] && streq(q->rack, kafka_node_rack(call, node_id));
+}
+
+/* An in-sync follower in the client's rack that has the requested offset, or 0 if the leader should serve
+ * the partition itself. */
+static uint64_t find_redirect(const struct kafka_call *call,
+                              const struct shard *s,
+                              const struct fetch_partition *p) {
+        const struct fetch_request *q = call->body;
+        const unsigned n = raft_n_members(s->raft);
+        uint64_t first, next;
+
+        if (!q->rack || !q->rack[0] || is_in_client_rack(call, s->node_id))
+                return 0;
+        partition_bounds(call->broker, p->id, &first, &next);
+        if ((uint64_t) p->offset < first || (uint64_t) p->offset > next)
+                return 0;
+        for (unsigned i = 0; i < n; i++) {
+                const uint64_t id = raft_membership(s->raft)->members[(p->id + i) % n].node_id;
+
+                if (is_in_client_rack(call, id) && peers_is_up(call->broker->peers, id) &&
+                    kafka_replica_is_in_sync(call, s, id))
+                        return id;
+        }
+        return 0;
+}
+
+/* Decides whether this node serves the partition, rejects it, or names another replica. */
+static void
+choose_replica(const struct kafka_call *call, const struct shard *s, struct fetch_partition *p) {
+        if (shard_is_writable(s))
+                p->redirect = find_redirect(call, s, p);
+        else if (!shard_is_leader(s) && raft_leader(s->raft) != 0 &&
+                 is_in_client_rack(call, s->node_id))
+                p->is_follower = true;
+        else
+                p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
+}
+
 static int submit(struct kafka_call *call) {
         Drmq__Proto__FetchRequest native = DRMQ__PROTO__FETCH_REQUEST__INIT;
         _cleanup_(byte_writer_done) struct byte_writer rows = {};
@@ -257,12 +307,14 @@ static int submit(struct kafka_call *call) {
                 struct fetch_want want;
 
                 p->records.n = 0;
+                p->redirect = 0;
+                p->is_follower = false;
                 if (p->error == KAFKA_NONE)
                         p->error = kafka_partition_error(broker_route(call->broker, p->id, &s));
                 /* A shard that cannot be written still serves its intact data. */
-                if (s && s->raft && !s->has_failed && !shard_is_writable(s))
-                        p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
-                if (!s || p->error != KAFKA_NONE) {
+                if (s && s->raft && !s->has_failed)
+                        choose_replica(call, s, p);
+                if (!s || p->error != KAFKA_NONE || p->redirect != 0) {
                         has_error = true;
                         continue;
                 }

@@ -68,10 +68,42 @@ bool kafka_is_fresh(const struct kafka_reply *refresh) {
                ((const Drmq__Proto__MetadataResponse *) refresh->message)->is_current;
 }
 
+const char *kafka_node_rack(const struct kafka_call *call, uint64_t node_id) {
+        const struct cluster_node *n =
+                cluster_node(&broker_metadata_state(call->broker)->cluster, node_id);
+
+        return n ? n->labels.rack : "";
+}
+
+bool kafka_replica_is_in_sync(const struct kafka_call *call,
+                              const struct shard *s,
+                              uint64_t node_id) {
+        for (unsigned i = 0; i < raft_n_members(s->raft); i++) {
+                struct raft_member_status m;
+                struct vitals_lag lag;
+
+                raft_member_status(s->raft, i, &m);
+                if (m.member.node_id != node_id || !(m.member.flags & RAFT_VOTER))
+                        continue;
+                if (!shard_is_leader(s) || node_id == s->node_id)
+                        return true;
+                vitals_lag(&s->vitals,
+                           io_now(call->broker->io),
+                           m.match_index,
+                           shard_log_last_index(s->log),
+                           /* written_bytes= */ 0,
+                           &lag);
+                return m.is_active && lag.usec < CLUSTER_LAG_USEC_MAX &&
+                       !member_set_has(&s->damaged, &m.member);
+        }
+        return false;
+}
+
 int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node *ret) {
         _cleanup_(address_done) struct address a = {};
         const struct broker *b = call->broker;
         const char *address = broker_client_address(b, call->conn->listener, node_id);
+        const char *rack = kafka_node_rack(call, node_id);
         int r;
 
         if (!address || !peers_is_up(b->peers, node_id))
@@ -84,8 +116,9 @@ int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node
                 .id = (int32_t) node_id,
                 .host = arena_string(&call->arena, a.host, strlen(a.host)),
                 .port = a.port,
+                .rack = rack[0] ? arena_string(&call->arena, rack, strlen(rack)) : NULL,
         };
-        return ret->host ? 0 : -ENOMEM;
+        return ret->host && (ret->rack || !rack[0]) ? 0 : -ENOMEM;
 }
 
 int kafka_list_nodes(struct kafka_call *call, struct kafka_node **ret, size_t *ret_n) {

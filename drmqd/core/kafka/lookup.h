@@ -31,7 +31,15 @@ struct kafka_node {
         int32_t id;
         const char *host;
         int32_t port;
+        const char *rack; /* NULL: none */
 };
+
+/* The rack of a node, or "" if it has none. The pointer is valid until the next event. */
+const char *kafka_node_rack(const struct kafka_call *call, uint64_t node_id);
+/* Whether the node votes in @s and, if this node leads @s, responds and keeps up. */
+bool kafka_replica_is_in_sync(const struct kafka_call *call,
+                              const struct shard *s,
+                              uint64_t node_id);
 
 /* Where the client can reach a node. Returns 0, -ENOMEM, or -ENOENT if the node is unknown, is down,
  * or has no TCP address. */

@@ -36,7 +36,7 @@ KAFKA_SCHEMA(kafka_node,
              KAFKA_FIELD(id),
              KAFKA_FIELD(host),
              KAFKA_FIELD(port),
-             KAFKA_FIXED(KAFKA_STRING, 0, .since = 1, .is_nullable = true)) /* rack */
+             KAFKA_FIELD(rack, .since = 1, .is_nullable = true))
 
 struct partition_info {
         enum kafka_error error;
@@ -117,6 +117,15 @@ static uint64_t shard_leader(const struct kafka_call *call, uint64_t shard) {
         return leader != 0 && peers_is_up(call->broker->peers, leader) ? leader : 0;
 }
 
+/* Whether a node that is up counts as in sync. A node that holds the shard knows which replicas are still
+ * catching up as learners, and the leader also knows which of them lag. */
+static bool is_in_sync(const struct kafka_call *call, uint64_t shard, uint64_t node_id) {
+        const struct shard *s = broker_find_shard(call->broker, shard);
+
+        return !s || !s->raft || raft_n_members(s->raft) == 0 ||
+               kafka_replica_is_in_sync(call, s, node_id);
+}
+
 /* Fills in what all partitions of a shard have in common. */
 static int describe_shard(struct kafka_call *call, uint64_t shard, struct partition_info *p) {
         const struct cluster_shard *placement =
@@ -135,10 +144,10 @@ static int describe_shard(struct kafka_call *call, uint64_t shard, struct partit
                 const int32_t node = (int32_t) placement->nodes[i];
 
                 p->replicas[p->n_replicas++] = node;
-                if (peers_is_up(call->broker->peers, placement->nodes[i]))
-                        p->online[p->n_online++] = node;
-                else
+                if (!peers_is_up(call->broker->peers, placement->nodes[i]))
                         p->offline[p->n_offline++] = node;
+                else if (node == p->leader || is_in_sync(call, shard, placement->nodes[i]))
+                        p->online[p->n_online++] = node;
         }
         /* A replica that is being moved away can still be the leader. */
         if (leader != 0 && !(placement && cluster_shard_has(placement, leader)))

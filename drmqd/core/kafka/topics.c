@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* CreateTopics, DeleteTopics and CreatePartitions. */
 #include "base/parse.h"
+#include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/topic-configs.h"
+#include "drmqd/core/node/route.h"
 
 struct assignment {
         int32_t index;
@@ -119,7 +121,8 @@ static int describe_created(struct kafka_call *call) {
                 }
                 if (made)
                         t->id = kafka_topic_id(made);
-                t->n_replicas = kafka_replication_factor(call, made);
+                if (made || t->n_replicas < 0)
+                        t->n_replicas = kafka_replication_factor(call, made);
                 if (kafka_describe_topic_configs(
                             call, made, &t->policy, &t->configs, &t->n_configs) < 0)
                         return -ENOMEM;
@@ -135,9 +138,36 @@ static int on_created(struct kafka_call *call) {
         return kafka_refresh_then(call, describe_created);
 }
 
-static void check_new_topic(struct kafka_call *call, struct admin_topic *t) {
-        const int16_t n_replicas = kafka_replication_factor(call, /* t= */ NULL);
+static bool has_classes(const struct kafka_call *call) {
+        return broker_metadata_state(call->broker)->cluster.feature_level >=
+               FEATURE_LEVEL_PLACEMENT;
+}
 
+/* Below the feature level for classes, the factor is only a minimum that the default shards must meet. */
+static void check_replicas(struct kafka_call *call, struct admin_topic *t) {
+        const int n_max = has_classes(call) ? (int) SHARD_REPLICAS_MAX
+                                            : kafka_replication_factor(call, /* t= */ NULL);
+        const struct shard_class k = { .n_replicas = (unsigned) t->n_replicas };
+        char problem[CLASS_PROBLEM_MAX];
+
+        if (t->n_replicas == -1)
+                return;
+        if (t->n_replicas < 1 || t->n_replicas > n_max)
+                kafka_item_fail(call,
+                                &t->item,
+                                KAFKA_INVALID_REPLICATION_FACTOR,
+                                "The replication factor must be -1, or from 1 to %d",
+                                n_max);
+        else if (has_classes(call) &&
+                 !class_is_possible(&broker_metadata_state(call->broker)->cluster, k, problem))
+                kafka_item_fail(call,
+                                &t->item,
+                                KAFKA_INVALID_REPLICATION_FACTOR,
+                                "The topic cannot be placed: %s",
+                                problem);
+}
+
+static void check_new_topic(struct kafka_call *call, struct admin_topic *t) {
         if (!topic_name_is_valid(t->item.name))
                 kafka_item_fail(call,
                                 &t->item,
@@ -152,14 +182,7 @@ static void check_new_topic(struct kafka_call *call, struct admin_topic *t) {
         if (t->n_partitions == -1)
                 t->n_partitions = (int32_t) call->broker->default_partitions;
         check_partitions(call, t, /* n_min= */ 1);
-        if (t->n_replicas != -1 && (t->n_replicas < 1 || t->n_replicas > n_replicas))
-                kafka_item_fail(
-                        call,
-                        &t->item,
-                        KAFKA_INVALID_REPLICATION_FACTOR,
-                        "The replication factor must be -1, or from 1 to %d: a partition has "
-                        "the replicas of its shard (see drmqctl shards)",
-                        n_replicas);
+        check_replicas(call, t);
         kafka_apply_topic_configs(
                 call, &t->item, /* t= */ NULL, t->configs, t->n_configs, &t->policy);
 }
@@ -181,6 +204,7 @@ static int create(struct kafka_call *call) {
                 drmq__proto__new_topic__init(n);
                 n->name = (char *) t->item.name;
                 n->partitions = (uint32_t) t->n_partitions;
+                n->replicas = has_classes(call) ? (uint32_t) MAX(t->n_replicas, 0) : 0;
                 if (kafka_policy_changes(call,
                                          &t->item,
                                          &(struct policy){},

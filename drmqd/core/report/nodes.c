@@ -54,6 +54,8 @@ static void nodes_from_state(const struct cluster *c, struct nodes_view *v) {
                 m->incarnation = n->incarnation;
                 m->address = n->address;
                 m->state = (char *) node_state_name(n->state);
+                m->rack = (char *) n->labels.rack;
+                m->only_role = n->labels.only_role;
         }
 }
 

@@ -26,6 +26,8 @@ static void view_done(struct shard_view *v) {
 static void fill_placement(const struct cluster_shard *c, struct shard_view *v) {
         v->m.n_replicas = c->n_replicas;
         v->m.is_being_made = !cluster_shard_is_made(c);
+        v->m.is_on_demand = !shard_class_is_default(c->class);
+        v->m.is_rack_aware = c->class.is_rack_aware;
         for (unsigned i = 0; i < c->n_nodes; i++)
                 v->nodes[i] = c->nodes[i];
         v->m.node = v->nodes;

@@ -20,6 +20,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -35,8 +36,14 @@
 /* How many topics of one request are named in the journal; the rest are counted. */
 #define TRACED_MAX 10u
 
+/* How long a change waits for on-demand shards. After that it uses those that exist. */
+#define CLASS_WAIT_USEC (10 * USEC_PER_SEC)
+/* A waiting change looks for changes of the cluster this often, and runs again at least that often. */
+#define CLASS_POLL_USEC (10 * USEC_PER_MSEC)
+#define CLASS_RETRY_USEC (500 * USEC_PER_MSEC)
+
 struct change {
-        struct list link; /* broker.topic_changes */
+        struct list link; /* broker.topic_changes or broker.waiting_topic_changes */
         struct waiter waiter;
         struct request *request; /* NULL: the client is gone */
         struct broker *broker;
@@ -53,6 +60,14 @@ struct change {
         } * dropped; /* partitions of deleted topics; mem_free() */
         size_t n_dropped;
         size_t n_dropped_allocated;
+
+        /* On-demand shards. The first two describe the current attempt. */
+        uint64_t class_partitions
+                [CLASSES_MAX]; /* in all, with the new ones; 0: the class gets none */
+        bool lacks_metadata;   /* a label or feature level may be about to arrive */
+        struct io_timer timer;
+        usec_t deadline_usec, retry_usec;
+        uint64_t n_cluster_changes;
 };
 
 static void changes_go_on(struct broker *b);
@@ -63,6 +78,8 @@ static struct change *change_free(struct change *c) {
                 return NULL;
 
         list_remove(&c->link);
+        if (c->broker)
+                io_timer_cancel(c->broker->io, &c->timer);
         message_free(c->message);
         plan_spread_free(c->spread);
         mem_free(c->errors);
@@ -170,9 +187,30 @@ static bool has_room(const struct broker *b, uint64_t n_new) {
 
 /* What is refused for want of room for partitions says of what. */
 static const char *error_words(enum drmq_error code) {
+        if (code == DRMQ_ERROR_UNPLACEABLE)
+                return "the cluster has fewer active data nodes than topics.replicas";
         return code == DRMQ_ERROR_TOO_MANY
                        ? "the node's partition limit is reached (limits.partitions)"
                        : drmq_error_text(code);
+}
+
+/* The class of a new topic that asked for these values, where 0 and false mean the default. */
+static struct shard_class
+class_asked(const struct broker *b, uint32_t n_replicas, bool is_rack_aware) {
+        if (broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_PLACEMENT)
+                return (struct shard_class){};
+        if (n_replicas == 0)
+                n_replicas = b->default_replicas;
+        if (n_replicas == 0 && is_rack_aware)
+                n_replicas = CLASS_RACK_AWARE_REPLICAS;
+        return (struct shard_class){ n_replicas, is_rack_aware };
+}
+
+static bool default_class_is_possible(const struct broker *b) {
+        char problem[CLASS_PROBLEM_MAX];
+
+        return class_is_possible(
+                &broker_metadata_state(b)->cluster, class_asked(b, 0, false), problem);
 }
 
 /* @creates: what is missing was to be made. */
@@ -196,6 +234,8 @@ static void metadata_add(struct metadata *m,
                                           : DRMQ_ERROR_DAMAGED)
                        : creates && !has_room(b, b->default_partitions) ? DRMQ_ERROR_TOO_MANY
                                                                         : DRMQ_ERROR_UNKNOWN_TOPIC;
+                if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && !default_class_is_possible(b))
+                        code = DRMQ_ERROR_UNPLACEABLE;
                 answer->error = m->errors + m->n_errors++;
                 error_init(answer->error, b, code, (char *) error_words(code));
                 metrics_count_error(&b->metrics, code);
@@ -251,6 +291,7 @@ metadata_fill_cluster(struct metadata *m, struct broker *b, Drmq__Proto__Metadat
                 drmq__proto__node__init(p);
                 p->id = node->id;
                 p->address = node->id == self ? b->advertise : node->address;
+                p->rack = (char *) node->labels.rack;
                 m->node_pointers[answer->n_node++] = p;
         }
         if (answer->n_node == 0 && is_alone(broker_metadata(b))) {
@@ -363,17 +404,66 @@ static void write_op(struct change *c, struct byte_writer *w, enum admin_op op, 
         byte_writer_string(w, name);
 }
 
-/* The shards of new partitions: those of @with, number by number, else spread. */
+static bool has_unlabeled_node_down(const struct broker *b) {
+        MAP_FOREACH(&broker_metadata_state(b)->cluster.nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                if (n->state == NODE_ACTIVE && n->incarnation != 0 && !n->labels.rack[0] &&
+                    !peers_is_up(b->peers, n->id))
+                        return true;
+        }
+        return false;
+}
+
+/* Whether a new topic can have class @k. Just after a start or an upgrade, shard 0 may not have all
+ * the facts yet, so this also notes if the change should wait. */
+static bool change_allows_class(struct change *c, struct shard_class k) {
+        const struct broker *b = c->broker;
+        char problem[CLASS_PROBLEM_MAX];
+        bool is_possible;
+
+        if (shard_class_is_default(k)) {
+                if (b->default_replicas > 0 && decide_level_is_coming(b, FEATURE_LEVEL_PLACEMENT))
+                        c->lacks_metadata = true;
+                return true;
+        }
+        is_possible = class_is_possible(&broker_metadata_state(b)->cluster, k, problem);
+        if (!decide_labels_are_current(b) ||
+            (!is_possible && k.is_rack_aware && has_unlabeled_node_down(b)))
+                c->lacks_metadata = true;
+        return is_possible;
+}
+
+static struct shard_class topic_class(const struct state *state, const struct topic *t) {
+        const struct cluster_shard *s = cluster_shard(&state->cluster, t->partitions[0]->shard);
+
+        return s ? s->class : (struct shard_class) {};
+}
+
+/* Returns 0 if class @k has no shard yet. The entry is then discarded by change_needs_shards(). */
+static uint64_t change_next_shard(struct change *c, struct shard_class k) {
+        uint64_t *n = c->class_partitions + class_index(k);
+
+        if (shard_class_is_default(k))
+                return plan_spread_next(c->spread);
+        if (*n == 0)
+                *n = plan_spread_count(c->spread, k);
+        (*n)++;
+        return plan_spread_next_of(c->spread, k);
+}
+
+/* The shards of new partitions: those of @with, number by number, else spread over those of class @k. */
 static void write_partitions(struct change *c,
                              struct byte_writer *w,
                              const char *name,
                              const struct topic *with,
+                             struct shard_class k,
                              uint32_t first,
                              uint32_t n_partitions,
                              uint64_t first_id) {
         const bool is_new = first == 0;
 
-        if (plan_spread_is_single(c->spread)) {
+        if (plan_spread_is_single(c->spread) && shard_class_is_default(k)) {
                 write_op(c, w, is_new ? ADMIN_TOPIC_CREATE : ADMIN_TOPIC_EXTEND, name);
                 byte_writer_uleb(w, n_partitions);
                 byte_writer_uleb(w, first_id);
@@ -384,16 +474,17 @@ static void write_partitions(struct change *c,
         byte_writer_uleb(w, first_id);
         byte_writer_uleb(w, n_partitions - first);
         for (uint32_t i = first; i < n_partitions; i++)
-                byte_writer_uleb(w, with ? plan_shard_with(with, i) : plan_spread_next(c->spread));
+                byte_writer_uleb(w, with ? plan_shard_with(with, i) : change_next_shard(c, k));
 }
 
 static void write_create(struct change *c,
                          struct byte_writer *w,
                          const char *name,
                          const struct topic *with,
+                         struct shard_class k,
                          uint32_t n_partitions,
                          uint64_t *next_id) {
-        write_partitions(c, w, name, with, /* first= */ 0, n_partitions, *next_id);
+        write_partitions(c, w, name, with, k, /* first= */ 0, n_partitions, *next_id);
         *next_id += n_partitions;
 }
 
@@ -481,7 +572,7 @@ static uint32_t change_reach(struct change *c,
         }
         if (n == t->n_partitions)
                 return 0;
-        write_partitions(c, w, t->name, with, t->n_partitions, n, next_id);
+        write_partitions(c, w, t->name, with, (struct shard_class){}, t->n_partitions, n, next_id);
         return n - t->n_partitions;
 }
 
@@ -503,6 +594,10 @@ static void change_create(struct change *c, struct byte_writer *w) {
                 const struct topic *with = with_name[0] ? state_topic(state, with_name) : NULL;
                 const struct topic *t = state_topic(state, q->topic[i]->name);
                 uint32_t n = partitions_asked(c->broker, q->topic[i]->partitions);
+                const struct shard_class k = with ? (struct shard_class){}
+                                                  : class_asked(c->broker,
+                                                                q->topic[i]->replicas,
+                                                                q->topic[i]->is_rack_aware);
 
                 c->errors[i] = judge_create(state, q->topic[i]->name, n, q->topic[i]->if_missing);
                 if (c->errors[i] != DRMQ_ERROR_NONE)
@@ -519,8 +614,10 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_TOO_LARGE;
                 else if (!has_room(c->broker, n_new + n))
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
+                else if (!with && !change_allows_class(c, k))
+                        c->errors[i] = DRMQ_ERROR_UNPLACEABLE;
                 else {
-                        write_create(c, w, q->topic[i]->name, with, n, &next_id);
+                        write_create(c, w, q->topic[i]->name, with, k, n, &next_id);
                         write_settings(w, q->topic[i]);
                         n_new += n;
                 }
@@ -532,11 +629,15 @@ static void change_create_missing(struct change *c, struct byte_writer *w) {
         const struct state *state = broker_metadata(c->broker)->state;
         uint64_t next_id = next_partition_id(c->broker), n_new = 0;
         const uint32_t n = c->broker->default_partitions;
+        const struct shard_class k =
+                class_asked(c->broker, /* n_replicas= */ 0, /* is_rack_aware= */ false);
 
+        if (!change_allows_class(c, k))
+                return;
         for (size_t i = 0; i < q->n_topic; i++)
                 if (topic_name_is_valid(q->topic[i]) && !state_topic(state, q->topic[i]) &&
                     has_room(c->broker, n_new + n)) {
-                        write_create(c, w, q->topic[i], /* with= */ NULL, n, &next_id);
+                        write_create(c, w, q->topic[i], /* with= */ NULL, k, n, &next_id);
                         n_new += n;
                 }
 }
@@ -568,6 +669,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                                  w,
                                  q->name,
                                  /* with= */ NULL,
+                                 topic_class(state, t),
                                  t->n_partitions,
                                  q->partitions,
                                  next_partition_id(c->broker));
@@ -614,6 +716,20 @@ static void fill_result(struct change *c,
         }
 }
 
+/* Replaces the general text of DRMQ_ERROR_UNPLACEABLE with the reason, which is kept in @problems. */
+static void explain_unplaceable(const struct change *c,
+                                size_t i,
+                                char problems[static CLASSES_MAX][CLASS_PROBLEM_MAX],
+                                Drmq__Proto__Error *e) {
+        const Drmq__Proto__NewTopic *t =
+                ((const Drmq__Proto__TopicCreateRequest *) c->message)->topic[i];
+        const struct shard_class k = class_asked(c->broker, t->replicas, t->is_rack_aware);
+
+        if (!class_is_possible(
+                    &broker_metadata_state(c->broker)->cluster, k, problems[class_index(k)]))
+                e->text = problems[class_index(k)];
+}
+
 static void answer_results(struct change *c) {
         _cleanup_(mem_freep) Drmq__Proto__TopicResult *results =
                 new (Drmq__Proto__TopicResult, c->n_errors + 1);
@@ -621,6 +737,7 @@ static void answer_results(struct change *c) {
                 new (Drmq__Proto__TopicResult *, c->n_errors + 1);
         _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, c->n_errors + 1);
         struct request *r = TAKE_PTR(c->request);
+        char problems[CLASSES_MAX][CLASS_PROBLEM_MAX];
 
         if (!results || !pointers || !errors) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -634,6 +751,8 @@ static void answer_results(struct change *c) {
                                 : ((Drmq__Proto__TopicDeleteRequest *) c->message)->name[i];
 
                 fill_result(c, i, name, results + i, errors + i);
+                if (c->errors[i] == DRMQ_ERROR_UNPLACEABLE)
+                        explain_unplaceable(c, i, problems, errors + i);
                 pointers[i] = results + i;
         }
         if (r->type == FRAME_TOPIC_CREATE) {
@@ -987,6 +1106,81 @@ static int change_spread(struct change *c) {
         return 0;
 }
 
+static uint64_t count_cluster_changes(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.n_changes;
+}
+
+static void change_fail(struct change *c, enum drmq_error code, const char *why) {
+        request_fail_of(
+                TAKE_PTR(c->request), SHARD_METADATA, code, "Cannot change topics: %s", why);
+        change_free(c);
+}
+
+static void change_on_timer(struct io_timer *t, void *userdata) {
+        struct change *c = userdata;
+        struct broker *b = c->broker;
+        const enum drmq_error refusal = broker_refusal(b, broker_metadata(b));
+        const usec_t now = io_now(b->io);
+
+        if (refusal != DRMQ_ERROR_NONE)
+                change_fail(c, refusal, drmq_error_text(refusal));
+        else if (count_cluster_changes(b) != c->n_cluster_changes || now >= c->retry_usec ||
+                 io_timer_set(b->io, t, usec_add(now, CLASS_POLL_USEC)) < 0) {
+                list_remove(&c->link);
+                list_append(&b->topic_changes, &c->link);
+                changes_go_on(b);
+        }
+        broker_settle(b);
+}
+
+/* Sets @c aside, so that other changes can go first, and starts it over later. */
+static void change_wait(struct change *c) {
+        struct broker *b = c->broker;
+        const usec_t now = io_now(b->io);
+
+        c->spread = plan_spread_free(c->spread);
+        c->n_topics = 0;
+        c->lacks_metadata = false;
+        memset(c->errors, 0, c->n_errors * sizeof(c->errors[0]));
+        memset(c->class_partitions, 0, sizeof(c->class_partitions));
+
+        c->retry_usec = usec_add(now, CLASS_RETRY_USEC);
+        c->timer = (struct io_timer){ .on_timer = change_on_timer, .userdata = c };
+        list_append(&b->waiting_topic_changes, &c->link);
+        if (io_timer_set(b->io, &c->timer, usec_add(now, CLASS_POLL_USEC)) < 0)
+                change_fail(c, DRMQ_ERROR_NO_MEMORY, drmq_error_text(DRMQ_ERROR_NO_MEMORY));
+}
+
+/* Requests the on-demand shards that the new partitions need. Returns true if the entry that was written
+ * must be discarded; @c is then waiting or has been freed. */
+static bool change_needs_shards(struct change *c) {
+        const bool is_late = io_now(c->broker->io) >= c->deadline_usec;
+        bool waits = c->lacks_metadata && !is_late, lacks_shard = false;
+
+        c->n_cluster_changes = count_cluster_changes(c->broker);
+        for (unsigned i = 0; i < CLASSES_MAX && (is_late || !c->lacks_metadata); i++) {
+                const struct shard_class k = class_of_index(i);
+
+                if (c->class_partitions[i] == 0)
+                        continue;
+                lacks_shard = lacks_shard || !plan_spread_has(c->spread, k);
+                if (!is_late &&
+                    decide_class_shards(c->broker, k, c->class_partitions[i]) != CLASS_READY)
+                        waits = true;
+        }
+
+        if (!waits && !lacks_shard)
+                return false;
+        if (is_late)
+                change_fail(
+                        c,
+                        DRMQ_ERROR_UNPLACEABLE,
+                        "no shard with that number of replicas could be started; check with drmqctl nodes that enough data nodes are up");
+        else
+                change_wait(c);
+        return true;
+}
+
 static void change_go(struct change *c) {
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         struct broker *b = c->broker;
@@ -1015,6 +1209,10 @@ static void change_go(struct change *c) {
                 change_delete(c, &w);
         }
 
+        if (!is_repeated && change_needs_shards(c)) {
+                byte_writer_done(&w);
+                return;
+        }
         if (is_repeated)
                 change_repeat(c);
         else if (broker_logs_call(b, change_call(c)))
@@ -1093,6 +1291,7 @@ static void change_begin(struct request *r, void *message, size_t n_topics, char
         c->broker = b;
         c->message = message;
         c->n_errors = n_topics;
+        c->deadline_usec = usec_add(io_now(b->io), CLASS_WAIT_USEC);
         list_append(&b->topic_changes, &c->link);
         TAKE_PTR(c);
         changes_go_on(b);
@@ -1133,6 +1332,33 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
         return false;
 }
 
+/* Fails the request and returns false if the replica count or rack rule of a new topic is not allowed. */
+static bool placement_is_valid(struct request *r, const Drmq__Proto__NewTopic *t) {
+        if (t->replicas == 0 && !t->is_rack_aware)
+                return true;
+
+        if (t->replicas > SHARD_REPLICAS_MAX)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "A topic can have at most %u replicas",
+                             SHARD_REPLICAS_MAX);
+        else if (t->with[0])
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "A topic that is created with another one has that topic's replicas");
+        else if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_PLACEMENT)
+                request_fail(
+                        r,
+                        decide_level_is_coming(r->broker, FEATURE_LEVEL_PLACEMENT)
+                                ? DRMQ_ERROR_BUSY
+                                : DRMQ_ERROR_NOT_PERMITTED,
+                        "Replicas per topic are not available until every node supports feature level %u (see drmqctl nodes)",
+                        FEATURE_LEVEL_PLACEMENT);
+        else
+                return true;
+        return false;
+}
+
 void handle_topic_create(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__TopicCreateRequest *q = NULL;
         _cleanup_(mem_freep) char **names = NULL;
@@ -1145,7 +1371,7 @@ void handle_topic_create(struct request *r) {
 
         n = q->n_topic;
         for (size_t i = 0; i < n; i++)
-                if (!settings_are_valid(r, q->topic[i]))
+                if (!settings_are_valid(r, q->topic[i]) || !placement_is_valid(r, q->topic[i]))
                         return;
         names = new (char *, n + 1);
         if (!names) {
@@ -1232,6 +1458,10 @@ void handle_topic_delete(struct request *r) {
 }
 
 void topics_free_all(struct broker *b) {
+        LIST_FOREACH(&b->waiting_topic_changes, c, struct change, link) {
+                request_drop(c->request);
+                change_free(c);
+        }
         LIST_FOREACH(&b->topic_changes, c, struct change, link) {
                 request_drop(c->request);
                 change_free(c);
