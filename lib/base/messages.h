@@ -80,6 +80,12 @@
 #define DRMQ_MESSAGE_FEATURE_LEVEL "329de162544f4c3e838e7120eaae5b2b"
 #define DRMQ_MESSAGE_SETTING_CHANGED "1e7f8a6eb7834afabbde513cd3fdea35"
 
+/* The balancer. */
+#define DRMQ_MESSAGE_BALANCER_MOVE "5b0d7c3e91a84f26b7e2c4d8a1f3609e"
+#define DRMQ_MESSAGE_BALANCER_CHANGED "e193b7a05c6d4f2e8d47a0c1b95f3d62"
+#define DRMQ_MESSAGE_BALANCER_SUSPENDED "8a26f4d1e7c9403bb5d0639e2f7a1c48"
+#define DRMQ_MESSAGE_NODE_DEAD "c47e19a2d05b4e83a6f1b82d9c3e7054"
+
 /* A replica was sent files, which entries could not help; or what was sent cannot be used. */
 #define DRMQ_MESSAGE_CAUGHT_UP "ffdbcd3517c731e1a286f4572d0bee1f"
 #define DRMQ_MESSAGE_CATCH_UP_FAILED "78425cdbd4f701b23daa293dfc70f8ac"

@@ -111,6 +111,9 @@ enum frame_type {
         FRAME_LOGIN = 63,
         FRAME_ACCESS_LIST = 64,
         FRAME_ACCESS_CHANGE = 65,
+        FRAME_BALANCE = 66,
+        FRAME_BALANCE_CHANGE = 67,
+        FRAME_LOAD = 68, /* between nodes */
         _FRAME_TYPE_MAX,
 };
 

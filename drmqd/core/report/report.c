@@ -104,6 +104,9 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_CLEAN] = "clean",
         [FRAME_SCRUB] = "scrub",
         [FRAME_RANGE_READ] = "range_read",
+        [FRAME_BALANCE] = "balance",
+        [FRAME_BALANCE_CHANGE] = "balance_change",
+        [FRAME_LOAD] = "load",
 };
 
 static void
