@@ -93,6 +93,18 @@ int state_new(struct state **ret) {
 
 /* Topics */
 
+static uint8_t name_slot(const char *name) {
+        unsigned hash = 0;
+
+        for (const char *p = name; *p; p++)
+                hash = hash * 31 + (uint8_t) *p;
+        return (uint8_t) hash;
+}
+
+int64_t state_topic_deleted_ms(const struct state *s, const char *name) {
+        return s->topic_deleted_ms[name_slot(name)];
+}
+
 static void topic_free(struct state *s, struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 map_remove(&s->topic_partitions, &t->partitions[i]->by_id);
@@ -606,6 +618,7 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 t = state_topic(s, name);
                 if (!t)
                         return -EBADMSG;
+                s->topic_deleted_ms[name_slot(name)] = time_ms;
                 topic_free(s, t);
                 return 0;
 

@@ -203,7 +203,14 @@ struct state {
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
         uint64_t calls[CALLS_MAX];
         uint64_t n_calls;
+
+        /* Not stored. See state_topic_deleted_ms(). */
+        int64_t topic_deleted_ms[256];
 };
+
+/* When a topic of this name was last deleted, or 0. Names share slots, and a checkpoint does not
+ * keep the times, so replicas may differ and applying an entry must not depend on this. */
+int64_t state_topic_deleted_ms(const struct state *s, const char *name);
 
 int state_new(struct state **ret);
 struct state *state_free(struct state *s);

@@ -54,6 +54,10 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         py_case messages idempotence "$topic"
 }
 
+@test "an idempotent producer continues after its topic was deleted and created again" {
+        py_case messages recreated_topic again
+}
+
 @test "a transactional producer fails at once with the reason" {
         py_case messages transactions "$topic"
 }

@@ -253,3 +253,20 @@ def queued_behind_a_poll(topic):
 def gap_at_the_end(topic, offset):
     """A client of version 4 gets no empty batch."""
     assert fetch(Connection(), topic, {0: int(offset)}, version=4, wait=20)[0][2:] == ([], 0)
+
+
+def recreated_topic(topic):
+    producer = confluent_kafka.Producer({"bootstrap.servers": os.environ["KAFKA"], "enable.idempotence": True})
+    results = []
+
+    def send(value):
+        producer.produce(topic, value, on_delivery=lambda error, message: results.append(error or message.offset()))
+        assert producer.flush(60) == 0
+
+    for value in "old", "new":
+        subprocess.run(["drmqctl", "topics", "create", topic], check=True)
+        send(value)
+        send(value)
+        assert subprocess.check_output(["drmq-recv", topic, "-e"], text=True).split() == [value] * 2, results
+        subprocess.run(["drmqctl", "topics", "delete", topic, "--yes"], check=True)
+    assert results == [0, 1, 0, 1], results

@@ -328,7 +328,8 @@ static enum drmq_error judge_sequence(const struct produce *p,
         /* A ticket of 0 means that no batch of the producer is in flight. */
         if (verdict == PRODUCER_OUT_OF_SEQUENCE && p->has_dated_ids && j->ticket == 0 &&
             !state_producer(s->state, j->partition_id, j->view.producer_id) &&
-            producer_id_may_be_forgotten(s->state, j->view.producer_id))
+            producer_id_may_be_forgotten(
+                    p->request->broker, s->state, j->partition_id, j->view.producer_id))
                 verdict = PRODUCER_NEXT;
         if (verdict != PRODUCER_NEXT)
                 return verdict_error(verdict);

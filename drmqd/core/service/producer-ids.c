@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/producer-ids.h"
 
+#include "drmqd/core/node/route.h"
+
 /* An id is 41 bits of milliseconds since 2020, and a counter that starts at a random value. */
 #define EPOCH_MS INT64_C(1577836800000)
 #define COUNTER_BITS 22u
@@ -15,12 +17,20 @@ int64_t producer_id_issue(struct broker *b) {
         return time_ms << COUNTER_BITS | (int64_t) (b->producer_counter++ % (1u << COUNTER_BITS));
 }
 
-bool producer_id_may_be_forgotten(const struct state *state, int64_t id) {
+bool producer_id_may_be_forgotten(const struct broker *b,
+                                  const struct state *state,
+                                  uint64_t partition_id,
+                                  int64_t id) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic_partition *p = state_topic_partition(metadata, partition_id);
         const int64_t issued_ms = (id >> COUNTER_BITS) + EPOCH_MS;
         const struct producer *oldest =
                 list_first(&state->producers_by_age, struct producer, by_age);
 
         if (issued_ms < state->time_ms - PRODUCER_AGE_MS_MAX)
+                return true;
+        /* Clients know a topic by its name, and continue their sequences if it is created again. */
+        if (p && issued_ms <= state_topic_deleted_ms(metadata, p->topic->name))
                 return true;
         /* A full table drops the producer that has been silent for longest. Deleting a topic may
          * have made room since. */

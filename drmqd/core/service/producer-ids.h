@@ -11,5 +11,9 @@
 #include "drmqd/core/node/core.h"
 
 int64_t producer_id_issue(struct broker *b);
-/* Whether @state may have known the producer once. */
-bool producer_id_may_be_forgotten(const struct state *state, int64_t id);
+/* Whether @state may have known the producer once, or the partition's topic has replaced one that
+ * the producer may have used. */
+bool producer_id_may_be_forgotten(const struct broker *b,
+                                  const struct state *state,
+                                  uint64_t partition_id,
+                                  int64_t id);
