@@ -2,13 +2,13 @@
 
 /* The routes that create, describe and delete topics. */
 
-#include <inttypes.h>
-
 #include "drmq-gateway/areas.h"
 #include "drmq-gateway/replicas.h"
 #include "drmq-gateway/topic-usage.h"
 
 #define PARTITIONS_MAX 10000u
+#define REPLICAS_MAX 7u
+#define FEW_REPLICAS "With fewer than 3 replicas, a partition stops if one of its replicas fails."
 
 static json_t *shard_field(json_t *shards, const struct drmq_partition_info *p, const char *name) {
         return json_object_get(replicas_find(shards, p->shard), name);
@@ -84,7 +84,8 @@ static int describe(struct http_request *q,
         return r < 0 ? r : drmq_topic_describe(c, q->topic, ret);
 }
 
-static int reply_with_topic(struct http_request *q, drmq_client *c, unsigned status) {
+static int
+reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const char *warning) {
         const struct drmq_topic_info *t;
         json_auto_t *shards = NULL;
         struct writer w;
@@ -96,6 +97,10 @@ static int reply_with_topic(struct http_request *q, drmq_client *c, unsigned sta
 
         writer_init_memory(&w);
         put_summary(&w, t, shards);
+        if (warning) {
+                writer_put_string(&w, ",\"warning\":");
+                writer_put_json(&w, warning, strlen(warning));
+        }
         writer_put_string(&w, ",\"partitions\":[");
         for (size_t i = 0; i < t->n_partitions; i++) {
                 if (i > 0)
@@ -107,7 +112,7 @@ static int reply_with_topic(struct http_request *q, drmq_client *c, unsigned sta
 }
 
 static int get_topic(struct http_request *q, drmq_client *c) {
-        return reply_with_topic(q, c, 200);
+        return reply_with_topic(q, c, 200, /* warning= */ NULL);
 }
 
 static int get_partition(struct http_request *q, drmq_client *c) {
@@ -133,28 +138,9 @@ static int get_partition(struct http_request *q, drmq_client *c) {
         return http_reply_json(q, 200, json);
 }
 
-/* A partition has the replicas of its shard, and may be placed on any shard but the first. */
-static int check_replication(struct http_request *q, drmq_client *c, uint64_t wanted) {
-        const struct drmq_shard_view *shards;
-        size_t n = 0;
-        int r;
-
-        r = drmq_shards(c, &shards, &n, NULL);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                if (shards[i].shard > 0 && !shards[i].is_being_made && shards[i].n_nodes < wanted)
-                        return http_fail(
-                                q,
-                                422,
-                                "A replication_factor of %" PRIu64
-                                " cannot be honored: the most that this cluster provides for every partition is %zu. See \"drmqctl shards\".",
-                                wanted,
-                                shards[i].n_nodes);
-        return r;
-}
-
 static int create_topic(struct http_request *q, drmq_client *c) {
         struct drmq_topic_setting settings[DRMQ_SETTINGS_MAX];
-        uint64_t n_partitions = 0, n_replicas = 1;
+        uint64_t n_partitions = 0, n_replicas = 0;
         bool is_rack_aware = false;
         int r, n_settings;
 
@@ -166,28 +152,23 @@ static int create_topic(struct http_request *q, drmq_client *c) {
         n_settings = topic_settings_from_json(q, settings);
         if (n_settings < 0)
                 return n_settings;
-        r = n_replicas > 1 ? check_replication(q, c, n_replicas) : 0;
-        if (r < 0)
-                return r;
-        if (is_rack_aware)
-                return http_fail(
-                        q,
-                        422,
-                        "rack_awareness cannot be honored: the nodes of this cluster have no racks. Omit it or set it to false.");
+        if (n_replicas > REPLICAS_MAX)
+                return http_fail(q, 422, "A replication_factor can be at most %u.", REPLICAS_MAX);
 
-        r = drmq_topics_create_configured(c,
+        r = drmq_topics_create_replicated(c,
                                           &(const char *){ q->topic },
                                           1,
                                           (uint32_t) n_partitions,
                                           /* if_missing= */ false,
-                                          /* with= */ NULL,
+                                          (uint32_t) n_replicas,
+                                          is_rack_aware,
                                           settings,
                                           (size_t) n_settings,
                                           /* ret_results= */ NULL);
         if (r < 0)
                 return r;
         /* The topic exists even if one of its shards cannot be asked right now. */
-        r = reply_with_topic(q, c, 201);
+        r = reply_with_topic(q, c, 201, n_replicas == 1 || n_replicas == 2 ? FEW_REPLICAS : NULL);
         return r < 0 ? http_reply_json(q, 201, json_pack("{ss}", "name", q->topic)) : 0;
 }
 

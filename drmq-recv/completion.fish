@@ -22,6 +22,7 @@ complete -c drmq-recv -l single -d 'read as a standalone consumer; with -g: resu
 complete -c drmq-recv -l from -x -a 'beginning end today yesterday' -d 'where to start: beginning (default), end, a time, an offset, or -N for the last N messages'
 complete -c drmq-recv -l partition -x -d 'read only these partitions'
 complete -c drmq-recv -l read-from -x -a 'any leader' -d 'replica to read from: any (default), leader, or a node id'
+complete -c drmq-recv -l rack -x -d 'prefer a replica in RACK'
 complete -c drmq-recv -s e -l exit-at-end -d 'exit at the current end of the topics instead of waiting for new messages'
 complete -c drmq-recv -s n -l count -x -d 'exit after N messages'
 complete -c drmq-recv -l idle -x -d 'exit when no message has arrived for TIME'

@@ -22,6 +22,7 @@ _arguments -s -S \
         '--from=[where to start\: beginning (default), end, a time, an offset, or -N for the last N messages]:where:(beginning end today yesterday)' \
         '--partition=[read only these partitions]:nm: ' \
         '--read-from=[replica to read from\: any (default), leader, or a node id]:node:(any leader)' \
+        '--rack=[prefer a replica in RACK]:rack: ' \
         '(-e --exit-at-end)'{-e,--exit-at-end}'[exit at the current end of the topics instead of waiting for new messages]' \
         '(-n --count)'{-n+,--count=}'[exit after N messages]:n: ' \
         '--idle=[exit when no message has arrived for TIME]:time: ' \

@@ -21,11 +21,14 @@
 #include "drmq-recv/share.h"
 #include "drmq-recv/worker-file.h"
 
+#define RACK_MAX 64u
+
 enum {
         ARG_SINGLE = OPTION_LONG(0),
         ARG_FROM,
         ARG_PARTITION,
         ARG_READ_FROM,
+        ARG_RACK,
         ARG_IDLE,
         ARG_FAIL_IF_EMPTY,
         ARG_JSON,
@@ -138,6 +141,7 @@ static const struct option_spec options[] = {
           "NODE",
           "replica to read from: any (default), leader, or a node id",
           false },
+        { ARG_RACK, "rack", "RACK", "prefer a replica in RACK", false },
         { 'e',
           "exit-at-end",
           NULL,
@@ -207,6 +211,7 @@ static bool arg_ordered, arg_single, arg_peek, arg_exit_at_end, arg_has_from;
 static enum drmq_from arg_from = DRMQ_FROM_BEGINNING;
 static int64_t arg_from_value;
 static enum drmq_read_from arg_read_from = DRMQ_READ_ANY;
+static const char *arg_rack;
 static uint64_t arg_read_node;
 static uint32_t arg_partitions[PARTITIONS_MAX];
 static size_t arg_n_partitions;
@@ -389,6 +394,14 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return parse_partitions(o, value);
         case ARG_READ_FROM:
                 return parse_read_from(o, value);
+        case ARG_RACK:
+                arg_rack = value;
+                return strlen(value) <= RACK_MAX && topic_name_is_valid(value)
+                               ? 0
+                               : options_error(
+                                         o,
+                                         "--rack needs a name of up to %u letters, digits, dots, hyphens and underscores",
+                                         RACK_MAX);
         case 'e':
                 arg_exit_at_end = true;
                 return 0;
@@ -486,8 +499,8 @@ static int check_peek_options(const struct options *o) {
 }
 
 static int check_ordered_options(const struct options *o) {
-        static const int others[] = { ARG_SINGLE, ARG_PEEK,      ARG_TO,       ARG_NO_COMMIT,
-                                      ARG_TAKE,   ARG_PARTITION, ARG_READ_FROM };
+        static const int others[] = { ARG_SINGLE, ARG_PEEK,      ARG_TO,        ARG_NO_COMMIT,
+                                      ARG_TAKE,   ARG_PARTITION, ARG_READ_FROM, ARG_RACK };
 
         if (!arg_group)
                 return options_error(o, "--ordered needs -g to name the group");
@@ -518,6 +531,7 @@ static int check_group_options(const struct options *o) {
         } of_alone[] = {
                 { ARG_PARTITION, "partition" },
                 { ARG_READ_FROM, "read-from" },
+                { ARG_RACK, "rack" },
                 { ARG_COMMIT_INTERVAL, "commit-interval" },
         };
         static const int of_printing[] = { '0', 'f', ARG_JSON, ARG_FRAMED, ARG_NO_COMMIT };
@@ -550,8 +564,9 @@ static int check_group_options(const struct options *o) {
 
 static int check_options(const struct options *o) {
         static const int forms[] = { '0', 'f', ARG_JSON, ARG_FRAMED };
-        static const int of_network[] = { 'g', ARG_SINGLE, ARG_READ_FROM, ARG_COMMIT_INTERVAL,
-                                          'b', ARG_TIMEOUT };
+        static const int of_network[] = { 'g',        ARG_SINGLE,          ARG_READ_FROM,
+                                          ARG_RACK,   ARG_COMMIT_INTERVAL, 'b',
+                                          ARG_TIMEOUT };
         int r;
 
         for (size_t i = 0; i < ELEMENTSOF(forms); i++) {
@@ -565,6 +580,8 @@ static int check_options(const struct options *o) {
                         return r;
         } else if (arg_uncommitted)
                 return options_error(o, "--uncommitted needs --dir");
+        if (arg_rack && arg_read_from != DRMQ_READ_ANY)
+                return options_error(o, "--rack needs --read-from any");
         if (!arg_group && options_has(o, ARG_COMMIT_INTERVAL))
                 return options_error(o, "--commit-interval needs --single and -g");
         r = arg_ordered ? check_ordered_options(o) : 0;
@@ -754,6 +771,8 @@ static int configure(drmq_consumer *k) {
                 r = drmq_consumer_set_stop_at_end(k, arg_exit_at_end);
         if (r >= 0)
                 r = drmq_consumer_set_read_from(k, arg_read_from, arg_read_node);
+        if (r >= 0)
+                r = drmq_consumer_set_rack(k, arg_rack);
         if (r >= 0)
                 r = drmq_consumer_set_wait_for_topic(k, waits_for_topics());
         return r;

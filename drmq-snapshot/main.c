@@ -103,14 +103,15 @@ static const struct verb verbs[] = {
           verify_run,
           .example = "verify backup.tar.zst --progress" },
         { "restore",
-          "FILE",
+          "FILE...",
           1,
-          1,
+          VERB_ANY,
           restore_options,
           "create a data directory from an archive",
           restore_run,
           .example = "restore backup.tar.zst --data-dir ./restored",
-          .details = "--data-dir is required. The restored node forms a new single-node cluster." },
+          .details =
+                  "--data-dir is required. The restored node forms a new single-node cluster. If no node has all shards, name the archives of several nodes." },
 };
 
 static const struct program program = {

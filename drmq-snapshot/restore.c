@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A node's directory out of an archive.
+ * A node's directory out of one archive, or out of those of several nodes of a cluster.
  *
  *  I1  Everything is written to a staging directory (offline/staging.h). It gets the file `node`,
  *      without which it is no node's directory, when all of the archive has been checked and is
  *      synced; and is published after that.
  *  I2  What was restored is a new cluster of one: new cluster id, new incarnation, no vote. The file
  *      `origin` says what it came from.
+ *  I3  Each shard comes from one archive: the first of those in which its log is longest.
  */
 #include <fcntl.h>
 #include <inttypes.h>
@@ -38,14 +39,26 @@
 /* Writing to the disk begins after so many bytes. */
 #define FLUSH_BYTES (UINT64_C(8) << 20)
 
+/* A shard as it is in the staging directory. */
+struct restored_shard {
+        struct manifest_shard shard;
+        size_t archive; /* the argument that it came from */
+        uint64_t n_files, n_bytes;
+};
+
 struct restore {
         struct io *io;
         struct staging *staging;
         const char *dir;     /* the target; borrowed from the staging */
         const char *partial; /* where it is built; borrowed from the staging */
         const struct manifest *contents;
+        const struct manifest *first; /* of the first archive, once that has been read */
+        const char *file;
+        size_t archive;
+        struct restored_shard *shards; /* ascending */
+        size_t n_shards, n_shards_allocated;
         struct segments segments;
-        int fd; /* of the file that is being written */
+        int fd; /* of the file that is being written; negative if the file is only checked */
         uint64_t pos;
         uint64_t flushed_pos;
         int *unsynced;
@@ -59,6 +72,7 @@ static void restore_done(struct restore *d) {
         for (size_t i = 0; i < d->n_unsynced; i++)
                 fd_close(d->unsynced[i]);
         mem_free(d->unsynced);
+        mem_free(d->shards);
         segments_done(&d->segments);
         staging_free(d->staging);
         io_posix_free(d->io);
@@ -79,20 +93,57 @@ static int sync_oldest(struct restore *d, size_t n_left) {
         return 0;
 }
 
+static struct restored_shard *find_shard(const struct restore *d, uint64_t number) {
+        for (size_t i = 0; i < d->n_shards; i++)
+                if (d->shards[i].shard.shard == number)
+                        return d->shards + i;
+        return NULL;
+}
+
+/* I3: makes an empty directory for the shard, unless an earlier archive has at least as much of it. */
+static int take_shard(struct restore *d, const struct manifest_shard *s) {
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/shard-%" PRIu64, d->partial, s->shard);
+        struct restored_shard *to = find_shard(d, s->shard);
+        int r = 0;
+
+        if (to && to->shard.last_index >= s->last_index)
+                return 0;
+        if (!path || (!to && !grow(d->shards, d->n_shards_allocated, d->n_shards + 1)))
+                return -ENOMEM;
+
+        if (to)
+                r = fs_remove_tree(path);
+        else
+                for (to = d->shards + d->n_shards++;
+                     to > d->shards && to[-1].shard.shard > s->shard;
+                     to--)
+                        to[0] = to[-1];
+        *to = (struct restored_shard){ .shard = *s, .archive = d->archive };
+        return r < 0 ? r : io_mkdir(d->io, path);
+}
+
 static int on_contents(void *userdata, const struct manifest *m) {
         struct restore *d = userdata;
 
+        if (d->first && memcmp(d->first->cluster_id, m->cluster_id, sizeof(m->cluster_id)) != 0)
+                return log_error_errno(
+                        -EXDEV,
+                        "%s is from another cluster than the first archive: nothing was restored",
+                        d->file);
         d->contents = m;
         for (size_t i = 0; i < m->n_shards; i++) {
-                _cleanup_(mem_freep) char *path =
-                        mem_asprintf("%s/shard-%" PRIu64, d->partial, m->shards[i].shard);
-                int r;
+                const int r = take_shard(d, m->shards + i);
 
-                r = path ? io_mkdir(d->io, path) : -ENOMEM;
                 if (r < 0)
                         return log_error_errno(
                                 r, "Cannot create a directory in %s: %m", d->partial);
         }
+        if (d->n_shards > DATADIR_SHARDS_MAX)
+                return log_error_errno(
+                        -EMFILE,
+                        "The archives have %zu shards, but a node can hold at most %u",
+                        d->n_shards,
+                        DATADIR_SHARDS_MAX);
         return segments_events.on_contents(&d->segments, m);
 }
 
@@ -100,11 +151,14 @@ static int on_file(void *userdata, size_t i) {
         struct restore *d = userdata;
         _cleanup_(mem_freep) char *path =
                 mem_asprintf("%s/%s", d->partial, d->contents->files[i].path);
+        struct restored_shard *s = find_shard(d, d->contents->files[i].shard);
         int r;
 
         r = segments_events.on_file(&d->segments, i);
-        if (r < 0)
+        if (r < 0 || !s || s->archive != d->archive)
                 return r;
+        s->n_files++;
+        s->n_bytes += d->contents->files[i].n_bytes;
         if (!path)
                 return log_error_errno(-ENOMEM, "Cannot write to %s: %m", d->partial);
         d->fd = fs_open_at(AT_FDCWD, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
@@ -119,7 +173,7 @@ static int on_data(void *userdata, size_t i, const void *p, size_t n) {
         int r;
 
         r = segments_events.on_data(&d->segments, i, p, n);
-        if (r < 0)
+        if (r < 0 || d->fd < 0)
                 return r;
         r = fd_write_full(d->fd, p, n);
         if (r < 0)
@@ -142,7 +196,7 @@ static int on_file_end(void *userdata, size_t i) {
         int r;
 
         r = segments_events.on_file_end(&d->segments, i);
-        if (r < 0)
+        if (r < 0 || d->fd < 0)
                 return r;
         (void) sync_file_range(d->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
         if (!grow(d->unsynced, d->n_unsynced_allocated, d->n_unsynced + 1))
@@ -173,8 +227,8 @@ static int write_empty_segment(struct restore *d, const char *dir, const struct 
 }
 
 static int write_hardstates(struct restore *d) {
-        for (size_t i = 0; i < d->contents->n_shards; i++) {
-                const struct manifest_shard *s = d->contents->shards + i;
+        for (size_t i = 0; i < d->n_shards; i++) {
+                const struct manifest_shard *s = &d->shards[i].shard;
                 _cleanup_(mem_freep) char *dir =
                         mem_asprintf("%s/shard-%" PRIu64, d->partial, s->shard);
                 _cleanup_(mem_freep) char *path = dir ? mem_asprintf("%s/hardstate", dir) : NULL;
@@ -222,14 +276,14 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
         uint64_t *shards;
         int r;
 
-        shards = new (uint64_t, m->n_shards + 1);
+        shards = new (uint64_t, d->n_shards + 1);
         if (!incoming || !shards) {
                 mem_free(shards);
                 return -ENOMEM;
         }
         node_identity_init(&identity, d->io, m->node_id);
-        for (size_t i = 0; i < m->n_shards; i++)
-                shards[i] = m->shards[i].shard;
+        for (size_t i = 0; i < d->n_shards; i++)
+                shards[i] = d->shards[i].shard.shard;
 
         r = write_hardstates(d);
         if (r >= 0)
@@ -244,10 +298,10 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
                                      &identity,
                                      /* address= */ NULL,
                                      shards,
-                                     m->n_shards,
+                                     d->n_shards,
                                      &d->n_anew);
         if (r >= 0)
-                r = datadir_make_node(d->io, d->partial, &identity, shards, m->n_shards);
+                r = datadir_make_node(d->io, d->partial, &identity, shards, d->n_shards);
         mem_free(shards);
         if (r < 0)
                 return r;
@@ -271,9 +325,14 @@ static int show(const struct restore *d,
                 { "Size", "bytes", OUTPUT_BYTES },
         };
         _cleanup_(output_freep) struct output *o = NULL;
+        uint64_t n_files = 0, n_bytes = 0;
         char text[FORMAT_MAX];
         int r;
 
+        for (size_t i = 0; i < d->n_shards; i++) {
+                n_files += d->shards[i].n_files;
+                n_bytes += d->shards[i].n_bytes;
+        }
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
                 return log_error_errno(r, "Cannot format the output: %m");
@@ -283,8 +342,8 @@ static int show(const struct restore *d,
         output_number(o, m->node_id);
         output_text(o, format_id128(text, id->cluster_id));
         output_text(o, format_id128(text, m->cluster_id));
-        output_number(o, m->n_files);
-        output_number(o, m->n_bytes);
+        output_number(o, n_files);
+        output_number(o, n_bytes);
         r = output_print(o, form, STDOUT_FILENO);
         return r < 0 ? log_error_errno(r, "Cannot write to stdout: %m") : 0;
 }
@@ -297,12 +356,25 @@ static size_t count_files_allowed(void) {
         return (size_t) MIN(limit.rlim_cur - OTHER_FILES, (rlim_t) UNSYNCED_MAX);
 }
 
-static int restore(struct restore *d, const char *file, const struct tool *t) {
+static int
+unpack(struct restore *d, const char *file, const struct tool *t, struct archive_reader **ret) {
+        struct progress progress;
+        int r;
+
+        d->file = file;
+        progress_init(&progress, t->progress ? PROGRESS_ALWAYS : PROGRESS_NEVER, "files", 0);
+        r = archive_in_read(file, &restore_events, d, &progress, ret);
+        if (r >= 0)
+                r = segments_end(&d->segments);
+        segments_done(&d->segments);
+        return r < 0 ? r : sync_oldest(d, 0);
+}
+
+static int restore(struct restore *d, char **files, size_t n_files, const struct tool *t) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
         _cleanup_(mem_freep) char *what = NULL;
         const struct manifest *m;
         struct node_identity id;
-        struct progress progress;
         int r;
 
         r = io_posix_new(/* root= */ NULL, &d->io);
@@ -316,16 +388,18 @@ static int restore(struct restore *d, const char *file, const struct tool *t) {
         d->partial = staging_path(d->staging);
         d->n_unsynced_max = count_files_allowed();
 
-        progress_init(&progress, t->progress ? PROGRESS_ALWAYS : PROGRESS_NEVER, "files", 0);
-        r = archive_in_read(file, &restore_events, d, &progress, &reader);
-        if (r >= 0)
-                r = segments_end(&d->segments);
-        if (r >= 0)
-                r = sync_oldest(d, 0);
+        r = unpack(d, files[0], t, &reader);
         if (r < 0)
                 return r;
+        m = d->first = archive_reader_manifest(reader);
+        for (d->archive = 1; d->archive < n_files; d->archive++) {
+                _cleanup_(archive_reader_freep) struct archive_reader *other = NULL;
 
-        m = archive_reader_manifest(reader);
+                r = unpack(d, files[d->archive], t, &other);
+                if (r < 0)
+                        return r;
+        }
+
         r = finish(d, m, &id);
         if (r == -ENOTEMPTY || r == -EEXIST)
                 return log_error_errno(r, "%s is not empty: nothing was restored", d->dir);
@@ -335,17 +409,20 @@ static int restore(struct restore *d, const char *file, const struct tool *t) {
                 log_warning(
                         "%" PRIu64
                         " partition(s) were restored empty because their shards had no replica on "
-                        "node %" PRIu64 ", where the snapshot was taken",
+                        "node %" PRIu64
+                        "%s; to restore them, also name an archive of a node that has those shards",
                         d->n_anew,
-                        m->node_id);
+                        m->node_id,
+                        n_files > 1 ? " or the other archives' nodes"
+                                    : ", where the snapshot was taken");
         return show(d, m, &id, t->form);
 }
 
-int restore_run(char **args, _unused_ size_t n_args, void *userdata) {
+int restore_run(char **args, size_t n_args, void *userdata) {
         struct restore d = { .fd = -EBADF };
         int r;
 
-        r = restore(&d, args[0], userdata);
+        r = restore(&d, args, n_args, userdata);
         restore_done(&d);
         return r;
 }

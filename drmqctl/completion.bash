@@ -56,7 +56,7 @@ _drmqctl() {
         if [[ $cur == -* ]]; then
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
+                        --replicas= --rack-aware --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi

@@ -29,7 +29,8 @@ _arguments -C -s -S \
         '--rate=[dlq redrive\: maximum message rate]:rate: ' \
         '--interval=[top\: refresh every TIME (default 1s)]:time: ' \
         '(-n --count)'{-n+,--count=}'[top\: print N reports (default 1) and exit]:n: ' \
-        '--replicas=[shards add, alter\: number of replicas]:n: ' \
+        '--replicas=[topics create, shards add, alter\: number of replicas]:n: ' \
+        '--rack-aware[topics create\: put each replica in another rack]' \
         '--data-dir=[node recover\: data directory of a surviving node]:dir:_files -/' \
         '--accept-loss[node recover\: perform the recovery; data that only other nodes had is lost]' \
         '--wait[clean, scrub start\: wait until the work is finished]' \

@@ -27,6 +27,7 @@ enum {
         ARG_TO,
         ARG_PROGRESS,
         ARG_REPLICAS,
+        ARG_RACK_AWARE,
         ARG_DATA_DIR,
         ARG_ACCEPT_LOSS,
         ARG_WITH,
@@ -109,7 +110,16 @@ static const struct option_spec options[] = {
         { ARG_RATE, "rate", "N[/s|/min|/h]", "dlq redrive: maximum message rate", true },
         { ARG_INTERVAL, "interval", "TIME", "top: refresh every TIME (default 1s)", true },
         { 'n', "count", "N", "top: print N reports (default 1) and exit", true },
-        { ARG_REPLICAS, "replicas", "N", "shards add, alter: number of replicas", true },
+        { ARG_REPLICAS,
+          "replicas",
+          "N",
+          "topics create, shards add, alter: number of replicas",
+          true },
+        { ARG_RACK_AWARE,
+          "rack-aware",
+          NULL,
+          "topics create: put each replica in another rack",
+          true },
         { ARG_DATA_DIR,
           "data-dir",
           "DIR",
@@ -134,8 +144,8 @@ static const struct option_spec options[] = {
 };
 
 static const int create_options[] = {
-        ARG_PARTITIONS, ARG_IF_NOT_EXISTS,       ARG_WITH, ARG_RETENTION, ARG_RETENTION_BYTES,
-        ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, 0
+        ARG_PARTITIONS, ARG_IF_NOT_EXISTS,       ARG_WITH,     ARG_RETENTION,  ARG_RETENTION_BYTES,
+        ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, ARG_REPLICAS, ARG_RACK_AWARE, 0
 };
 static const int alter_options[] = { ARG_PARTITIONS, ARG_RETENTION,           ARG_RETENTION_BYTES,
                                      ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, 0 };
@@ -688,6 +698,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return options_uint(o, value, 1, UINT32_MAX, &arg_view.n_rounds);
         case ARG_ACCEPT_LOSS:
                 arg_view.accept_loss = true;
+                return 0;
+        case ARG_RACK_AWARE:
+                arg_view.is_rack_aware = true;
                 return 0;
         case ARG_REPLICAS:
                 r = options_uint(o, value, 1, REPLICAS_MAX, &v);

@@ -72,6 +72,8 @@ static int add_row(struct output *o, const struct drmq_cluster_info *info, size_
         output_number(o, n->feature_level);
         output_text(o, n->incarnation > 0 ? format_incarnation(incarnation, n->incarnation) : NULL);
         output_text(o, n->refused[0] ? n->refused : NULL);
+        output_text(o, info->labels[i].rack[0] ? info->labels[i].rack : NULL);
+        output_text(o, info->labels[i].roles);
         return 0;
 }
 
@@ -91,6 +93,8 @@ int nodes_show(char **args, size_t n_args, void *userdata) {
                 { NULL, "feature_level", OUTPUT_NUMBER },
                 { "INCARNATION", "incarnation", OUTPUT_TEXT },
                 { "LINK ERROR", "refused", OUTPUT_TEXT },
+                { "RACK", "rack", OUTPUT_TEXT },
+                { "ROLES", "roles", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;

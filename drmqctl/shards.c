@@ -100,7 +100,7 @@ int shards_add(char **args, size_t n_args, void *userdata) {
         return view_show(v, o);
 }
 
-/* The numbers of all that hold messages: a new array, of @ret_n. */
+/* The numbers of the default data shards: a new array, of @ret_n. */
 static int list_shards(drmq_client *c, uint64_t **ret, size_t *ret_n) {
         const struct drmq_shard_view *views;
         uint64_t *numbers;
@@ -115,7 +115,7 @@ static int list_shards(drmq_client *c, uint64_t **ret, size_t *ret_n) {
                 return log_oom();
 
         for (size_t i = 0; i < n; i++)
-                if (views[i].shard > 0)
+                if (views[i].shard > 0 && !views[i].is_on_demand)
                         numbers[k++] = views[i].shard;
         *ret = numbers;
         *ret_n = k;

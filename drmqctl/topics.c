@@ -15,6 +15,7 @@
 #include "cli/progress.h"
 #include "cli/topic-list.h"
 #include "cli/where.h"
+#include "drmqctl/replica-sets.h"
 #include "drmqctl/view.h"
 
 /* Names in one request. */
@@ -79,7 +80,8 @@ int topics_list(char **args, size_t n_args, void *userdata) {
         return show_usage(v, o, topics, n);
 }
 
-static struct output *partition_rows(const struct drmq_topic_usage *u) {
+static struct output *partition_rows(const struct drmq_topic_usage *u,
+                                     const struct replica_sets *sets) {
         static const struct output_column columns[] = {
                 { "PARTITION", "partition", OUTPUT_NUMBER },
                 { "ID", "id", OUTPUT_NUMBER },
@@ -96,6 +98,8 @@ static struct output *partition_rows(const struct drmq_topic_usage *u) {
                 { NULL, "pinned_by", OUTPUT_TEXT },
                 { NULL, "pinned_offset", OUTPUT_NUMBER },
                 { NULL, "pinned_state", OUTPUT_TEXT },
+                { "REPLICAS", "replicas", OUTPUT_NUMBERS },
+                { "IN SYNC", "in_sync", OUTPUT_NUMBERS },
         };
         const struct drmq_topic_info *t = u->topic;
         struct output *o;
@@ -127,6 +131,7 @@ static struct output *partition_rows(const struct drmq_topic_usage *u) {
                 else
                         output_none(o);
                 output_text(o, u->partitions[i].pinned_state);
+                replica_sets_output(sets, p->shard, o);
         }
         return o;
 }
@@ -165,6 +170,7 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
                 { "Pinned", "pinned", OUTPUT_TEXT, "Pinned by" },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
+        _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
         const struct drmq_topic_usage *u;
@@ -174,6 +180,13 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
+        /* The replicas are read second, so that they include the shards of a topic that is new. */
+        r = drmq_topic_describe(v->client, args[0], &(const struct drmq_topic_info *){ NULL });
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", args[0]);
+        r = replica_sets_new(v->client, &sets);
+        if (r < 0)
+                return r;
         r = drmq_topics_usage(v->client, args[0], &u, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe %s", args[0]);
@@ -191,7 +204,7 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
         output_number(o, u->n_bytes);
         topic_settings_output(o, u->settings);
         output_pin(o, u);
-        output_list(o, partition_rows(u));
+        output_list(o, partition_rows(u, sets));
         return show_usage(v, o, u, 1);
 }
 
@@ -241,7 +254,8 @@ static void cannot_create(const drmq_client *c, const char *name, const char *wi
                           name);
         else if (r == -ENOENT && with)
                 log_error("Cannot create %s: the --with topic %s does not exist", name, with);
-        else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT) /* of the whole request */
+        else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT || r == -ENODEV ||
+                 r == -EPERM) /* of the whole request */
                 (void) connect_error(c, r, "Cannot create %s", name);
         else
                 (void) log_error_errno(r, "Cannot create %s: %m", name);
@@ -269,15 +283,27 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
 
         for (size_t i = 0; i < n; i++)
                 results[i] = 1; /* not asked for */
-        r = drmq_topics_create_configured(v->client,
-                                          names,
-                                          n,
-                                          v->n_partitions,
-                                          /* if_missing= */ v->if_not_exists,
-                                          v->with,
-                                          v->settings.items,
-                                          v->settings.n,
-                                          results);
+        if (v->with)
+                r = drmq_topics_create_configured(v->client,
+                                                  names,
+                                                  n,
+                                                  v->n_partitions,
+                                                  /* if_missing= */ v->if_not_exists,
+                                                  v->with,
+                                                  v->settings.items,
+                                                  v->settings.n,
+                                                  results);
+        else
+                r = drmq_topics_create_replicated(v->client,
+                                                  names,
+                                                  n,
+                                                  v->n_partitions,
+                                                  /* if_missing= */ v->if_not_exists,
+                                                  v->n_replicas,
+                                                  v->is_rack_aware,
+                                                  v->settings.items,
+                                                  v->settings.n,
+                                                  results);
         if (r < 0 && is_unanswered(results, n)) {
                 for (size_t i = 0; i < n; i++)
                         tally_add(t, r);
@@ -391,6 +417,12 @@ int topics_create(char **args, size_t n_args, void *userdata) {
 
         if (settings_conflict(v, /* is_new= */ true))
                 return EXIT_USAGE;
+        if (v->with && (v->n_replicas > 0 || v->is_rack_aware)) {
+                log_error(
+                        "--with cannot be used with --replicas or --rack-aware: the new topic has the replicas of %.249s; see drmqctl --help",
+                        v->with);
+                return EXIT_USAGE;
+        }
         if (n_args == 1 && streq(args[0], "-")) {
                 r = create_from_stdin(v, &t);
                 if (r >= 0 && t.n_done + t.n_failed == 0)
@@ -412,6 +444,12 @@ int topics_create(char **args, size_t n_args, void *userdata) {
                 r = create_arguments(v, args, n_args, &t);
         }
 
+        if (t.n_done > 0 && v->n_replicas == 1)
+                log_warning(
+                        "With 1 replica, a partition stops if its node fails, and its messages are lost with that node's disk. 3 replicas survive the failure of one node.");
+        else if (t.n_done > 0 && v->n_replicas == 2)
+                log_warning(
+                        "With 2 replicas, a partition stops if one of them fails, because a write needs a majority. 3 replicas survive the failure of one node.");
         if (r < 0 && t.error == 0)
                 tally_add(&t, r);
         return tally_status(&t, "created");

@@ -19,6 +19,7 @@ struct view {
         const char *data_dir;           /* --data-dir; NULL: not given */
         const char *with;               /* --with; NULL: not given */
         uint32_t n_replicas;            /* --replicas; 0: not given */
+        bool is_rack_aware;             /* --rack-aware */
         uint32_t partition;             /* --partition, where has_partition */
         bool has_partition;
         uint64_t delay_usec; /* --delay; 0: not given */

@@ -329,6 +329,8 @@ int drmq_consumer_set_wait_for_topic(drmq_consumer *k, bool on);
 int drmq_consumer_set_out_of_range(drmq_consumer *k, enum drmq_out_of_range what);
 /* Default DRMQ_READ_ANY. @node_id: for DRMQ_READ_NODE, else 0. */
 int drmq_consumer_set_read_from(drmq_consumer *k, enum drmq_read_from what, uint64_t node_id);
+/* With DRMQ_READ_ANY, prefer a replica whose node has this node.rack. NULL (the default): no preference. */
+int drmq_consumer_set_rack(drmq_consumer *k, const char *rack);
 /* Default off. On: what a poll handed out counts as dealt with when the next poll is called, never
  * before, and is committed in the background then; at drmq_consumer_close() the rest. Needs a
  * group. A failure is told by drmq_consumer_poll(), and it is tried again. */
@@ -667,6 +669,18 @@ int drmq_topics_create_configured(drmq_client *c,
                                   const struct drmq_topic_setting *settings,
                                   size_t n_settings,
                                   int *ret_results);
+/* As drmq_topics_create_configured(), with @n_replicas (1 to 7; 0: the default) for each partition. With
+ * @is_rack_aware, each replica is in another rack. -ENODEV: the cluster has too few nodes or racks. */
+int drmq_topics_create_replicated(drmq_client *c,
+                                  const char *const *names,
+                                  size_t n,
+                                  uint32_t n_partitions,
+                                  bool if_missing,
+                                  uint32_t n_replicas,
+                                  bool is_rack_aware,
+                                  const struct drmq_topic_setting *settings,
+                                  size_t n_settings,
+                                  int *ret_results);
 /* Changes the given settings and, unless @n_partitions is 0, the number of partitions, atomically. */
 int drmq_topic_alter(drmq_client *c,
                      const char *name,
@@ -824,6 +838,10 @@ struct drmq_cluster_node {
         const uint64_t *hears;               /* whom it hears itself */
         size_t n_hears;
 };
+struct drmq_node_labels {
+        const char *rack;  /* empty: none */
+        const char *roles; /* "metadata", "data" or "metadata,data" */
+};
 struct drmq_cluster_info {
         uint64_t node_id; /* who answers */
         uint8_t cluster_id[16];
@@ -831,6 +849,7 @@ struct drmq_cluster_info {
         size_t n_nodes;
         const struct drmq_cluster_node *nodes; /* ascending */
         bool ignores_peers; /* the node is a one-node cluster but was started with --peers or --join */
+        const struct drmq_node_labels *labels; /* one for each of nodes */
 };
 int drmq_nodes(drmq_client *c, const struct drmq_cluster_info **ret);
 
@@ -863,6 +882,8 @@ struct drmq_shard_view {
         uint32_t n_replicas;           /* that are wanted */
         bool is_being_made;            /* no topic is laid on it yet */
         bool is_changing;              /* the latest membership is not committed yet */
+        bool is_on_demand;             /* it holds only topics that asked for a replica count */
+        bool is_rack_aware;            /* those topics are rack-aware */
         size_t n_members, n_elections, n_nodes;
         const struct drmq_member_info *members;
         const struct drmq_cause_count *elections; /* begun by the node that answers */

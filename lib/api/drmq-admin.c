@@ -13,6 +13,8 @@
 
 /* How many topics one request makes. */
 #define TOPICS_PER_REQUEST 10000u
+#define REPLICAS_MAX 7u
+#define REPLICAS_FEATURE_LEVEL 7u
 
 /* Return: 0, or what the error comes to, said. */
 static int client_check(drmq_client *c, const char *what, const Drmq__Proto__Error *e) {
@@ -32,6 +34,13 @@ int client_check_topic_name(drmq_client *c, const char *name) {
 }
 
 /* ---- Making and removing ---- */
+
+/* Where new topics go. All zero means the default. */
+struct placement {
+        const char *with;
+        uint32_t n_replicas;
+        bool is_rack_aware;
+};
 
 struct results {
         drmq_client *client;
@@ -131,7 +140,7 @@ static int check_repeated(struct results *rs, uint32_t n_partitions) {
                               &l);
 }
 
-static int create_some(struct results *rs, uint32_t n_partitions, const char *with) {
+static int create_some(struct results *rs, uint32_t n_partitions, struct placement where) {
         _cleanup_(mem_freep) Drmq__Proto__NewTopic *topics = new (Drmq__Proto__NewTopic, rs->n);
         _cleanup_(mem_freep) Drmq__Proto__NewTopic **pointers =
                 new (Drmq__Proto__NewTopic *, rs->n);
@@ -149,8 +158,10 @@ static int create_some(struct results *rs, uint32_t n_partitions, const char *wi
                 topics[i].if_missing = rs->if_missing;
                 topics[i].setting = rs->settings;
                 topics[i].n_setting = rs->n_settings;
-                if (with)
-                        topics[i].with = (char *) with;
+                if (where.with)
+                        topics[i].with = (char *) where.with;
+                topics[i].replicas = where.n_replicas;
+                topics[i].is_rack_aware = where.is_rack_aware;
                 pointers[i] = &topics[i];
         }
         m.topic = pointers;
@@ -167,15 +178,50 @@ static int create_some(struct results *rs, uint32_t n_partitions, const char *wi
         return r < 0 || rs->n_repeated == 0 ? r : check_repeated(rs, n_partitions);
 }
 
-_public_ int drmq_topics_create_configured(drmq_client *c,
-                                           const char *const *names,
-                                           size_t n,
-                                           uint32_t n_partitions,
-                                           bool if_missing,
-                                           const char *with,
-                                           const struct drmq_topic_setting *settings,
-                                           size_t n_settings,
-                                           int *ret_results) {
+static int on_level(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__NodesResponse *m = (const void *) answer;
+
+        if (r < 0 || m->feature_level >= REPLICAS_FEATURE_LEVEL)
+                return r;
+        client_say(
+                userdata,
+                "replicas per topic are not available until every node of the cluster runs a version that has them (feature level %u; the cluster has %" PRIu32
+                ")",
+                REPLICAS_FEATURE_LEVEL,
+                m->feature_level);
+        return -EOPNOTSUPP;
+}
+
+/* An older node would ignore the replica count, so this checks the feature level first. */
+static int check_placement(drmq_client *c, struct placement where) {
+        Drmq__Proto__NodesRequest m = DRMQ__PROTO__NODES_REQUEST__INIT;
+
+        if (where.with)
+                return client_check_topic_name(c, where.with);
+        if (where.n_replicas == 0 && !where.is_rack_aware)
+                return 0;
+        if (where.n_replicas > REPLICAS_MAX) {
+                client_say(c, "a topic can have at most %u replicas", REPLICAS_MAX);
+                return -EINVAL;
+        }
+        return client_call_to(c,
+                              ROSTER_SHARD_METADATA,
+                              FRAME_NODES,
+                              &m,
+                              &drmq__proto__nodes_response__descriptor,
+                              on_level,
+                              c);
+}
+
+static int create_all(drmq_client *c,
+                      const char *const *names,
+                      size_t n,
+                      uint32_t n_partitions,
+                      bool if_missing,
+                      struct placement where,
+                      const struct drmq_topic_setting *settings,
+                      size_t n_settings,
+                      int *ret_results) {
         Drmq__Proto__TopicSetting **packed;
         int first = 0, r;
 
@@ -189,7 +235,7 @@ _public_ int drmq_topics_create_configured(drmq_client *c,
                 if (r < 0)
                         return r;
         }
-        r = with ? client_check_topic_name(c, with) : 0;
+        r = check_placement(c, where);
         if (r >= 0)
                 r = client_pack_settings(c, settings, n_settings, &packed);
         if (r < 0)
@@ -206,7 +252,7 @@ _public_ int drmq_topics_create_configured(drmq_client *c,
                         .results = ret_results ? ret_results + i : NULL,
                 };
 
-                r = create_some(&rs, n_partitions, with);
+                r = create_some(&rs, n_partitions, where);
                 if (r >= 0)
                         r = rs.first;
                 else
@@ -216,6 +262,37 @@ _public_ int drmq_topics_create_configured(drmq_client *c,
                         first = r;
         }
         return first;
+}
+
+_public_ int drmq_topics_create_configured(drmq_client *c,
+                                           const char *const *names,
+                                           size_t n,
+                                           uint32_t n_partitions,
+                                           bool if_missing,
+                                           const char *with,
+                                           const struct drmq_topic_setting *settings,
+                                           size_t n_settings,
+                                           int *ret_results) {
+        const struct placement where = { .with = with };
+
+        return create_all(
+                c, names, n, n_partitions, if_missing, where, settings, n_settings, ret_results);
+}
+
+_public_ int drmq_topics_create_replicated(drmq_client *c,
+                                           const char *const *names,
+                                           size_t n,
+                                           uint32_t n_partitions,
+                                           bool if_missing,
+                                           uint32_t n_replicas,
+                                           bool is_rack_aware,
+                                           const struct drmq_topic_setting *settings,
+                                           size_t n_settings,
+                                           int *ret_results) {
+        const struct placement where = { .n_replicas = n_replicas, .is_rack_aware = is_rack_aware };
+
+        return create_all(
+                c, names, n, n_partitions, if_missing, where, settings, n_settings, ret_results);
 }
 
 _public_ int drmq_topics_create_with(drmq_client *c,

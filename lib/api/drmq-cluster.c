@@ -48,11 +48,21 @@ take_node(drmq_client *c, const Drmq__Proto__ClusterNode *m, struct drmq_cluster
                                                                               : client_no_memory(c);
 }
 
+static int
+take_labels(drmq_client *c, const Drmq__Proto__ClusterNode *m, struct drmq_node_labels *l) {
+        static const char *const roles[] = { "metadata,data", "metadata", "data" };
+
+        l->rack = client_keep_string(c, m->rack);
+        l->roles = m->only_role < ELEMENTSOF(roles) ? roles[m->only_role] : "";
+        return l->rack ? 0 : client_no_memory(c);
+}
+
 static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__NodesResponse *m = (const void *) answer;
         struct nodes *ns = userdata;
         drmq_client *c = ns->client;
         struct drmq_cluster_node *nodes;
+        struct drmq_node_labels *labels;
 
         if (r < 0)
                 return r;
@@ -61,10 +71,13 @@ static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
 
         ns->info = client_keep(c, sizeof(*ns->info));
         nodes = client_keep(c, (m->n_node + 1) * sizeof(*nodes));
-        if (!ns->info || !nodes)
+        labels = client_keep(c, (m->n_node + 1) * sizeof(*labels));
+        if (!ns->info || !nodes || !labels)
                 return client_no_memory(c);
         for (size_t i = 0; i < m->n_node; i++) {
                 r = take_node(c, m->node[i], nodes + i);
+                if (r >= 0)
+                        r = take_labels(c, m->node[i], labels + i);
                 if (r < 0)
                         return r;
         }
@@ -74,6 +87,7 @@ static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
                 .n_nodes = m->n_node,
                 .nodes = nodes,
                 .ignores_peers = m->ignores_peers,
+                .labels = labels,
         };
         memcpy(ns->info->cluster_id, m->cluster_id.data, sizeof(ns->info->cluster_id));
         return 0;
@@ -180,6 +194,8 @@ static int take_view(drmq_client *c, const Drmq__Proto__ShardView *m, struct drm
                 .n_replicas = m->n_replicas,
                 .is_being_made = m->is_being_made,
                 .is_changing = m->is_changing,
+                .is_on_demand = m->is_on_demand,
+                .is_rack_aware = m->is_rack_aware,
                 .n_nodes = m->n_node,
                 .nodes = keep_numbers(c, m->node, m->n_node),
         };

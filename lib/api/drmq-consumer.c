@@ -191,6 +191,19 @@ drmq_consumer_set_read_from(drmq_consumer *k, enum drmq_read_from what, uint64_t
         return r;
 }
 
+_public_ int drmq_consumer_set_rack(drmq_consumer *k, const char *rack) {
+        const size_t n = rack ? strlen(rack) : 0;
+        int r;
+
+        assert_return(k, -EINVAL);
+
+        r = consumer_may_set(
+                k, !rack || (n <= ROSTER_RACK_MAX && topic_name_is_valid(rack)), "the rack");
+        if (r >= 0)
+                memcpy(k->config.rack, rack ?: "", n + 1);
+        return r;
+}
+
 _public_ int drmq_consumer_set_auto_commit(drmq_consumer *k, bool on) {
         int r;
 

@@ -52,7 +52,7 @@ read_in_background() { # FILE PATH [CURL OPTION]...
                 http POST "/topics/$topic" -d "$request"
                 problem "$status" "$pattern"
         done <<'END'
-422 replication_factor {"replication_factor":2}
+422 replication {"replication_factor":2}
 422 racks {"rack_awareness":true}
 400 num_partitions {"num_partitions":0}
 400 num_partitions {"num_partitions":"3"}

@@ -79,7 +79,8 @@ export const getUsage = (topic: string, signal: AbortSignal) => request<Usage>("
 export const listTopics = async (signal: AbortSignal) => (await request<{ topics: TopicRow[] }>("GET", "admin/topic-usage", { signal })).topics;
 export const changeSettings = (topic: string, body: Partial<Settings>) => request("PATCH", `${topicPath(topic)}/settings`, { body });
 export const purgeTopic = (topic: string) => request<{ purged: number }>("POST", `${topicPath(topic)}/purge`);
-export const createTopic = (topic: string, partitions: number) => request("POST", topicPath(topic), { body: { num_partitions: partitions } });
+export const createTopic = (topic: string, body: { num_partitions: number; replication_factor?: number; rack_awareness: boolean }) =>
+  request("POST", topicPath(topic), { body });
 export const deleteTopic = (topic: string) => request("DELETE", topicPath(topic));
 
 export function produce(topic: string, body: { key?: string; value: string; headers: Record<string, string[]>; partition?: number }) {
