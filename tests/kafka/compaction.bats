@@ -9,6 +9,13 @@ load kafka
 setup_file() { start_kafka_node; }
 teardown_file() { stop_drmqd; }
 
+@test "a message without a key fails at once" {
+        drmqctl topics create keyed --cleanup compact
+        run_timeout kcat -b "$KAFKA" -P -t keyed <<<value
+        expect 1
+        says 'Broker failed to validate record'
+}
+
 @test "kcat and kafka-python read the latest values at their offsets" {
         drmqctl topics create prices --cleanup compact
         for codec in none gzip snappy lz4 zstd; do

@@ -142,6 +142,7 @@ enum kafka_error kafka_partition_error(enum drmq_error error) {
                 return KAFKA_CORRUPT_MESSAGE;
         case DRMQ_ERROR_MALFORMED:
         case DRMQ_ERROR_INVALID_ARGUMENT:
+        case DRMQ_ERROR_KEY_REQUIRED:
         case DRMQ_ERROR_COMPACTED:
                 return KAFKA_INVALID_RECORD;
         case DRMQ_ERROR_TOO_LARGE:
