@@ -20,7 +20,8 @@ pids=()
 trap 'kill "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
 export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
 
-await() { timeout 60 sh -c "until $1; do sleep 0.1; done" >/dev/null 2>&1; }
+mkfifo "$work/pause"
+await() { timeout 60 bash -c "until $1; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1; }
 filler() { head -c "$1" /dev/zero | tr '\0' x | fold -w 9999; }
 
 drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
