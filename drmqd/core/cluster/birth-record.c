@@ -29,38 +29,57 @@ birth_record_find(const struct birth_record *b, uint64_t node_id, uint64_t incar
         return NULL;
 }
 
-static size_t n_voters(const struct birth_record *b) {
-        return MIN(b->n_members, (size_t) BIRTH_VOTERS_MAX);
+static bool has_labels(const struct birth_record *b) {
+        return b->feature_level >= FEATURE_LEVEL_PLACEMENT;
+}
+
+static struct cluster_shard first_placement(const struct birth_record *b, uint64_t shard) {
+        const enum node_role role = shard == 0 ? NODE_ROLE_METADATA : NODE_ROLE_DATA;
+        struct cluster_shard s = { .number = shard };
+
+        for (unsigned takes_any = !has_labels(b); s.n_nodes == 0; takes_any++)
+                for (size_t i = 0; i < b->n_members && s.n_nodes < BIRTH_VOTERS_MAX; i++)
+                        if (takes_any || node_labels_have_role(&b->members[i].labels, role))
+                                s.nodes[s.n_nodes++] = b->members[i].node_id;
+        s.n_replicas = s.n_nodes;
+        return s;
 }
 
 static int write_membership(const struct birth_record *b, uint64_t shard, struct byte_writer *w) {
-        struct raft_membership m = { .n = (unsigned) (shard == 0 ? b->n_members : n_voters(b)) };
+        const struct cluster_shard voters = first_placement(b, shard);
+        struct raft_membership m = {};
 
         static_assert(BIRTH_MEMBERS_MAX <= RAFT_MEMBERS_MAX / 2,
                       "all founders learn, and each may come back with an empty disk");
-        for (unsigned i = 0; i < m.n; i++)
-                m.members[i] = (struct raft_member){
-                        .node_id = b->members[i].node_id,
-                        .incarnation = b->members[i].incarnation,
-                        .flags = i < n_voters(b) ? RAFT_VOTER : RAFT_LEARNER,
-                };
+        for (size_t i = 0; i < b->n_members; i++) {
+                const bool is_voter = cluster_shard_has(&voters, b->members[i].node_id);
+
+                if (is_voter || shard == 0)
+                        m.members[m.n++] = (struct raft_member){
+                                .node_id = b->members[i].node_id,
+                                .incarnation = b->members[i].incarnation,
+                                .flags = is_voter ? RAFT_VOTER : RAFT_LEARNER,
+                        };
+        }
         return membership_encode(&m, w);
 }
 
 static void write_cluster(const struct birth_record *b, struct byte_writer *w) {
-        struct cluster_shard shard = { .n_replicas = (unsigned) n_voters(b) };
-
         for (size_t i = 0; i < b->n_members; i++)
                 cluster_write_node(w,
                                    b->members[i].node_id,
                                    b->members[i].incarnation,
                                    b->members[i].address,
                                    NODE_ACTIVE);
-        for (size_t i = 0; i < n_voters(b); i++)
-                shard.nodes[shard.n_nodes++] = b->members[i].node_id;
-        for (; shard.number < BIRTH_SHARDS; shard.number++)
+        for (uint64_t number = 0; number < BIRTH_SHARDS; number++) {
+                const struct cluster_shard shard = first_placement(b, number);
+
                 cluster_write_shard(w, &shard);
+        }
         cluster_write_feature_level(w, b->feature_level);
+        for (size_t i = 0; i < b->n_members && has_labels(b); i++)
+                if (!node_labels_equal(&b->members[i].labels, &(struct node_labels){}))
+                        placement_write_labels(w, b->members[i].node_id, &b->members[i].labels);
 }
 
 int birth_entries(const struct birth_record *b,

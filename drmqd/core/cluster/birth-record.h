@@ -17,14 +17,15 @@
 
 #define BIRTH_MEMBERS_MAX 32u
 #define BIRTH_SHARDS 2u
-/* Voters of the first shards: the founders of lowest id; so that no more than a minority is left
- * out. */
+/* The voters of a first shard are the founders of lowest ID that have the role for it. If none has, any
+ * founder will do until such a node joins. */
 #define BIRTH_VOTERS_MAX 5u
 
 struct birth_member {
         uint64_t node_id;
         uint64_t incarnation;
         char address[NODE_ADDRESS_MAX + 1];
+        struct node_labels labels; /* count only from FEATURE_LEVEL_PLACEMENT on */
 };
 
 struct birth_record {

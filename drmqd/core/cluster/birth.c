@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/messages.h"
+#include "drmqd/core/cluster/admit.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
 
@@ -17,6 +18,8 @@
 #define CALL_USEC (3 * USEC_PER_SEC)
 /* Who does not answer for so long is told of, and again where the reason is another one. */
 #define SILENT_USEC (3 * USEC_PER_SEC)
+/* I6: enough for a member to give up on a connection to our former IP address, and to make a new one. */
+#define FOUND_DELAY_USEC (LINK_CONNECT_USEC + 2 * PEER_BACKOFF_MAX_USEC)
 
 enum answer {
         ANSWER_NONE,
@@ -31,7 +34,8 @@ struct asked {
         char *address;    /* of --join; else NULL */
         struct peer_call call;
         enum answer answer;
-        bool agrees; /* it was told of the same nodes */
+        bool agrees;   /* it was told of the same nodes */
+        bool omits_us; /* it was not told of this node */
         struct birth_member member;
         usec_t tell_usec; /* when it may be told that it does not answer */
         char *told;       /* why, as it was told last; mem_free() */
@@ -59,6 +63,12 @@ struct birth {
         uint64_t cluster_of; /* by whose word */
         char waits_for[512];
         bool is_over;
+        const struct node_labels *labels;
+        bool auto_join;
+        usec_t found_usec;       /* I6: not before this */
+        struct asked member;     /* I6: a member that is not listed */
+        uint64_t provisional_id; /* 0: this node has its ID */
+        char name[32];           /* of this node, to begin a message with */
 };
 
 static bool is_unborn(const struct birth *b) {
@@ -67,6 +77,15 @@ static bool is_unborn(const struct birth *b) {
 
 static uint64_t my_id(const struct birth *b) {
         return datadir_identity(b->datadir)->node_id;
+}
+
+static void set_id(struct birth *b, uint64_t node_id) {
+        if (b->provisional_id != 0) {
+                b->provisional_id = 0;
+                datadir_set_node_id(b->datadir, node_id);
+                peers_set_node_id(b->peers, node_id);
+        }
+        (void) snprintf(b->name, sizeof(b->name), "Node %" PRIu64, node_id);
 }
 
 /* Says once what it waits for. */
@@ -150,6 +169,7 @@ static void found(struct birth *b) {
                 if (b->nodes[i] == id->node_id) {
                         m->node_id = id->node_id;
                         m->incarnation = identity_incarnation(id);
+                        m->labels = *b->labels;
                         (void) snprintf(m->address, sizeof(m->address), "%s", b->address);
                         continue;
                 }
@@ -175,6 +195,15 @@ static void found_if_all_agree(struct birth *b) {
                                  a->node_id);
                         return;
                 }
+                if (!a->agrees && a->omits_us && b->auto_join) {
+                        wait_for(
+                                b,
+                                "%s is not in the peer list of node %" PRIu64
+                                ", and will join once the listed nodes have bootstrapped the cluster",
+                                b->name,
+                                a->node_id);
+                        return;
+                }
                 if (!a->agrees) {
                         wait_for(b,
                                  "Node %" PRIu64 " and node %" PRIu64
@@ -186,7 +215,12 @@ static void found_if_all_agree(struct birth *b) {
                 }
         }
 
-        if (my_id(b) == b->nodes[0])
+        if (my_id(b) == b->nodes[0] && io_now(b->io) < b->found_usec)
+                wait_for(b,
+                         "All nodes are up: node %" PRIu64
+                         " will bootstrap the cluster unless an existing one contacts it",
+                         my_id(b));
+        else if (my_id(b) == b->nodes[0])
                 found(b);
         else
                 wait_for(b,
@@ -215,6 +249,12 @@ static void be_let_in(struct birth *b, const Drmq__Proto__JoinResponse *m) {
                         nodes[n].address, sizeof(nodes[n].address), "%s", m->node[i]->address);
                 n += nodes[n].node_id != 0;
         }
+
+        for (size_t i = 0; i < n && b->provisional_id != 0; i++)
+                if (nodes[i].incarnation == identity_incarnation(datadir_identity(b->datadir)))
+                        set_id(b, nodes[i].node_id);
+        if (b->provisional_id != 0)
+                return; /* it asks again */
 
         if (is_unborn(b)) {
                 /* Others have it: until they are heard it is nobody's. */
@@ -290,11 +330,11 @@ static void on_join_answer(struct peer_call *c, int error, const struct frame *a
                 note_leader(b, m->error);
         else if (m->error && m->error->code == DRMQ_ERROR_BUSY)
                 return; /* it is being found out whether it may */
+        else if (m->error && m->error->code == DRMQ_ERROR_NOT_PERMITTED && b->provisional_id != 0 &&
+                 peers_feature_level_at(b->peers, a->address) < FEATURE_LEVEL_PLACEMENT)
+                set_id(b, my_id(b)); /* an older version assigns no IDs */
         else if (m->error && m->error->code != DRMQ_ERROR_NONE)
-                wait_for(b,
-                         "Node %" PRIu64 " cannot join the cluster: %s",
-                         my_id(b),
-                         m->error->text);
+                wait_for(b, "%s cannot join the cluster: %s", b->name, m->error->text);
         else if (m->cluster_id.len == sizeof(b->cluster_id) &&
                  !cluster_id_is_null(m->cluster_id.data))
                 be_let_in(b, m);
@@ -303,7 +343,7 @@ static void on_join_answer(struct peer_call *c, int error, const struct frame *a
 /* ---- Asking who is there ---- */
 
 static bool wants_to_join(const struct birth *b) {
-        if (!is_unborn(b))
+        if (!is_unborn(b) || (b->auto_join && peers_find_member(b->peers) != 0)) /* I6 */
                 return true;
         for (size_t i = 0; i < b->n_asked; i++)
                 if (b->asked[i].node_id == 0 || b->asked[i].answer == ANSWER_BORN)
@@ -322,7 +362,10 @@ static bool record_unpack(const Drmq__Proto__BirthRecord *m, struct birth_record
         };
         memcpy(ret->cluster_id, m->cluster_id.data, sizeof(ret->cluster_id));
         for (size_t i = 0; i < m->n_member; i++) {
-                if (strlen(m->member[i]->address) > NODE_ADDRESS_MAX)
+                if (strlen(m->member[i]->address) > NODE_ADDRESS_MAX ||
+                    node_labels_from(m->member[i]->rack,
+                                     m->member[i]->only_role,
+                                     &ret->members[i].labels) < 0)
                         return false;
                 ret->members[i].node_id = m->member[i]->node_id;
                 ret->members[i].incarnation = m->member[i]->incarnation;
@@ -382,7 +425,8 @@ static void on_birth_answer(struct peer_call *c, int error, const struct frame *
                 return; /* the timer asks again */
         if (!m->self || m->self->node_id == 0 || m->self->incarnation == 0 ||
             m->self->address[0] == '\0' || strlen(m->self->address) > NODE_ADDRESS_MAX ||
-            (a->node_id > 0 && m->self->node_id != a->node_id))
+            (a->node_id > 0 && m->self->node_id != a->node_id) ||
+            node_labels_from(m->self->rack, m->self->only_role, &a->member.labels) < 0)
                 return; /* it is not who was asked */
 
         clock_hear(b->clock, m->self->node_id, m->time_ms);
@@ -397,6 +441,9 @@ static void on_birth_answer(struct peer_call *c, int error, const struct frame *
         (void) snprintf(a->member.address, sizeof(a->member.address), "%s", m->self->address);
         a->agrees = m->n_peer_node_id == b->n_nodes &&
                     memcmp(m->peer_node_id, b->nodes, b->n_nodes * sizeof(b->nodes[0])) == 0;
+        a->omits_us = true;
+        for (size_t i = 0; i < m->n_peer_node_id; i++)
+                a->omits_us = a->omits_us && m->peer_node_id[i] != my_id(b);
         if (!wants_to_join(b))
                 found_if_all_agree(b);
 }
@@ -411,7 +458,7 @@ static void call(struct birth *b, struct asked *a, enum frame_type type) {
         if (peer_call_is_pending(&a->call))
                 return;
 
-        self.node_id = id->node_id;
+        self.node_id = b->provisional_id ?: id->node_id;
         self.incarnation = identity_incarnation(id);
         self.address = b->address;
         join.self = &self;
@@ -442,9 +489,17 @@ static void join_ask(struct birth *b) {
                         continue;
                 call(b, a, FRAME_JOIN);
                 b->next_join += i + 1;
-                break;
+                b->leader_id = 0;
+                return;
         }
         b->leader_id = 0;
+
+        /* I6: no listed peer belongs to a cluster. */
+        if (b->auto_join && !peer_call_is_pending(&b->member.call)) {
+                b->member.node_id = peers_find_member(b->peers);
+                if (b->member.node_id != 0)
+                        call(b, &b->member, FRAME_JOIN);
+        }
 }
 
 static void set_timer(struct birth *b) {
@@ -487,10 +542,8 @@ static void tell_silent(struct birth *b, struct asked *a) {
                                     address,
                                     why);
         else
-                text = mem_asprintf("Node %" PRIu64 " cannot contact %s to join the cluster: %s",
-                                    my_id(b),
-                                    address,
-                                    why);
+                text = mem_asprintf(
+                        "%s cannot contact %s to join the cluster: %s", b->name, address, why);
         if (!text || (a->told && streq(a->told, text)))
                 return;
 
@@ -539,12 +592,13 @@ void birth_start(struct birth *b) {
 
         if (is_unborn(b))
                 wait_for(b,
-                         "Node %" PRIu64 " is not in a cluster yet and is %s",
-                         my_id(b),
+                         "%s is not in a cluster yet and is %s",
+                         b->name,
                          b->n_asked > 0 && b->asked[0].node_id == 0 ? "requesting to join one"
                                                                     : "contacting the other nodes");
         for (size_t i = 0; i < b->n_asked; i++)
                 b->asked[i].tell_usec = usec_add(io_now(b->io), SILENT_USEC);
+        b->found_usec = b->auto_join ? usec_add(io_now(b->io), FOUND_DELAY_USEC) : 0;
         set_timer(b);
         ask(b);
 }
@@ -595,7 +649,9 @@ int birth_new(const struct birth_config *config,
         b->events = events;
         b->userdata = userdata;
         b->timer = (struct io_timer){ .on_timer = on_timer, .userdata = b };
-        b->leader.birth = b;
+        b->leader.birth = b->member.birth = b;
+        b->labels = config->labels;
+        b->auto_join = config->auto_join;
         b->address = mem_strdup(config->address);
         b->nodes = new0(uint64_t, config->n_nodes + 1);
         b->asked = new0(struct asked, config->n_nodes + 1);
@@ -626,6 +682,14 @@ int birth_new(const struct birth_config *config,
                 b->n_asked++;
         }
 
+        set_id(b, my_id(b));
+        if (config->wants_id && is_unborn(b) && b->n_nodes == 1) {
+                b->provisional_id =
+                        admit_provisional_id(identity_incarnation(datadir_identity(b->datadir)));
+                (void) snprintf(b->name, sizeof(b->name), "This node");
+                peers_set_node_id(b->peers, b->provisional_id);
+        }
+
         *ret = TAKE_PTR(b);
         return 0;
 }
@@ -642,6 +706,7 @@ struct birth *birth_free(struct birth *b) {
                 mem_free(b->asked[i].told);
         }
         peers_call_cancel(&b->leader.call);
+        peers_call_cancel(&b->member.call);
         mem_free(b->leader.address);
         mem_free(b->asked);
         mem_free(b->nodes);

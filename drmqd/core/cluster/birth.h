@@ -22,6 +22,8 @@
  *      it makes no shard but an empty replica of the metadata shard, and waits to be given the
  *      rest.
  *  I5  Peers that belong to two clusters are refused by name.
+ *  I6  With cluster.auto_join, nothing is founded while a member of a cluster is connected, or before
+ *      members had time to connect. The listed peers may all have lost their disks while others live on.
  */
 
 #include "base/trace.h"
@@ -44,11 +46,14 @@ struct birth_events {
 
 struct birth_config {
         struct io *io;
-        struct datadir *datadir; /* borrows */
-        struct peers *peers;     /* borrows; they know the nodes and addresses below */
-        struct clock *clock;     /* borrows; hears those of who answers */
-        const char *address;     /* that we advertise */
-        /* --peers, ourselves among them is fine; or --join, without numbers */
+        struct datadir *datadir;          /* borrows */
+        struct peers *peers;              /* borrows; they know the nodes and addresses below */
+        struct clock *clock;              /* borrows; hears those of who answers */
+        const char *address;              /* that we advertise */
+        const struct node_labels *labels; /* borrows */
+        bool auto_join;                   /* I6 */
+        bool wants_id; /* none is configured, and the directory has only the default */
+                       /* --peers, ourselves among them is fine; or --join, without numbers */
         const struct broker_peer *nodes; /* borrows until return */
         size_t n_nodes;
         const struct tracer *tracer;

@@ -40,6 +40,7 @@ static int be_born_alone(struct broker *b) {
         record->n_members = 1;
         record->members[0].node_id = id->node_id;
         record->members[0].incarnation = identity_incarnation(id);
+        record->members[0].labels = b->labels;
         (void) snprintf(
                 record->members[0].address, sizeof(record->members[0].address), "%s", b->advertise);
         return birth_settle(b->datadir, record);
@@ -72,6 +73,7 @@ static void on_born(void *userdata, const struct birth_member *members, size_t n
         if (b->n_shards > 0)
                 return; /* it had only forgotten who the others are */
 
+        b->shard_config.node_id = datadir_identity(b->datadir)->node_id; /* it may be new */
         r = broker_open_shards(b, &what);
         if (r < 0) {
                 broker_fail(b, r, what ?: "cannot open the initial shards");
@@ -147,6 +149,7 @@ int cluster_note_record(struct broker *b) {
 
                 m->node_id = n->id;
                 m->incarnation = n->incarnation;
+                m->labels = n->labels;
                 (void) snprintf(m->address, sizeof(m->address), "%s", n->address);
         }
         /* A log that was restored, or recovered, tells of another cluster. */
@@ -189,6 +192,10 @@ int cluster_open(struct broker *b, const struct broker_config *config, char **re
                         .peers = b->peers,
                         .clock = &b->clock,
                         .address = b->advertise,
+                        .labels = &b->labels,
+                        .auto_join = config->auto_join,
+                        .wants_id =
+                                config->node_id == 0 && datadir_identity(b->datadir)->node_id == 1,
                         .nodes = config->nodes,
                         .n_nodes = config->n_nodes,
                         .tracer = b->tracer,
@@ -209,6 +216,8 @@ static void fill_member(Drmq__Proto__BirthMember *m, const struct birth_member *
         m->node_id = of->node_id;
         m->incarnation = of->incarnation;
         m->address = (char *) of->address;
+        m->rack = (char *) of->labels.rack;
+        m->only_role = of->labels.only_role;
 }
 
 void handle_birth(struct request *r) {
@@ -222,6 +231,8 @@ void handle_birth(struct request *r) {
         self.node_id = id->node_id;
         self.incarnation = identity_incarnation(id);
         self.address = b->advertise;
+        self.rack = b->labels.rack;
+        self.only_role = b->labels.only_role;
         answer.self = &self;
         answer.time_ms = io_wall_ms(b->io);
         if (!cluster_is_unborn(b)) {
