@@ -15,6 +15,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
@@ -79,6 +80,8 @@ void broker_config_init(struct broker_config *c) {
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
                 .heartbeat_usec = HEARTBEAT_USEC_DEFAULT,
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
+                .replace_after_usec = REPLACE_AFTER_USEC_DEFAULT,
+                .moves_per_node = MOVES_PER_NODE_DEFAULT,
                 .scrub_interval_usec = SCRUB_INTERVAL_USEC_DEFAULT,
                 .scrub_bytes_per_second = SCRUB_RATE_DEFAULT,
                 .clean_within_usec = CLEAN_WITHIN_USEC_DEFAULT,
@@ -371,6 +374,18 @@ static bool on_shard_wants_files(void *userdata, struct shard *s, uint64_t prev_
         return ship_is_due(s, prev_index);
 }
 
+static bool on_shard_may_copy(void *userdata) {
+        const struct broker *b = userdata;
+
+        return b->ships && ships_may_copy(b->ships);
+}
+
+static void on_shard_copied(void *userdata, uint64_t n_bytes) {
+        const struct broker *b = userdata;
+
+        ships_on_copied(b->ships, n_bytes);
+}
+
 static bool on_shard_wants_entry(void *userdata, struct shard *s, uint64_t index) {
         const struct broker *b = userdata;
 
@@ -387,6 +402,8 @@ static const struct shard_events shard_events = {
         .on_changed = on_shard_changed,
         .wants_entry = on_shard_wants_entry,
         .wants_files = on_shard_wants_files,
+        .may_copy = on_shard_may_copy,
+        .on_copied = on_shard_copied,
         .on_rolled = on_shard_rolled,
         .on_ready = on_shard_ready,
         .on_groups = on_shard_groups,
@@ -761,6 +778,8 @@ int broker_new(struct io *io,
 
         r = ordered_coordinator_new(b, &b->ordered);
         if (r >= 0)
+                r = balancer_new(b, config, &b->balancer);
+        if (r >= 0)
                 r = classic_new(b, &b->classic);
         if (r >= 0)
                 r = broker_open(b, config, reterr_what);
@@ -788,6 +807,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
         broker_apply(b, config);
         ships_set_rate(b->ships, config->catch_up_bytes_per_second);
         scrubber_set_config(b->scrubber, config);
+        balancer_set_config(b->balancer, config);
         broker_shard_config(b, config);
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
@@ -820,6 +840,7 @@ struct broker *broker_free(struct broker *b) {
         broker_close_conns(b);
         b->classic = classic_free(b->classic);
         cluster_free(b);
+        b->balancer = balancer_free(b->balancer);
         for (size_t i = 0; i < b->n_shards; i++)
                 b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);
         b->ships = ships_free(b->ships);

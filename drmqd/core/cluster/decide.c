@@ -22,11 +22,13 @@
 #include "base/parse.h"
 #include "drmqd/core/cluster/admit.h"
 #include "drmqd/core/cluster/classes.h"
+#include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "state/balancing.h"
 
 /* So long only one of two lives of a node is heard, where the other one has gone: while both are there each ends the
  * other's links. */
@@ -42,6 +44,7 @@ struct decision {
         const char *id; /* of the event; NULL: it is told of elsewhere */
         char text[512]; /* of the event; or why it is refused */
         uint64_t shard; /* that was added */
+        bool is_move;   /* of the balancer */
         /* An on-demand shard is wanted if this is not the default class. */
         struct shard_class class;
         uint64_t n_class_partitions;
@@ -843,9 +846,8 @@ static enum drmq_error judge_preference(struct decision *d, struct byte_writer *
         struct cluster_shard next;
         unsigned at = 0;
 
-        if (!s || s->number == 0 || !cluster_shard_has(s, q->to_node_id) ||
-            s->nodes[0] == q->to_node_id)
-                return DRMQ_ERROR_NONE; /* there is nothing to prefer; I2 */
+        if (!s || s->number == 0 || !cluster_shard_has(s, q->to_node_id))
+                return DRMQ_ERROR_NONE; /* there is nothing to prefer */
 
         next = *s;
         while (next.nodes[at] != q->to_node_id)
@@ -853,7 +855,11 @@ static enum drmq_error judge_preference(struct decision *d, struct byte_writer *
         for (; at > 0; at--)
                 next.nodes[at] = next.nodes[at - 1];
         next.nodes[0] = q->to_node_id;
-        cluster_write_shard(w, &next);
+        if (s->nodes[0] != q->to_node_id)
+                cluster_write_shard(w, &next);
+        if (cluster_of(d)->feature_level >= FEATURE_LEVEL_BALANCER &&
+            (w->size > 0 || !s->is_pinned))
+                balancing_write_pin(w, s->number, /* is_pinned= */ true);
         return DRMQ_ERROR_NONE;
 }
 
@@ -872,6 +878,12 @@ static uint64_t common_level(const struct broker *b, const struct cluster *c) {
                                         : 0;
         }
         return level;
+}
+
+enum drmq_error decide_level_error(const struct broker *b, uint64_t level) {
+        return common_level(b, &broker_metadata(b)->state->cluster) >= level
+                       ? DRMQ_ERROR_BUSY
+                       : DRMQ_ERROR_NOT_PERMITTED;
 }
 
 /* Whether every node can read it. */
@@ -940,6 +952,46 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                                DRMQ_MESSAGE_SETTING_CHANGED,
                                "Cluster setting %s was unset",
                                q->key);
+}
+
+/* ---- The balancer ---- */
+
+static enum drmq_error judge_unpin(struct decision *d, uint64_t number, struct byte_writer *w) {
+        const struct cluster_shard *s = cluster_shard(cluster_of(d), number);
+
+        if (!s)
+                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "There is no shard %" PRIu64, number);
+        if (!s->is_pinned)
+                return DRMQ_ERROR_NONE; /* I2 */
+        balancing_write_pin(w, number, /* is_pinned= */ false);
+        return decide(d,
+                      DRMQ_MESSAGE_BALANCER_CHANGED,
+                      "The leader of shard %" PRIu64 " is no longer pinned",
+                      number);
+}
+
+static enum drmq_error judge_balance_change(struct decision *d, struct byte_writer *w) {
+        const Drmq__Proto__BalanceChangeRequest *q = d->message;
+        const bool pauses = q->change == DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_PAUSE;
+
+        if (cluster_of(d)->feature_level < FEATURE_LEVEL_BALANCER)
+                return refuse(d,
+                              decide_level_error(d->broker, FEATURE_LEVEL_BALANCER),
+                              BALANCER_LEVEL_TEXT);
+        if (q->change == DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_UNPIN)
+                return judge_unpin(d, q->shard, w);
+        if (!pauses && q->change != DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_RESUME)
+                return refuse(d,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "This node does not support the requested balancer operation");
+        if (pauses == cluster_of(d)->is_balancer_paused)
+                return DRMQ_ERROR_NONE; /* I2 */
+
+        balancing_write_pause(w, pauses);
+        return decide(d,
+                      DRMQ_MESSAGE_BALANCER_CHANGED,
+                      "Balancing was %s",
+                      pauses ? "paused" : "resumed");
 }
 
 /* ---- What follows by itself ---- */
@@ -1048,7 +1100,9 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                         return;
                 }
                 if (plan_placement(
-                            c, s, up, n_up, shard_append_time_ms(broker_metadata(b)), &next)) {
+                            c, s, up, n_up, shard_append_time_ms(broker_metadata(b)), &next) &&
+                    (next.n_replicas != s->n_replicas ||
+                     !balancer_will_evacuate(b->balancer, s->number))) {
                         cluster_write_shard(w, &next);
                         (void) decide(d,
                                       NULL,
@@ -1071,6 +1125,8 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                               n->address);
                 return;
         }
+
+        d->is_move = balancer_next(b->balancer, w);
 }
 
 /* ---- One after the other ---- */
@@ -1082,6 +1138,8 @@ static uint64_t decision_call(const struct decision *d) {
                 return ((const Drmq__Proto__NodeChangeRequest *) d->message)->call;
         case FRAME_CONFIG_CHANGE:
                 return ((const Drmq__Proto__ConfigChangeRequest *) d->message)->call;
+        case FRAME_BALANCE_CHANGE:
+                return ((const Drmq__Proto__BalanceChangeRequest *) d->message)->call;
         case FRAME_SHARD_CHANGE:
                 return ((const Drmq__Proto__ShardChangeRequest *) d->message)->call;
         default:
@@ -1128,6 +1186,7 @@ static void answer(struct decision *d) {
         Drmq__Proto__TransferLeaderResponse preferred = DRMQ__PROTO__TRANSFER_LEADER_RESPONSE__INIT;
         Drmq__Proto__ConfigChangeResponse set = DRMQ__PROTO__CONFIG_CHANGE_RESPONSE__INIT;
         Drmq__Proto__ShardChangeResponse altered = DRMQ__PROTO__SHARD_CHANGE_RESPONSE__INIT;
+        Drmq__Proto__BalanceChangeResponse balanced = DRMQ__PROTO__BALANCE_CHANGE_RESPONSE__INIT;
 
         if (!d->request)
                 return;
@@ -1142,6 +1201,8 @@ static void answer(struct decision *d) {
                 request_answer(TAKE_PTR(d->request), &set, NULL, 0, NULL, 0);
         else if (d->type == FRAME_SHARD_CHANGE)
                 request_answer(TAKE_PTR(d->request), &altered, NULL, 0, NULL, 0);
+        else if (d->type == FRAME_BALANCE_CHANGE)
+                request_answer(TAKE_PTR(d->request), &balanced, NULL, 0, NULL, 0);
         else
                 request_answer(TAKE_PTR(d->request), &changed, NULL, 0, NULL, 0);
 }
@@ -1152,6 +1213,8 @@ static void on_done(struct waiter *w, int error) {
         const char *id = d->id;
 
         if (error >= 0) {
+                if (d->is_move && b->balancer)
+                        balancer_on_committed(b->balancer);
                 if (id)
                         trace(b->tracer, LOG_NOTICE, id, /* fields= */ NULL, "%s", d->text);
                 answer(d);
@@ -1199,6 +1262,8 @@ static void decision_go(struct decision *d) {
                 code = judge_setting(d, &w);
         else if (d->type == FRAME_SHARD_CHANGE)
                 code = judge_shard_change(d, &w);
+        else if (d->type == FRAME_BALANCE_CHANGE)
+                code = judge_balance_change(d, &w);
         else if (!shard_class_is_default(d->class))
                 add_class_shard(d, &w);
         else
@@ -1331,6 +1396,11 @@ void handle_shard_add(struct request *r) {
 void handle_shard_change(struct request *r) {
         if (!request_await_lead(r, handle_shard_change))
                 handle(r, &drmq__proto__shard_change_request__descriptor);
+}
+
+void handle_balance_change(struct request *r) {
+        if (!request_await_lead(r, handle_balance_change))
+                handle(r, &drmq__proto__balance_change_request__descriptor);
 }
 
 void handle_config_change(struct request *r) {

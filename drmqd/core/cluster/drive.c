@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
@@ -57,7 +58,8 @@ struct view {
         /* of a shard that we lead */
         uint64_t led_term;
         usec_t led_since_usec;
-        usec_t given_usec; /* it was handed to somebody last, because it has to go; 0: never */
+        usec_t given_usec;     /* it was handed to somebody last, because it has to go; 0: never */
+        usec_t preferred_usec; /* when hand_over() last tried */
         bool is_changing;
         uint64_t changed_index; /* of the members that a change was begun from last; 0: none was */
 };
@@ -453,6 +455,13 @@ static void note_status(const struct shard *s, unsigned i, struct plan_status *r
                 };
 }
 
+static bool has_entry(const struct shard *s, unsigned i, uint64_t index) {
+        struct raft_member_status m;
+
+        raft_member_status(s->raft, i, &m);
+        return m.match_index >= index;
+}
+
 /* Whether it could take the lead from us, once it has all. @wanted: only this one; 0: any. */
 static bool is_heir(const struct drive *d,
                     const struct shard *s,
@@ -511,14 +520,16 @@ static bool may_have_heir(const struct drive *d, const struct shard *s, uint64_t
 /* I1. Return: whether it does. */
 static bool hand_over(struct drive *d, struct shard *s, uint64_t heir) {
         const usec_t now = io_now(d->broker->io);
+        struct view *v = view_find(d, s->number);
 
-        if (now < usec_add(d->transferred_usec, DRIVE_TRANSFER_USEC)) {
+        if (now < usec_add(d->transferred_usec, DRIVE_SPACING_USEC) ||
+            now < usec_add(v->preferred_usec, DRIVE_TRANSFER_USEC)) {
                 d->is_under_way = true;
                 return false;
         }
         if (shard_transfer(s, heir) < 0)
                 return false;
-        d->transferred_usec = now;
+        d->transferred_usec = v->preferred_usec = now;
         return true;
 }
 
@@ -609,6 +620,15 @@ trace_members(const struct drive *d, const struct shard *s, const char *id, cons
               text);
 }
 
+static void
+plan_shard_0(struct drive *d, const struct raft_membership *current, struct plan_wanted *ret) {
+        uint64_t voters[SHARD_REPLICAS_MAX];
+        unsigned n = plan_voters(cluster_of(d), current, voters);
+
+        balancer_choose_voters(d->broker->balancer, voters, &n);
+        plan_metadata_with(cluster_of(d), current, voters, n, ret);
+}
+
 static void drive_shard(struct drive *d, struct shard *s) {
         const struct cluster_shard *placement = cluster_shard(cluster_of(d), s->number);
         const struct raft_membership *current = raft_membership(s->raft);
@@ -638,7 +658,7 @@ static void drive_shard(struct drive *d, struct shard *s) {
                 return;
 
         if (s->number == 0)
-                plan_metadata(cluster_of(d), current, &wanted);
+                plan_shard_0(d, current, &wanted);
         else
                 plan_shard(cluster_of(d), placement, current, &wanted);
         if (v->is_changing && v->changed_index != current->index)
@@ -654,6 +674,9 @@ static void drive_shard(struct drive *d, struct shard *s) {
                 const struct raft_member *m = current->members + i;
 
                 note_status(s, i, status + i);
+                /* Entries can be large, so a learner must also have all that it was throttled on. */
+                if (s->number > 0 && m->flags == RAFT_LEARNER)
+                        status[i].is_caught_up = status[i].is_caught_up && has_entry(s, i, index);
                 /* A disk that was replaced may be back, because the shard needs it (decide.c, I4). */
                 wanted.is_over[i] = wanted.is_over[i] &&
                                     !peers_life_is_up(d->broker->peers, m->node_id, m->incarnation);
@@ -981,6 +1004,7 @@ static void look(struct drive *d) {
         struct broker *b = d->broker;
 
         d->is_under_way = d->wants_views = false;
+        balancer_look(b->balancer);
         drop_again(d);
         make_replicas(d);
         for (size_t i = 0; i < b->n_shards && b->stage == BROKER_SERVING; i++)

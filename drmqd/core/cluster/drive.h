@@ -7,8 +7,9 @@
  * and shards that are to be made by this node. It is declarative: whoever leads goes on from
  * whatever it finds.
  *
- *  I1  At most one leadership is handed over by preference in DRIVE_TRANSFER_USEC, and none by who
- *      has led for less than DRIVE_SETTLED_USEC: so two nodes do not play ball.
+ *  I1  A node hands over at most one leadership by preference in DRIVE_SPACING_USEC, and tries the same
+ *      shard once in DRIVE_TRANSFER_USEC. It first leads for DRIVE_SETTLED_USEC, so that two nodes do
+ *      not pass a shard back and forth.
  *  I2  A replica of ours is made empty and waits to be given the log, once its shard is known to be
  *      there; before that only its founders make theirs, and all begin them with the same entry.
  *  I3  A replica of ours goes, with its files, when its leader says that members without us are
@@ -30,6 +31,7 @@ struct drive;
 struct shard;
 
 #define DRIVE_TRANSFER_USEC (5 * USEC_PER_SEC)
+#define DRIVE_SPACING_USEC (500 * USEC_PER_MSEC)
 #define DRIVE_SETTLED_USEC (10 * USEC_PER_SEC)
 
 int drive_new(struct broker *b, struct drive **ret);

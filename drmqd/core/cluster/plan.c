@@ -174,26 +174,51 @@ static bool votes(const struct raft_membership *m, uint64_t node_id) {
         return false;
 }
 
-void plan_metadata(const struct cluster *c,
-                   const struct raft_membership *current,
-                   struct plan_wanted *ret) {
-        *ret = (struct plan_wanted){};
-        find_over(c, current, ret);
+static bool may_vote(const struct cluster_node *n) {
+        return node_labels_have_role(&n->labels, NODE_ROLE_METADATA);
+}
 
-        /* Those that vote; then others, as far as there is room; draining ones last. */
-        for (unsigned round = 0; round < 3; round++)
+unsigned plan_voters(const struct cluster *c,
+                     const struct raft_membership *current,
+                     uint64_t ret[static SHARD_REPLICAS_MAX]) {
+        unsigned n_voters = 0;
+
+        /* Those that vote; then others, as far as there is room; draining ones last. The roles are
+         * ignored if no node that has the metadata role is left. */
+        for (unsigned round = 0; round < 6 && (round != 3 || n_voters == 0); round++)
                 MAP_FOREACH(&c->nodes, i) {
                         const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
                         bool is_voter = votes(current, n->id);
-                        bool is_due = round == 0   ? n->state == NODE_ACTIVE && is_voter
-                                      : round == 1 ? n->state == NODE_ACTIVE && !is_voter &&
-                                                             n->incarnation > 0
-                                                   : n->state == NODE_DRAINING && is_voter;
+                        bool is_due = round % 3 == 0   ? n->state == NODE_ACTIVE && is_voter
+                                      : round % 3 == 1 ? n->state == NODE_ACTIVE && !is_voter &&
+                                                                 n->incarnation > 0
+                                                       : n->state == NODE_DRAINING && is_voter;
 
-                        if (is_due && ret->n_voters < PLAN_METADATA_VOTERS_MAX)
-                                ret->voters[ret->n_voters++] =
-                                        node_of(c, n->id, current, RAFT_VOTER);
+                        if (is_due && (may_vote(n) || round >= 3) &&
+                            n_voters < PLAN_METADATA_VOTERS_MAX)
+                                ret[n_voters++] = n->id;
                 }
+        return n_voters;
+}
+
+void plan_metadata(const struct cluster *c,
+                   const struct raft_membership *current,
+                   struct plan_wanted *ret) {
+        uint64_t voters[SHARD_REPLICAS_MAX];
+        const unsigned n_voters = plan_voters(c, current, voters);
+
+        plan_metadata_with(c, current, voters, n_voters, ret);
+}
+
+void plan_metadata_with(const struct cluster *c,
+                        const struct raft_membership *current,
+                        const uint64_t *voters,
+                        unsigned n_voters,
+                        struct plan_wanted *ret) {
+        *ret = (struct plan_wanted){};
+        find_over(c, current, ret);
+        for (unsigned i = 0; i < n_voters; i++)
+                ret->voters[ret->n_voters++] = node_of(c, voters[i], current, RAFT_VOTER);
 
         /* One that leaves learns to the end what is decided: it may lead other shards. */
         MAP_FOREACH(&c->nodes, i) {

@@ -62,6 +62,15 @@ enum plan_outcome plan_members(const struct raft_membership *current,
 void plan_metadata(const struct cluster *c,
                    const struct raft_membership *current,
                    struct plan_wanted *ret);
+/* The two halves of plan_metadata(). The balancer may change the voters in between. */
+unsigned plan_voters(const struct cluster *c,
+                     const struct raft_membership *current,
+                     uint64_t ret[static SHARD_REPLICAS_MAX]);
+void plan_metadata_with(const struct cluster *c,
+                        const struct raft_membership *current,
+                        const uint64_t *voters,
+                        unsigned n_voters,
+                        struct plan_wanted *ret);
 /* Who is to be a member of another shard. */
 void plan_shard(const struct cluster *c,
                 const struct cluster_shard *s,

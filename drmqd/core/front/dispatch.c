@@ -6,6 +6,8 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/birth.h"
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/cluster/balancer.h"
+#include "drmqd/core/cluster/load-report.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/refill.h"
 #include "drmqd/core/repair/scrub.h"
@@ -48,6 +50,8 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_WATCH] = handle_watch,
                 [FRAME_CONFIG_CHANGE] = handle_config_change,
                 [FRAME_SHARD_CHANGE] = handle_shard_change,
+                [FRAME_BALANCE] = handle_balance,
+                [FRAME_BALANCE_CHANGE] = handle_balance_change,
                 [FRAME_GROUP_JOIN] = handle_group_join,
                 [FRAME_GROUP_FETCH] = handle_group_fetch,
                 [FRAME_GROUP_SETTLE] = handle_group_settle,
@@ -136,6 +140,7 @@ static void peer_dispatch(struct request *r) {
                 [FRAME_CATCH_UP_CLOSE] = handle_catch_up_close,
                 [FRAME_ENTRY_READ] = handle_entry_read,
                 [FRAME_RANGE_READ] = handle_range_read,
+                [FRAME_LOAD] = handle_load,
                 [FRAME_PARTITION] = handle_partition,
                 [FRAME_ORDERED_OFFSETS] = peer_dispatch_group,
                 [FRAME_ORDERED_COMMIT] = peer_dispatch_group,

@@ -145,7 +145,8 @@ struct broker {
         struct peers *peers;                 /* the other nodes */
         bool was_below_reserve;              /* what they were told last of our disk, … */
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */
-        bool has_peers;      /* they were named, so it takes connections before it serves */
+        bool has_peers; /* they were named, so it takes connections before it serves */
+        struct balancer *balancer;
         struct drive *drive; /* brings about what shard 0 wants */
         struct mesh *mesh;   /* cluster/mesh.h */
         bool auto_join;

@@ -16,6 +16,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/exposition.h"
+#include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
 #include "drmqd/core/report/report.h"
@@ -907,6 +908,7 @@ static int report_all(struct report *r) {
         report_per_connection(r);
         report_raft(r);
         report_cluster(&r->e, r->broker);
+        report_balancer(r->broker, &r->e);
         report_logs(r);
         report_states(r);
         k = report_groups(&r->e, r->broker);

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The balancer runs on the leader of shard 0. It polls the nodes for their disks and for the shards that
+ * they lead, runs balance_plan(), and has decide.c log the first moves as the wanted placement. drive.c
+ * carries them out. A move is running while a shard's voters differ from its placement, so a new leader of
+ * shard 0 needs no state from the old one.
+ *
+ *  I1  Nothing moves below FEATURE_LEVEL_BALANCER. While paused, only drains and removals proceed.
+ *  I2  A node is the target of at most cluster.moves_per_node moves that make progress, and the source of
+ *      as many.
+ *  I3  A move that only improves the balance starts when its shard's leader has just reported that the
+ *      shard is at rest.
+ *  I4  A node is dead if neither this node nor any shard's leader has heard it for cluster.replace_after.
+ *      Time during which more than a third of the nodes are unreachable restarts that clock.
+ */
+
+#include "drmqd/core/cluster/balance.h"
+#include "drmqd/core/conn/request.h"
+
+struct balancer;
+
+#define BALANCER_LEVEL_TEXT                                                                        \
+        "Automatic balancing is not available until every node runs this version (see drmqctl nodes)"
+
+/* The gauges are 0 unless this node runs the balancer. */
+struct balancer_stats {
+        uint64_t n_planned, n_running, n_dead_nodes, n_crowded_shards;
+        uint64_t n_started[_BALANCE_REASON_MAX];
+};
+
+/* Return: 0; -ENOMEM. */
+int balancer_new(struct broker *b, const struct broker_config *config, struct balancer **ret);
+struct balancer *balancer_free(struct balancer *x);
+void balancer_set_config(struct balancer *x, const struct broker_config *config);
+
+/* Called on every node when links, leaders or the cluster state may have changed. */
+void balancer_look(struct balancer *x);
+/* Writes the next move that may start to @w. Returns whether there is one. */
+bool balancer_next(struct balancer *x, struct byte_writer *w);
+/* The entry of the last balancer_next() has been committed. */
+void balancer_on_committed(struct balancer *x);
+/* Whether the balancer is going to move the shard off the nodes that it must leave. */
+bool balancer_will_evacuate(struct balancer *x, uint64_t shard);
+/* Replaces @ids, the voters that plan_voters() wants, by those of balance_voters(). */
+void balancer_choose_voters(struct balancer *x,
+                            uint64_t ids[static SHARD_REPLICAS_MAX],
+                            unsigned *n);
+
+void balancer_stats(const struct balancer *x, struct balancer_stats *ret);
+/* FRAME_BALANCE */
+void handle_balance(struct request *r);
