@@ -185,6 +185,7 @@ static const struct option_spec options[] = {
         { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", false },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         OPTIONS_TLS,
+        OPTIONS_LOGIN,
         { ARG_TIMEOUT,
           "timeout",
           "TIME",

@@ -383,7 +383,7 @@ static int look_for_patterns(struct subscription *s) {
         /* A long list takes its time whenever it is asked for: it has twice as long as the last one took,
          * or was given in vain. */
         look_briefly(s, MAX(LOOK_MAX_USEC, 2 * s->list_usec));
-        r = drmq_topics_list(s->client, &topics, &n);
+        r = drmq_topics_readable(s->client, &topics, &n);
         look_briefly(s, USEC_INFINITY);
         s->list_usec = now_monotonic_usec() - began;
         if (r < 0) { /* not now: what is subscribed goes on */

@@ -42,6 +42,7 @@ static const struct option_spec options[] = {
         { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", false },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         OPTIONS_TLS,
+        OPTIONS_LOGIN,
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
 };

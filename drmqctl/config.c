@@ -141,7 +141,7 @@ static void tell_who_does_not_follow(drmq_client *c, const char *name) {
                         log_warning("Node %" PRIu64
                                     " is down: cannot check whether it overrides this key",
                                     n->node_id);
-                else if (drmq_client_new(n->address, &other) >= 0 &&
+                else if (connect_other(n->address, &other) >= 0 &&
                          drmq_client_set_timeout(other, OTHER_USEC) >= 0)
                         tell_own(other, n->node_id, name);
         }

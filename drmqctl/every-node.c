@@ -51,7 +51,7 @@ int every_node_find(const struct view *v, const char *consequence, struct every_
                         continue;
                 }
                 ns->all[ns->n].id = n->node_id;
-                r = drmq_client_new(n->address, &ns->all[ns->n++].client);
+                r = connect_other(n->address, &ns->all[ns->n++].client);
                 if (r < 0)
                         return log_error_errno(
                                 r, "Cannot connect to node %" PRIu64 ": %m", n->node_id);

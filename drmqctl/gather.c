@@ -110,7 +110,7 @@ static void ask_node(struct gathering *g, uint64_t node_id, bool *asked) {
                 return;
         asked[n - g->nodes] = true;
 
-        if (drmq_client_new(n->address, &c) < 0)
+        if (connect_other(n->address, &c) < 0)
                 return;
         g->clients[g->n_clients++] = c;
         if (drmq_client_set_timeout(c, n->is_up && !g->has_silent ? UP_USEC : DOWN_USEC) < 0 ||

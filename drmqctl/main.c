@@ -11,6 +11,7 @@
 #include "cli/rate.h"
 #include "cli/verbs.h"
 #include "drmqctl/scrub.h"
+#include "drmqctl/users.h"
 #include "drmqctl/view.h"
 
 enum {
@@ -57,7 +58,7 @@ static const struct option_spec options[] = {
         { ARG_IF_NOT_EXISTS,
           "if-not-exists",
           NULL,
-          "topics create: succeed if the topic already exists",
+          "topics create, users add: succeed if it already exists",
           true },
         { ARG_WITH, "with", "TOPIC", "topics create: use the same shards as TOPIC", true },
         { ARG_RETENTION,
@@ -137,8 +138,29 @@ static const struct option_spec options[] = {
           NULL,
           "clean, scrub start, log verify, salvage: show progress",
           true },
+        { ARG_ADMIN, "admin", NULL, "users add: make the user an administrator", true },
+        { ARG_MONITOR, "monitor", NULL, "users add: let the user see all names and metrics", true },
+        { ARG_NO_PASSWORD,
+          "no-password",
+          NULL,
+          "users add, passwd: the user has no password",
+          true },
+        { ARG_TOPIC_PATTERN, "topic", "PATTERN", "acl allow, revoke: topics; repeatable", true },
+        { ARG_GROUP_PATTERN, "group", "PATTERN", "acl allow, revoke: groups; repeatable", true },
+        { ARG_EXPIRES,
+          "expires",
+          "TIME",
+          "tokens create: expire after TIME (default never)",
+          true },
+        { ARG_LABEL, "label", "TEXT", "tokens create: a note for tokens list", true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         OPTIONS_TLS,
+        OPTIONS_IDENTITY,
+        { ARG_PASSWORD_FILE,
+          "password-file",
+          "FILE",
+          "read the password of --user from FILE; users add, passwd: the new password",
+          false },
         { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
         OPTIONS_COMMON,
 };
@@ -150,6 +172,10 @@ static const int create_options[] = {
 static const int alter_options[] = { ARG_PARTITIONS, ARG_RETENTION,           ARG_RETENTION_BYTES,
                                      ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, 0 };
 static const int purge_options[] = { ARG_BEFORE, ARG_PARTITION, ARG_YES, 0 };
+static const int user_options[] = { ARG_ADMIN, ARG_MONITOR, ARG_NO_PASSWORD, ARG_IF_NOT_EXISTS, 0 };
+static const int passwd_options[] = { ARG_NO_PASSWORD, 0 };
+static const int acl_options[] = { ARG_TOPIC_PATTERN, ARG_GROUP_PATTERN, 0 };
+static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, 0 };
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, 0 };
@@ -533,6 +559,103 @@ static const struct verb verbs[] = {
           dlq_purge,
           .example = "dlq purge billing orders",
           .details = "Asks for confirmation on a terminal, and otherwise needs --yes." },
+        { "whoami",
+          "",
+          0,
+          0,
+          NULL,
+          "show the user and the role that the node sees",
+          whoami_show,
+          .example = "whoami" },
+        { "users list", "[USER]", 0, 1, NULL, "list users", users_list, .example = "users list" },
+        { "users add",
+          "USER",
+          1,
+          1,
+          user_options,
+          "add a user",
+          users_add,
+          .example = "users add billing --password-file pw.txt",
+          .details =
+                  "Without --password-file, it asks for the password on the terminal. A user without a password logs in with a client certificate or a token." },
+        { "users passwd",
+          "USER",
+          1,
+          1,
+          passwd_options,
+          "change the password of a user",
+          users_passwd,
+          .example = "users passwd billing",
+          .details = "Open connections and tokens stay valid." },
+        { "users role",
+          "USER ROLE",
+          2,
+          2,
+          NULL,
+          "make a user an admin, a monitor or a plain user",
+          users_role,
+          .example = "users role billing monitor" },
+        { "users remove",
+          "USER",
+          1,
+          1,
+          yes_options,
+          "remove a user and close its connections",
+          users_remove,
+          .example = "users remove billing" },
+        { "acl list",
+          "[USER]",
+          0,
+          1,
+          NULL,
+          "list permission rules",
+          acl_list,
+          .example = "acl list billing" },
+        { "acl allow",
+          "USER RIGHTS",
+          2,
+          2,
+          acl_options,
+          "grant rights on topics or groups",
+          acl_allow,
+          .example = "acl allow billing read,write --topic 'orders*'",
+          .details =
+                  "RIGHTS is a list of read, write and manage with commas, or all. In a pattern, * stands for any characters." },
+        { "acl revoke",
+          "USER RIGHTS",
+          2,
+          2,
+          acl_options,
+          "take rights away",
+          acl_revoke,
+          .example = "acl revoke billing write --topic 'orders*'",
+          .details =
+                  "The pattern must be the one that acl list shows. The user's connections are closed, and its clients reconnect." },
+        { "tokens list",
+          "[USER]",
+          0,
+          1,
+          NULL,
+          "list bearer tokens",
+          tokens_list,
+          .example = "tokens list" },
+        { "tokens create",
+          "USER",
+          1,
+          1,
+          token_options,
+          "print a new bearer token with the rights of a user",
+          tokens_create,
+          .example = "tokens create billing --expires 90d",
+          .details = "The token is shown only once." },
+        { "tokens revoke",
+          "ID",
+          1,
+          1,
+          NULL,
+          "revoke a token and close its connections",
+          tokens_revoke,
+          .example = "tokens revoke 5f0c2a9e71d4b803" },
         { "log dump",
           "DIR",
           1,
@@ -622,6 +745,9 @@ static void on_signal(unsigned n) {
 static int parse_option(struct options *o, int id, const char *value) {
         uint64_t v;
         int r;
+
+        if (id >= ARG_ADMIN && id < _ARG_USERS_END)
+                return users_parse_option(o, id, value);
 
         switch (id) {
         case ARG_TABLE:
@@ -737,7 +863,8 @@ static int parse_argv(int argc, char **argv) {
         r = options_exclude(&o, ARG_JSON, ARG_TABLE);
         if (r < 0)
                 return r;
-        return verbs_find(&o, &arg_verb, &arg_args, &arg_n_args);
+        r = verbs_find(&o, &arg_verb, &arg_args, &arg_n_args);
+        return r < 0 ? r : users_finish_options(&o, arg_verb->name);
 }
 
 static int run(void) {
@@ -753,6 +880,7 @@ static int run(void) {
                 return r == -EINVAL ? EXIT_USAGE : r;
 
         arg_view.client = client;
+        connect_set_identity(client);
         return arg_verb->run(arg_args, arg_n_args, &arg_view);
 }
 

@@ -146,7 +146,7 @@ static int ask_others(const struct view *v,
 
                 if (n->node_id == recover_identity(rec)->node_id || streq(n->state, "removed"))
                         continue;
-                if (n->is_up && drmq_client_new(n->address, &c) >= 0)
+                if (n->is_up && connect_other(n->address, &c) >= 0)
                         its = ask_node(v, c);
                 if (its && streq(its->role, "leader"))
                         log_error("Node %" PRIu64 " leads shard %" PRIu64

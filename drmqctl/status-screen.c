@@ -53,6 +53,14 @@ static _printf_(3, 4) void put_field(struct writer *w, const char *label, const 
 static void put_resources(struct writer *w, const struct drmq_node_info *n) {
         char a[FORMAT_MAX], b[FORMAT_MAX];
 
+        if (n->is_open)
+                put_field(
+                        w,
+                        "Access",
+                        "OPEN: other machines need no login (auth.anonymous=%s); see \"ACCESS CONTROL\" in drmq(7)",
+                        n->anonymous);
+        else if (!streq(n->anonymous, "admin"))
+                put_field(w, "Access", "auth.anonymous=%s", n->anonymous);
         put_field(w, "Data", "%s", n->data_dir);
         put_field(w,
                   "Disk",

@@ -75,6 +75,8 @@ static const struct output_column node_columns[] = {
         { "Snapshots", "snapshots", OUTPUT_NUMBER },
         { "Held for them", "snapshot_bytes", OUTPUT_BYTES },
         { "Resident memory", "resident_bytes", OUTPUT_BYTES },
+        { "Anonymous", "anonymous", OUTPUT_TEXT },
+        { "Open to the network", "open", OUTPUT_YES_NO },
         { NULL, "no_quorum_usec", OUTPUT_DURATION },
         { NULL, "below_majority", OUTPUT_NUMBER },
         { "Shards", "shards", OUTPUT_LIST },
@@ -286,6 +288,8 @@ add_node(struct output *o, const struct drmq_node_info *n, struct summary *s, co
                 output_number(o, n->resident_bytes);
         else
                 output_none(o);
+        output_text(o, n->anonymous);
+        output_number(o, n->is_open);
         output_number(o, s->no_quorum_usec);
         output_number(o, s->n_below_majority);
         output_list(o, shard_rows(n));

@@ -182,7 +182,7 @@ static int look_at_traffic(struct top *t) {
 
                 if (s->is_fresh || !s->is_listed || !s->is_up || !s->address[0])
                         continue;
-                if (!s->client && (drmq_client_new(s->address, &s->client) < 0 ||
+                if (!s->client && (connect_other(s->address, &s->client) < 0 ||
                                    drmq_client_set_timeout(s->client, OTHER_USEC) < 0))
                         continue;
                 r = read_node(t, s->client);

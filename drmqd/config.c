@@ -165,6 +165,16 @@ const struct config_key config_keys[] = {
         { "tls.require_client_certificate", CONFIG_BOOL, MEMBER(tls.requires_certificate), 0, 1, "no", false,
           "reject TLS clients that have no certificate", {} },
 
+        { ANONYMOUS_KEY, CONFIG_CHOICE, MEMBER(broker.anonymous), 0, 0, "admin", true,
+          "what a client may do without a login",
+          { { "admin", ANONYMOUS_ADMIN }, { "data", ANONYMOUS_DATA }, { "none", ANONYMOUS_NONE } } },
+        { "auth.admin_user", CONFIG_NAME, MEMBER(admin_user), 1, 128, "admin", false,
+          "name of the first administrator", {} },
+        { "auth.admin_password_file", CONFIG_FILENAME, MEMBER(admin_password_file), 0, 0, "none", false,
+          "password of the first administrator", {} },
+        { "auth.metrics_token_file", CONFIG_FILENAME, MEMBER(metrics_token_file), 0, 0, "none", false,
+          "bearer token that may read the metrics", {} },
+
         { "metrics.partitions", CONFIG_COUNT, MEMBER(broker.metrics_partitions),
           0, METRICS_PARTITIONS_MAX, "1000", false,
           "maximum number of partitions with their own metric series", {} },
@@ -200,6 +210,9 @@ void config_done(struct config *c) {
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
         c->secret_file = mem_free(c->secret_file);
+        c->admin_user = mem_free(c->admin_user);
+        c->admin_password_file = mem_free(c->admin_password_file);
+        c->metrics_token_file = mem_free(c->metrics_token_file);
         c->tls.certificate_file = mem_free(c->tls.certificate_file);
         c->tls.key_file = mem_free(c->tls.key_file);
         c->tls.client_ca_file = mem_free(c->tls.client_ca_file);

@@ -16,6 +16,7 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "drmqd/auth-files.h"
 #include "drmqd/certificates.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-listeners.h"
@@ -512,6 +513,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         _cleanup_(mem_freep) char *what = NULL;
         struct config *c = s->config;
         struct broker_config b = c->broker;
+        _cleanup_(auth_files_done) struct auth_files files = {};
         _cleanup_(config_listeners_done) struct config_listeners listeners = {};
         const char *hint;
         int r;
@@ -522,6 +524,8 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                 return EX_OSERR;
         }
         r = check_listeners(s, &listeners);
+        if (r == EX_OK)
+                r = auth_files_read(&files, c, &b);
         if (r == EX_OK)
                 r = certificates_add_listeners(&s->certificates, c, &s->sockets, &listeners);
         if (r != EX_OK)
@@ -701,6 +705,8 @@ static int shell_start(struct shell *s) {
 
 int shell_check(const struct config *c) {
         _cleanup_(secret_done) struct secret secret = {};
+        _cleanup_(auth_files_done) struct auth_files files = {};
+        struct broker_config unused;
         _cleanup_(certificates_done) struct certificates certificates = {};
         const char *names[LISTEN_MAX];
         char *texts[LISTEN_MAX] = {};
@@ -711,6 +717,8 @@ int shell_check(const struct config *c) {
         assert(c);
 
         r = secret_read(c, getenv("CREDENTIALS_DIRECTORY"), &secret);
+        if (r == EX_OK)
+                r = auth_files_read(&files, c, &unused);
         if (r == EX_OK)
                 r = certificates_open(&certificates, c, getenv("CREDENTIALS_DIRECTORY"));
         for (; r == EX_OK && n < c->n_listen; n++) {

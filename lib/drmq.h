@@ -70,6 +70,18 @@ int drmq_client_set_tls(drmq_client *c,
                         const char *ca_file,
                         const char *certificate_file,
                         const char *key_file);
+/* A client logs in as $DRMQ_USER with the password in $DRMQ_PASSWORD_FILE, or else with the token in
+ * $DRMQ_TOKEN_FILE. Without those, a node knows it by its uid on a Unix socket or by its certificate, or it is
+ * anonymous. Each of the next four functions replaces all of that, so that the client has the rights of the
+ * given identity and no others. Return: 0; -EBUSY the client has begun to connect; -EINVAL.
+ *
+ * A call then fails with -EACCES if the credentials are wrong, with -EUSERS after too many failed logins, and
+ * with -EPERM if the user may not do what it asks. drmq_access(3). */
+int drmq_client_set_login(drmq_client *c, const char *user, const char *password);
+int drmq_client_set_token(drmq_client *c, const char *token);
+int drmq_client_set_anonymous(drmq_client *c);
+/* Gives @c the identity of @from, also on other nodes than the one whose Unix socket @from uses. It may block. */
+int drmq_client_copy_login(drmq_client *c, drmq_client *from);
 /* Makes the call that blocks, and those after it, return -ECANCELED soon; safe in a signal handler
  * and from any thread. */
 void drmq_client_interrupt(drmq_client *c);
@@ -638,6 +650,8 @@ struct drmq_topic_info {
         const struct drmq_partition_info *partitions;
 };
 int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n);
+/* Like drmq_topics_list(), but only the topics whose messages the caller may read. */
+int drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n);
 int drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_info **ret);
 
 /* Topic settings. The value 0 means "not set", so it also removes a setting. A cluster that does not support
@@ -796,6 +810,8 @@ struct drmq_node_info {
         size_t n_shards;
         const struct drmq_shard_info *shards;
         uint64_t resident_bytes; /* resident set size of the process; 0 if unknown */
+        const char *anonymous;   /* auth.anonymous: "admin", "data" or "none" */
+        bool is_open;            /* other machines can use the node without a login */
 };
 int drmq_status(drmq_client *c, const struct drmq_node_info **ret);
 /* What the node counts, in the text format of Prometheus; borrowed until the next call on @c. */
@@ -818,6 +834,87 @@ int drmq_config_list(drmq_client *c, const struct drmq_config_key **ret, size_t 
  * each node's own matter; -EPERM not every node knows settings yet. drmq_client_error() says it.
  */
 int drmq_config_set(drmq_client *c, const char *key, const char *value);
+
+/* ---- Users and permissions: drmq_access(3) ---- */
+
+/* All of these give -EOPNOTSUPP until every node supports them. A list is borrowed until the next call on @c.
+ * If its @user is NULL, it covers all users for an administrator, and the caller for anybody else. */
+
+enum drmq_role {
+        DRMQ_ROLE_USER = 0,    /* has the rights that its rules grant */
+        DRMQ_ROLE_MONITOR = 1, /* also sees all names, metrics and settings */
+        DRMQ_ROLE_ADMIN = 2,
+};
+enum drmq_quota {
+        DRMQ_QUOTA_PRODUCE = 0,  /* bytes per second */
+        DRMQ_QUOTA_CONSUME = 1,  /* bytes per second */
+        DRMQ_QUOTA_REQUESTS = 2, /* per second */
+        DRMQ_QUOTA_CONNECTIONS = 3,
+};
+struct drmq_caller_info {
+        const char *name; /* a user, "uid:NUMBER", "metrics-token" or "anonymous" */
+        enum drmq_role role;
+        const char *anonymous; /* auth.anonymous on the node */
+};
+int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret);
+
+struct drmq_user_info {
+        const char *name;
+        enum drmq_role role;
+        bool has_password;
+        uint64_t n_rules, n_tokens;
+        uint64_t quotas[8]; /* by enum drmq_quota; 0: no limit */
+};
+int drmq_users_list(drmq_client *c,
+                    const char *user,
+                    const struct drmq_user_info **ret,
+                    size_t *ret_n);
+/* @password may be NULL. It does not leave the process. Return: 0; -EEXIST. */
+int drmq_user_add(drmq_client *c, const char *user, const char *password, enum drmq_role role);
+/* These return -ENOENT if there is no such user. */
+int drmq_user_remove(drmq_client *c, const char *user);
+int drmq_user_set_password(drmq_client *c, const char *user, const char *password);
+int drmq_user_set_role(drmq_client *c, const char *user, enum drmq_role role);
+int drmq_user_set_quota(drmq_client *c, const char *user, enum drmq_quota quota, uint64_t value);
+
+enum drmq_resource {
+        DRMQ_RESOURCE_TOPIC = 0,
+        DRMQ_RESOURCE_GROUP = 1,
+};
+enum drmq_right {
+        DRMQ_RIGHT_READ = 1 << 0,
+        DRMQ_RIGHT_WRITE = 1 << 1,
+        DRMQ_RIGHT_MANAGE = 1 << 2,
+};
+struct drmq_rule {
+        const char *user; /* only in a list */
+        enum drmq_resource resource;
+        const char *pattern; /* '*' matches any run of characters */
+        unsigned rights;     /* enum drmq_right */
+};
+int drmq_acl_list(drmq_client *c, const char *user, const struct drmq_rule **ret, size_t *ret_n);
+/* All rules are changed, or none. Revoking what no rule with that very pattern grants is -ENOENT. */
+int drmq_acl_allow(drmq_client *c, const char *user, const struct drmq_rule *rules, size_t n);
+int drmq_acl_revoke(drmq_client *c, const char *user, const struct drmq_rule *rules, size_t n);
+
+struct drmq_token_info {
+        uint64_t id;
+        const char *user, *label;
+        int64_t created_ms, expires_ms; /* 0: it never expires */
+};
+int drmq_tokens_list(drmq_client *c,
+                     const char *user,
+                     const struct drmq_token_info **ret,
+                     size_t *ret_n);
+/* A bearer token with the rights of @user. It is borrowed until the next call on @c, and cannot be shown again.
+ * @label and @ret_id may be NULL. @lifetime_usec: 0 if it never expires. */
+int drmq_token_create(drmq_client *c,
+                      const char *user,
+                      const char *label,
+                      uint64_t lifetime_usec,
+                      const char **ret_token,
+                      uint64_t *ret_id);
+int drmq_token_revoke(drmq_client *c, uint64_t id);
 
 /* ---- Cluster ---- */
 

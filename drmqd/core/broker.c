@@ -17,6 +17,7 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
@@ -280,6 +281,7 @@ static void on_settle(struct broker *b) {
                 fetch_resume(b);
                 snapshots_resume(b);
                 cluster_settle(b);
+                auth_settle(b);
                 ordered_settle(b->ordered);
                 classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++)
@@ -413,6 +415,19 @@ static const struct shard_events shard_events = {
         .on_event_done = on_shard_event_done,
 };
 
+/* At the limit, the oldest connection that has yet to log in makes room, so that strangers cannot keep others
+ * out by holding connections. */
+static void evict_stranger(struct broker *b) {
+        if (b->n_conns < b->connections_max || auth_anonymous(b) != ANONYMOUS_NONE)
+                return;
+        LIST_FOREACH(&b->conns, c, struct conn, link)
+                if (c->is_restricted) {
+                        conn_close(c, CONN_END_ACCESS);
+                        conn_free(c);
+                        return;
+                }
+}
+
 int broker_accept(struct broker *b, struct io_stream *s) {
         return broker_accept_on(b, s, /* port= */ 0);
 }
@@ -424,6 +439,7 @@ int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port) {
         assert(b);
         assert(s);
 
+        evict_stranger(b);
         r = b->stage != BROKER_SERVING && !(b->stage == BROKER_STARTING && b->has_peers)
                     ? -ECANCELED
             : b->n_conns >= b->connections_max ? -EMFILE
@@ -650,6 +666,7 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
         if (r < 0)
                 return r;
 
+        auth_scan_log(b);
         r = snapshots_open(b);
         if (r < 0)
                 *reterr_what = mem_asprintf("cannot read %s/snapshots", config->data_dir);
@@ -661,6 +678,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         uint64_t request_bytes = config->request_budget_bytes;
         uint64_t fetch_bytes = config->fetch_budget_bytes;
 
+        b->auth->anonymous = (enum anonymous_access) config->anonymous;
         b->idle_usec = config->idle_usec;
         b->auto_create = config->auto_create;
         b->auto_join = config->auto_join;
@@ -765,6 +783,8 @@ int broker_new(struct io *io,
         quorum_init(b);
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
         kafka_init_metrics(&b->metrics);
+        if (auth_new(b, config) < 0)
+                return -ENOMEM;
         broker_apply(b, config);
         r = node_labels_from(config->rack, config->only_role, &b->labels);
         if (r < 0)
@@ -867,6 +887,7 @@ struct broker *broker_free(struct broker *b) {
         watch_done(b);
         quorum_done(b);
         metrics_done(&b->metrics);
+        auth_free(b);
         mem_free(b->node_name);
         listeners_close(b);
         mem_free(b->advertise);

@@ -113,6 +113,9 @@ void client_forget(drmq_client *c);
 /* Return: 0; -EINVAL only some of the addresses are tls:// ones; -ENOMEM. */
 int client_init_tls(drmq_client *c, const struct address *addresses, size_t n);
 
+/* Takes the credentials from the environment. Return: 0; -ENOMEM. */
+int client_init_login(drmq_client *c);
+
 /* Names a change in all its attempts, so that it is done once, also where one of them comes late. */
 static inline uint64_t client_new_call(const drmq_client *c) {
         return io_random_u64(roster_io(c->roster)) | 1;

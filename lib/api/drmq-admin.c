@@ -412,23 +412,28 @@ static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
         ts->settings = client_keep(ts->client, m->n_topic * sizeof(ts->settings[0]));
         if (!ts->topics || !ts->settings)
                 return client_no_memory(ts->client);
+        ts->n = 0;
         for (size_t i = 0; i < m->n_topic; i++) {
+                if (ts->is_for_reading && m->topic[i]->is_unreadable)
+                        continue;
                 r = client_check(ts->client, m->topic[i]->name, m->topic[i]->error);
                 if (r >= 0)
-                        r = take_topic(ts->client, m->topic[i], &ts->topics[i]);
+                        r = take_topic(ts->client, m->topic[i], &ts->topics[ts->n]);
                 if (r < 0)
                         return r;
-                take_settings(m->topic[i], ts->settings[i]);
+                take_settings(m->topic[i], ts->settings[ts->n++]);
         }
-        ts->n = m->n_topic;
         ts->is_current = m->is_current;
         return 0;
 }
 
 /* All that was there before the call; where nobody can say that, what the first one knew. */
-static int ask_topics(drmq_client *c, Drmq__Proto__MetadataRequest *m, struct topics *ret) {
+static int ask_topics(drmq_client *c,
+                      Drmq__Proto__MetadataRequest *m,
+                      bool is_for_reading,
+                      struct topics *ret) {
         const usec_t timeout_usec = c->timeout_usec;
-        struct topics ts = { .client = c };
+        struct topics ts = { .client = c, .is_for_reading = is_for_reading };
         int r;
 
         m->current = true;
@@ -463,10 +468,30 @@ int client_ask_topics(drmq_client *c, const char *name, struct topics *ret) {
         m.all = !name;
         m.topic = names;
         m.n_topic = name ? 1 : 0;
-        r = ask_topics(c, &m, ret);
+        r = ask_topics(c, &m, /* is_for_reading= */ false, ret);
         if (r >= 0 && name && (ret->n != 1 || !streq(ret->topics[0].name, name)))
                 return client_no_sense(c);
         return r;
+}
+
+_public_ int
+drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
+        Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        struct topics ts;
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(ret && ret_n, -EINVAL);
+
+        client_forget(c);
+        m.all = true;
+        r = ask_topics(c, &m, /* is_for_reading= */ true, &ts);
+        if (r < 0)
+                return r;
+
+        *ret = ts.topics;
+        *ret_n = ts.n;
+        return 0;
 }
 
 _public_ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
@@ -812,6 +837,10 @@ static int on_status(int r, const ProtobufCMessage *answer, void *userdata) {
                 .disk_total_bytes = m->disk_total_bytes,
                 .memory_bytes = m->memory_bytes,
                 .resident_bytes = m->resident_bytes,
+                .anonymous = streq(m->anonymous, "none")   ? "none"
+                             : streq(m->anonymous, "data") ? "data"
+                                                           : "admin",
+                .is_open = m->is_open,
                 .n_connections = m->n_connections,
                 .n_topics = m->n_topics,
                 .n_partitions = m->n_partitions,

@@ -223,6 +223,8 @@ _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
                 c->io = io_loop_io(c->loop);
                 r = roster_new(c->io, addresses, n_addresses, &c->roster);
         }
+        if (r >= 0)
+                r = client_init_login(c);
         address_array_free(addresses, n_addresses);
         if (r < 0) {
                 drmq_client_free(c);
@@ -371,6 +373,8 @@ int client_timed_out(drmq_client *c, const char *what) {
 /* ---- On the caller's loop ---- */
 
 bool client_is_unreachable(const drmq_client *c) {
+        if (roster_is_denied(c->roster))
+                return true;
         return !roster_is_up(c->roster) && c->up_usec > 0 &&
                now_monotonic_usec() >= usec_add(c->up_usec, c->timeout_usec);
 }

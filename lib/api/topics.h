@@ -12,6 +12,7 @@ struct topics {
         uint64_t (*settings)[DRMQ_SETTINGS_MAX]; /* of each topic */
         size_t n;
         bool is_current;
+        bool is_for_reading; /* leaves out the topics that the caller may not read */
 };
 
 int client_check_topic_name(drmq_client *c, const char *name);

@@ -354,3 +354,24 @@ int scram_client_finish(struct scram *s, const void *message, size_t n) {
                 return -ENOMEM;
         return text_is(take_field(&t), s->out) ? 0 : -EACCES;
 }
+
+int plain_parse(const void *message,
+                size_t n,
+                char ret_user[static SCRAM_NAME_MAX + 1],
+                char ret_password[static PASSWORD_BYTES_MAX + 1]) {
+        struct text parts[2], rest = { message, n };
+
+        for (size_t i = 0; i < 2; i++) {
+                const char *end = rest.n > 0 ? memchr(rest.p, '\0', rest.n) : NULL;
+
+                if (!end)
+                        return -EBADMSG;
+                parts[i] = (struct text){ rest.p, (size_t) (end - rest.p) };
+                rest = (struct text){ end + 1, rest.n - parts[i].n - 1 };
+        }
+        return !memchr(rest.p, '\0', rest.n) && copy_text(ret_user, SCRAM_NAME_MAX + 1, parts[1]) &&
+                               copy_text(ret_password, PASSWORD_BYTES_MAX + 1, rest) &&
+                               (parts[0].n == 0 || text_is(parts[0], ret_user))
+                       ? 0
+                       : -EBADMSG;
+}

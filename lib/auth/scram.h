@@ -83,6 +83,13 @@ int scram_client_prove(struct scram *s,
 /* Also -EACCES if the server does not have the verifier. */
 int scram_client_finish(struct scram *s, const void *message, size_t n);
 
+/* The message of the mechanism PLAIN (RFC 4616): an optional identity to act as, NUL, the user, NUL, the
+ * password. Return: 0; -EBADMSG, also if the identity is not the user. */
+int plain_parse(const void *message,
+                size_t n,
+                char ret_user[static SCRAM_NAME_MAX + 1],
+                char ret_password[static PASSWORD_BYTES_MAX + 1]);
+
 /* Padded base64. @dest needs BASE64_BYTES(n) bytes. */
 #define BASE64_BYTES(n) (((n) + 2) / 3 * 4 + 1)
 void base64_write(char *dest, const void *p, size_t n);

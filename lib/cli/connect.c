@@ -15,10 +15,42 @@
 #include "base/plural.h"
 #include "cli/local-member.h"
 #include "cli/options.h"
+#include "cli/prompt.h"
 
 #define CLUSTER_ID_BYTES 16u
 /* How long a local node may be silent before the other nodes are asked about it. */
 #define SHORT_WAIT_USEC USEC_PER_SEC
+
+static drmq_client *identity;
+
+void connect_set_identity(drmq_client *c) {
+        identity = c;
+}
+
+int connect_other(const char *address, drmq_client **ret) {
+        _cleanup_(drmq_client_freep) drmq_client *c = NULL;
+        int r = drmq_client_new(address, &c);
+
+        if (r >= 0 && identity)
+                r = drmq_client_copy_login(c, identity);
+        if (r >= 0)
+                *ret = TAKE_PTR(c);
+        return r;
+}
+
+/* Asks once per process, if a user is given without a password. */
+static int ask_for_password(drmq_client *c) {
+        static char password[PASSWORD_BYTES_MAX + 1];
+        const char *user = getenv("DRMQ_USER"), *file = getenv("DRMQ_PASSWORD_FILE");
+        int r;
+
+        if (!user || !*user || (file && *file) || (!password[0] && !prompt_is_possible()))
+                return 0;
+        if (!password[0] && prompt_password(password, "Password for %s: ", user) < 0)
+                return -EACCES;
+        r = drmq_client_set_login(c, user, password);
+        return r < 0 ? connect_error(c, r, "Cannot log in") : 0;
+}
 
 /* Logs all failures except -ENOTUNIQ. */
 static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **ret) {
@@ -46,6 +78,10 @@ static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **re
                         -EINVAL, "--ca, --cert and --cert-key need a broker address with tls://");
         if (r < 0 && r != -EPROTOTYPE)
                 return connect_error(c, r, "Cannot use TLS");
+
+        r = ask_for_password(c);
+        if (r < 0)
+                return r;
 
         r = drmq_client_set_timeout(c, timeout_usec);
         if (r < 0)
@@ -136,7 +172,7 @@ static int connect_identified(struct local_node *nodes,
                 r = identify(nodes + i,
                              MIN(timeout_usec, CONNECT_TIMEOUT_USEC),
                              /* is_last_try= */ true);
-                if (r == -EPERM || r == -ENOMEM)
+                if (r == -EPERM || r == -EACCES || r == -ENOMEM)
                         return r;
                 if (r < 0)
                         return log_error_errno(

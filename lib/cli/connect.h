@@ -28,6 +28,11 @@ int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 /* Like connect_new(), for work on one particular node: several local nodes are always an error. */
 int connect_new_node(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 
+/* Clients from connect_other() will act with the identity of @c, which must outlive those calls. */
+void connect_set_identity(drmq_client *c);
+/* Like drmq_client_new(), for another node of the same cluster. Logs nothing. */
+int connect_other(const char *address, drmq_client **ret);
+
 /* Logs "what: why" for a call of @c that gave @r < 0. Returns @r. */
 int connect_error(const drmq_client *c, int r, const char *format, ...) _printf_(3, 4);
 

@@ -160,6 +160,12 @@ bool options_have_tls(void) {
 /* The environment variable that an option sets, or NULL. */
 static const char *variable_of(int id) {
         switch (id) {
+        case OPTION_USER:
+                return "DRMQ_USER";
+        case OPTION_PASSWORD_FILE:
+                return "DRMQ_PASSWORD_FILE";
+        case OPTION_TOKEN_FILE:
+                return "DRMQ_TOKEN_FILE";
         case OPTION_CA:
                 return "DRMQ_CA";
         case OPTION_CERT:
@@ -184,6 +190,11 @@ int options_next(struct options *o, const char **ret_value) {
                 if (!*value)
                         return options_error(
                                 o, "Option --%s needs %s", o->current->name, o->current->argument);
+                if ((id == OPTION_USER || id == OPTION_TOKEN_FILE) &&
+                    options_exclude(o, OPTION_USER, OPTION_TOKEN_FILE) < 0)
+                        return -EINVAL;
+                if (id == OPTION_TOKEN_FILE)
+                        (void) unsetenv("DRMQ_USER"); /* which would take precedence */
                 if (setenv(variable_of(id), value, /* overwrite= */ 1) < 0)
                         return log_oom();
                 have_tls = have_tls || (id >= OPTION_CA && id <= OPTION_CERT_KEY);

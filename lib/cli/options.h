@@ -65,6 +65,19 @@ struct option_spec {
 /* Whether options_next() has seen one of them. */
 bool options_have_tls(void);
 
+/* Like OPTIONS_TLS, for $DRMQ_USER, $DRMQ_PASSWORD_FILE and $DRMQ_TOKEN_FILE. */
+#define OPTION_USER OPTION_LONG(4110)
+#define OPTION_PASSWORD_FILE OPTION_LONG(4111)
+#define OPTION_TOKEN_FILE OPTION_LONG(4112)
+/* clang-format off */
+#define OPTIONS_IDENTITY \
+        { OPTION_USER, "user", "NAME", "log in as this user", false }, \
+        { OPTION_TOKEN_FILE, "token-file", "FILE", "log in with the token in FILE", false }
+#define OPTIONS_LOGIN \
+        OPTIONS_IDENTITY, \
+        { OPTION_PASSWORD_FILE, "password-file", "FILE", "read the password of --user from FILE", false }
+/* clang-format on */
+
 struct verb;
 
 /* A program as its help shows it. */

@@ -151,6 +151,8 @@ static const char *error_words(int error) {
                 return "belongs to another cluster";
         case EUNATCH:
                 return "does not belong to a cluster yet";
+        case EAGAIN:
+                return "cannot verify logins yet; the cluster may have no quorum";
         case ECONNRESET:
                 return "closed the connection";
         default:

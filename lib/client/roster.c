@@ -77,6 +77,7 @@ struct shard {
 struct roster {
         struct io *io;
         struct link *main;
+        struct credentials credentials;
         struct list links;
         size_t n_links;
         struct address *addresses; /* given */
@@ -181,6 +182,7 @@ static struct link *link_new(struct roster *c, const struct address *addresses, 
         l->watch = (struct session_watch){ .on_event = on_link_event, .userdata = l };
         l->question.on_done = on_question;
         l->question.userdata = l;
+        session_set_credentials(l->session, &c->credentials);
         session_watch_add(l->session, &l->watch);
         list_append(&c->links, &l->in_links);
         c->n_links++;
@@ -554,6 +556,8 @@ int roster_on_metadata(struct roster *c,
         }
 
         l->node_id = m->node_id;
+        session_set_denial(l->session, 0, "");
+        roster_take_ticket(c, m);
         roster_learn_nodes(c, m);
         for (size_t i = 0; i < m->n_shard; i++) {
                 struct shard *s = shard_add(c, m->shard[i]->shard);
@@ -592,6 +596,8 @@ static void on_question(struct session_request *q, int r, const struct frame *f,
                           text);
         if (r >= 0 && code != DRMQ_ERROR_NONE)
                 r = code == DRMQ_ERROR_UNBORN ? -EUNATCH : drmq_error_to_errno(code);
+        if (code == DRMQ_ERROR_NOT_PERMITTED && !l->is_usable)
+                session_set_denial(l->session, r, text);
         if (r >= 0)
                 (void) roster_on_metadata(l->roster, l->session, m); /* it has seen to it */
         else if (!l->is_usable || (r == -EUNATCH && l->roster->n_addresses > 1))
@@ -639,7 +645,8 @@ static void on_link_event(struct session_watch *w, enum session_event event, voi
                 if (roster_n_up(c) == 0)
                         session_connect(c->main->session);
                 roster_plan(c);
-                if (event == SESSION_UNREACHABLE && l == c->main)
+                if (l == c->main && (session_is_denied(l->session) ? !roster_is_up(c)
+                                                                   : event == SESSION_UNREACHABLE))
                         roster_tell(c, ROSTER_UNREACHABLE);
                 break;
 
@@ -733,6 +740,7 @@ struct roster *roster_free(struct roster *c) {
         mem_free(c->shards);
         for (size_t i = 0; i < c->n_addresses; i++)
                 address_done(&c->addresses[i]);
+        credentials_done(&c->credentials);
         mem_free(c->addresses);
         return mem_free(c);
 }
@@ -746,6 +754,24 @@ void roster_watch_add(struct roster *c, struct roster_watch *w) {
 void roster_watch_remove(struct roster_watch *w) {
         if (w->link.next)
                 list_remove(&w->link);
+}
+
+struct credentials *roster_credentials(struct roster *c) {
+        return &c->credentials;
+}
+
+bool roster_is_denied(const struct roster *c) {
+        return session_is_denied(c->main->session) && !roster_is_up(c);
+}
+
+bool roster_may_get_ticket(const struct roster *c) {
+        return c->credentials.kind == CREDENTIALS_NONE && session_is_local(c->main->session);
+}
+
+/* Without memory, the next metadata brings another one. */
+void roster_take_ticket(struct roster *c, const Drmq__Proto__MetadataResponse *m) {
+        if (m->ticket_user[0])
+                (void) credentials_set_ticket(&c->credentials, m->ticket_user, m->ticket_password);
 }
 
 struct io *roster_io(const struct roster *c) {
@@ -890,9 +916,10 @@ void roster_on_refused(struct roster *c,
         }
 
         shard_lose(c, s);
-        if (error && error->shard == shard && error->leader_node_id != 0 &&
-            error->leader_node_id != l->node_id && s->n_hops < HOPS_MAX &&
-            (error->leader_term > s->term || error->leader_term == 0)) {
+        /* A client on a Unix socket first asks for metadata, which brings the ticket for the leader. */
+        if (error && (c->has_id || !roster_may_get_ticket(c)) && error->shard == shard &&
+            error->leader_node_id != 0 && error->leader_node_id != l->node_id &&
+            s->n_hops < HOPS_MAX && (error->leader_term > s->term || error->leader_term == 0)) {
                 s->n_hops++; /* C2 */
                 if (!node_find(c, error->leader_node_id) && error->leader && error->leader[0])
                         node_set(c, error->leader_node_id, error->leader, /* rack= */ NULL);
@@ -948,6 +975,9 @@ int roster_describe(struct roster *c, uint64_t target, char *dest, size_t n_dest
                         s = &c->shards[i];
         if (!roster_is_up(c))
                 return session_describe(c->main->session, dest, n_dest);
+        LIST_FOREACH(&c->links, l, struct link, in_links)
+                if (s && session_is_denied(l->session))
+                        return session_describe(l->session, dest, n_dest);
         if (s && (s->state == SHARD_LOST || !roster_is_alone(c))) {
                 struct link *l = s->state == SHARD_LOST ? NULL : link_of_node(c, s->leader);
 

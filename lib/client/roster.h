@@ -85,6 +85,14 @@ void roster_watch_add(struct roster *c, struct roster_watch *w);
 /* Nothing happens where it does not watch. */
 void roster_watch_remove(struct roster_watch *w);
 
+/* What all sessions log in with. */
+struct credentials *roster_credentials(struct roster *c);
+/* Whether there is no connection because a node has denied access. roster_describe() says why. */
+bool roster_is_denied(const struct roster *c);
+/* Whether the main session's metadata can carry a ticket for the other nodes (client/login.h). */
+bool roster_may_get_ticket(const struct roster *c);
+void roster_take_ticket(struct roster *c, const Drmq__Proto__MetadataResponse *m);
+
 struct io *roster_io(const struct roster *c);
 /* Begins to connect, where nothing was asked for before. */
 void roster_connect(struct roster *c);

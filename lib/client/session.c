@@ -13,6 +13,8 @@
 
 #include "client/session.h"
 
+#include <stdio.h>
+
 #include "base/alloc.h"
 
 #define READ_CHUNK_BYTES ((size_t) 64 << 10)
@@ -23,7 +25,7 @@
 enum session_state {
         SESSION_IDLE, /* not wanted yet */
         SESSION_CONNECTING,
-        SESSION_GREETING, /* the greeting is on its way */
+        SESSION_GREETING, /* the greeting is on its way, or the login */
         SESSION_STANDS,
         SESSION_WAITING, /* for the next attempt */
 };
@@ -53,6 +55,10 @@ struct session {
         size_t n_attempts; /* since a connection stood that was of use */
         uint64_t n_connections;
         struct list watches;
+        const struct credentials *credentials;
+        struct login *login; /* GREETING: the greeting has arrived, and a login is in progress */
+        int denial;          /* negative errno */
+        char denial_text[LOGIN_TEXT_MAX];
 };
 
 static int request_compare(const void *key, const struct map_node *n) {
@@ -105,6 +111,7 @@ struct session *session_free(struct session *s) {
         io_stream_close(s->stream);
         frame_reader_done(&s->reader);
         frame_queue_done(&s->queue);
+        login_free(s->login);
         bootstrap_done(&s->bootstrap);
         return mem_free(s);
 }
@@ -158,7 +165,28 @@ const struct address *session_address(const struct session *s) {
         return s->state == SESSION_IDLE ? NULL : bootstrap_current(&s->bootstrap);
 }
 
+void session_set_credentials(struct session *s, const struct credentials *credentials) {
+        s->credentials = credentials;
+}
+
+void session_set_denial(struct session *s, int error, const char *text) {
+        s->denial = error;
+        (void) snprintf(s->denial_text, sizeof(s->denial_text), "%s", text);
+}
+
+bool session_is_denied(const struct session *s) {
+        return s->denial < 0;
+}
+
+bool session_is_local(const struct session *s) {
+        return s->state == SESSION_STANDS && s->stream->is_local;
+}
+
 int session_describe(const struct session *s, char *dest, size_t n_dest) {
+        if (s->denial < 0) {
+                (void) snprintf(dest, n_dest, "%s", s->denial_text);
+                return s->denial;
+        }
         return bootstrap_describe(&s->bootstrap, dest, n_dest);
 }
 
@@ -174,6 +202,7 @@ uint64_t session_n_connections(const struct session *s) {
 
 static void session_drop_stream(struct session *s) {
         s->stream = io_stream_close(s->stream);
+        s->login = login_free(s->login);
         frame_reader_done(&s->reader);
         frame_queue_done(&s->queue);
         s->wanted = 0;
@@ -219,6 +248,8 @@ static void session_fail(struct session *s, int error) {
         bool was_up = s->state == SESSION_STANDS, was_queued = session_was_queued(s, error);
         usec_t now = io_now(s->io), pause = 0;
 
+        if (error != s->denial)
+                s->denial = 0;
         bootstrap_result(&s->bootstrap, error, s->stream);
         session_drop_stream(s);
         if (s->is_single) {
@@ -237,6 +268,8 @@ static void session_fail(struct session *s, int error) {
                 pause = s->backoff_usec / 2 + io_random_u64(s->io) % (s->backoff_usec / 2 + 1);
                 s->backoff_usec = MIN(s->backoff_usec * 2, SESSION_BACKOFF_MAX_USEC);
         }
+        if (s->denial < 0)
+                pause = SESSION_BACKOFF_MAX_USEC;
         /* Without memory for the timer there is nothing left to go on with but the next call of the
          * owner. */
         if (io_timer_set(s->io, &s->timer, usec_add(now, pause)) < 0)
@@ -245,6 +278,10 @@ static void session_fail(struct session *s, int error) {
         if (was_up) {
                 session_fail_requests(s); /* I3 */
                 session_tell(s, SESSION_DOWN);
+                return;
+        }
+        if (s->denial < 0) {
+                session_tell(s, SESSION_UNREACHABLE);
                 return;
         }
         if (was_queued)
@@ -351,16 +388,47 @@ static int session_take_frame(struct session *s) {
         return 1;
 }
 
+/* Return: as login_continue(); 1 also if no login is needed. */
+static int session_log_in(struct session *s) {
+        const size_t n_queued = s->queue.n_bytes;
+        char text[LOGIN_TEXT_MAX];
+        struct frame f;
+        int r;
+
+        if (!s->login) {
+                r = login_start(s->credentials, s->stream, &s->queue, &s->login, text);
+                if (r >= 0 && !s->login)
+                        return 1;
+        } else {
+                r = frame_reader_next(&s->reader, &f);
+                if (r <= 0)
+                        return r;
+                r = login_continue(s->login, &f, &s->queue, text);
+                frame_done(&f);
+        }
+
+        s->queued_pos += s->queue.n_bytes - n_queued;
+        if (r > 0 || (r < 0 && text[0]))
+                session_set_denial(s, MIN(r, 0), text);
+        return r;
+}
+
 static int session_take_greeting(struct session *s) {
         uint8_t greeting[GREETING_BYTES];
         int r;
 
-        if (frame_reader_take(&s->reader, greeting, sizeof(greeting)) == 0)
-                return 0;
-        r = greeting_check(greeting);
-        if (r < 0)
+        if (!s->login) {
+                if (frame_reader_take(&s->reader, greeting, sizeof(greeting)) == 0)
+                        return 0;
+                r = greeting_check(greeting);
+                if (r < 0)
+                        return r;
+        }
+        r = session_log_in(s);
+        if (r <= 0)
                 return r;
 
+        s->login = login_free(s->login);
         s->state = SESSION_STANDS;
         s->n_connections++;
         if (!s->is_rejected) {
@@ -408,7 +476,8 @@ static int session_read(struct session *s) {
                 if (s->state == SESSION_CONNECTING)
                         return -EPROTO; /* a node never speaks first */
                 if (s->state == SESSION_GREETING) {
-                        r = session_has_tls_alert(s) ? -ENOPROTOOPT : session_take_greeting(s);
+                        r = !s->login && session_has_tls_alert(s) ? -ENOPROTOOPT
+                                                                  : session_take_greeting(s);
                         if (r < 0)
                                 return r;
                 }
@@ -429,7 +498,8 @@ static usec_t session_patience(const struct session *s) {
         if (s->state == SESSION_STANDS)
                 return usec_add(MAX(s->heard_usec, s->awaited_usec), SESSION_SILENCE_USEC);
         return usec_add(s->heard_usec,
-                        session_is_patient(s) ? SESSION_GREETING_USEC : SESSION_GREETING_SOON_USEC);
+                        s->login || session_is_patient(s) ? SESSION_GREETING_USEC
+                                                          : SESSION_GREETING_SOON_USEC);
 }
 
 /* The connection stands: greet. */

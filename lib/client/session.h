@@ -12,7 +12,8 @@
  *     watch(SESSION_UP)           it stands: send
  *     watch(SESSION_DOWN)         it broke; all requests have ended; it is being set up again
  *     watch(SESSION_DRAINED)      session_is_full() was true, and is not any more
- *     watch(SESSION_UNREACHABLE)  nobody was ever reached, in SESSION_PATIENCE_USEC of trying
+ *     watch(SESSION_UNREACHABLE)  nobody was ever reached, in SESSION_PATIENCE_USEC of trying; or a node
+ *                                 has denied the login
  *
  * Connects when session_connect() is first called; nothing happens before. All callbacks come from
  * the loop, never from within a call into the session; they may call it, but neither free nor close
@@ -26,6 +27,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "client/bootstrap.h"
+#include "client/login.h"
 #include "proto/frame.h"
 #include "proto/message.h"
 
@@ -101,6 +103,14 @@ void session_watch_add(struct session *s, struct session_watch *w);
 /* Nothing happens where it does not watch. */
 void session_watch_remove(struct session_watch *w);
 
+/* Every new connection logs in with these. Borrows them until session_free(). */
+void session_set_credentials(struct session *s, const struct credentials *credentials);
+/* Notes that the node has denied access, for session_describe(). The next attempt follows after the longest
+ * pause. @error: a negative errno, or 0 once the node has let the client in. */
+void session_set_denial(struct session *s, int error, const char *text);
+bool session_is_denied(const struct session *s);
+/* Whether it is connected to a Unix socket. */
+bool session_is_local(const struct session *s);
 /* Before session_connect(): each of those is one attempt. */
 void session_set_single(struct session *s);
 /* Begins to connect, where there is neither a connection nor an attempt. From then on the session

@@ -26,6 +26,8 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/cluster/users.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "state/balancing.h"
@@ -887,6 +889,36 @@ enum drmq_error decide_level_error(const struct broker *b, uint64_t level) {
 }
 
 /* Whether every node can read it. */
+static enum drmq_error judge_access_level(struct decision *d) {
+        const struct cluster *c = cluster_of(d);
+
+        if (c->feature_level >= FEATURE_LEVEL_ACCESS)
+                return DRMQ_ERROR_NONE;
+        if (common_level(d->broker, c) >= FEATURE_LEVEL_ACCESS)
+                return refuse(d,
+                              DRMQ_ERROR_BUSY,
+                              "The cluster is about to enable access control; try again");
+        return refuse(
+                d,
+                DRMQ_ERROR_UNKNOWN_TYPE,
+                "Access control is not available until every node runs this version (see drmqctl nodes)");
+}
+
+static enum drmq_error judge_access(struct decision *d, struct byte_writer *w) {
+        const enum drmq_error code = judge_access_level(d);
+
+        return code != DRMQ_ERROR_NONE
+                       ? code
+                       : users_validate_change(d->broker, d->message, w, d->text, sizeof(d->text));
+}
+
+/* An older node would ignore the setting and stay open. */
+static enum drmq_error judge_anonymous(struct decision *d, const char *value) {
+        const char *why = users_validate_anonymous(d->broker, value);
+
+        return why ? refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", why) : judge_access_level(d);
+}
+
 static enum drmq_error judge_setting_level(struct decision *d) {
         const struct cluster *c = cluster_of(d);
 
@@ -934,7 +966,7 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               why ?: "This node does not support cluster settings");
         if (is_set ? s && streq(s->value, q->value) : !s)
                 return DRMQ_ERROR_NONE; /* I2 */
-        code = judge_setting_level(d);
+        code = streq(q->key, ANONYMOUS_KEY) ? judge_anonymous(d, q->value) : judge_setting_level(d);
         if (code != DRMQ_ERROR_NONE)
                 return code;
         if (!s && c->settings.n_nodes >= CLUSTER_SETTINGS_MAX)
@@ -1075,6 +1107,14 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                 return;
         }
 
+        if (users_plan_first_admin(b, w)) {
+                (void) decide(d,
+                              DRMQ_MESSAGE_AUDIT_CHANGE,
+                              "Administrator %s was created from the node's configuration",
+                              b->auth->first_admin);
+                return;
+        }
+
         if (c->feature_level >= FEATURE_LEVEL_PLACEMENT && !decide_labels_are_current(b)) {
                 write_new_labels(b, w);
                 (void) decide(d, NULL, "the racks or roles of nodes have changed");
@@ -1136,6 +1176,8 @@ static uint64_t decision_call(const struct decision *d) {
         switch (d->type) {
         case FRAME_NODE_CHANGE:
                 return ((const Drmq__Proto__NodeChangeRequest *) d->message)->call;
+        case FRAME_ACCESS_CHANGE:
+                return ((const Drmq__Proto__AccessChangeRequest *) d->message)->call;
         case FRAME_CONFIG_CHANGE:
                 return ((const Drmq__Proto__ConfigChangeRequest *) d->message)->call;
         case FRAME_BALANCE_CHANGE:
@@ -1184,6 +1226,7 @@ static void answer(struct decision *d) {
         Drmq__Proto__NodeChangeResponse changed = DRMQ__PROTO__NODE_CHANGE_RESPONSE__INIT;
         Drmq__Proto__ShardAddResponse added = DRMQ__PROTO__SHARD_ADD_RESPONSE__INIT;
         Drmq__Proto__TransferLeaderResponse preferred = DRMQ__PROTO__TRANSFER_LEADER_RESPONSE__INIT;
+        Drmq__Proto__AccessChangeResponse granted = DRMQ__PROTO__ACCESS_CHANGE_RESPONSE__INIT;
         Drmq__Proto__ConfigChangeResponse set = DRMQ__PROTO__CONFIG_CHANGE_RESPONSE__INIT;
         Drmq__Proto__ShardChangeResponse altered = DRMQ__PROTO__SHARD_CHANGE_RESPONSE__INIT;
         Drmq__Proto__BalanceChangeResponse balanced = DRMQ__PROTO__BALANCE_CHANGE_RESPONSE__INIT;
@@ -1197,6 +1240,8 @@ static void answer(struct decision *d) {
                 request_answer(TAKE_PTR(d->request), &added, NULL, 0, NULL, 0);
         } else if (d->type == FRAME_TRANSFER_LEADER)
                 request_answer(TAKE_PTR(d->request), &preferred, NULL, 0, NULL, 0);
+        else if (d->type == FRAME_ACCESS_CHANGE)
+                request_answer(TAKE_PTR(d->request), &granted, NULL, 0, NULL, 0);
         else if (d->type == FRAME_CONFIG_CHANGE)
                 request_answer(TAKE_PTR(d->request), &set, NULL, 0, NULL, 0);
         else if (d->type == FRAME_SHARD_CHANGE)
@@ -1260,6 +1305,8 @@ static void decision_go(struct decision *d) {
                 code = judge_preference(d, &w);
         else if (d->type == FRAME_CONFIG_CHANGE)
                 code = judge_setting(d, &w);
+        else if (d->type == FRAME_ACCESS_CHANGE)
+                code = judge_access(d, &w);
         else if (d->type == FRAME_SHARD_CHANGE)
                 code = judge_shard_change(d, &w);
         else if (d->type == FRAME_BALANCE_CHANGE)
@@ -1406,6 +1453,11 @@ void handle_balance_change(struct request *r) {
 void handle_config_change(struct request *r) {
         if (!request_await_lead(r, handle_config_change))
                 handle(r, &drmq__proto__config_change_request__descriptor);
+}
+
+void handle_access_change(struct request *r) {
+        if (!request_await_lead(r, handle_access_change))
+                handle(r, &drmq__proto__access_change_request__descriptor);
 }
 
 void handle_join(struct request *r) {

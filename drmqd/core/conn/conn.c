@@ -33,6 +33,32 @@ void conn_close(struct conn *c, enum conn_end why) {
         c->is_closing = true;
 }
 
+static void conn_on_login_timer(struct io_timer *t, void *userdata) {
+        struct conn *c = userdata;
+
+        (void) t;
+        conn_close(c, CONN_END_ACCESS);
+        conn_touch(c);
+        broker_settle(c->broker);
+}
+
+/* Applies or lifts the limits for a client that has yet to log in. */
+static void conn_update_limits(struct conn *c) {
+        struct io *io = c->broker->io;
+
+        if (c->is_closing || c->is_restricted != conn_grants(c).is_admitted)
+                return;
+
+        c->is_restricted = !c->is_restricted;
+        c->in.max_bytes = c->is_restricted ? LOGIN_BYTES : REQUEST_BYTES_MAX + FRAME_PRELUDE_BYTES;
+        if (!c->is_restricted)
+                io_timer_cancel(io, &c->login_timer);
+        else if (c->principal.kind == PRINCIPAL_USER)
+                conn_close(c, CONN_END_ACCESS); /* its login is no longer valid */
+        else if (io_timer_set(io, &c->login_timer, usec_add(io_now(io), LOGIN_USEC)) < 0)
+                conn_close(c, CONN_END_MEMORY);
+}
+
 /* Reading */
 
 /* Return: as conn_protocol.next(). */
@@ -48,10 +74,13 @@ static int conn_next(struct conn *c) {
                         protocol++;
                 c->protocol = *protocol;
         }
-        return c->protocol->next(c);
+        conn_update_limits(c);
+        return c->is_closing ? 0 : c->protocol->next(c);
 }
 
 static bool conn_may_take(const struct conn *c) {
+        if (c->n_holds > 0 || (c->is_restricted && c->out.n_bytes >= LOGIN_BYTES))
+                return false;
         return !c->is_closing && !c->has_ended &&
                c->n_requests < c->broker->requests_per_connection &&
                c->out.n_bytes < c->broker->connection_out_bytes &&
@@ -283,6 +312,7 @@ void conn_settle(struct conn *c) {
         unsigned wanted = 0;
         bool could_take;
 
+        conn_update_limits(c);
         if (!c->is_closing) {
                 conn_take_up_line(c);
                 if (c->protocol && c->protocol->resume)
@@ -326,6 +356,8 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
         c->stream = stream;
         c->idle = (struct io_timer){ .on_timer = conn_on_idle, .userdata = c };
         c->unread = (struct io_timer){ .on_timer = conn_on_unread, .userdata = c };
+        c->login_timer = (struct io_timer){ .on_timer = conn_on_login_timer, .userdata = c };
+        conn_init_principal(c);
         list_init(&c->dirty);
         list_init(&c->paused);
         list_init(&c->requests);
@@ -368,6 +400,7 @@ struct conn *conn_free(struct conn *c) {
 
         io_timer_cancel(b->io, &c->idle);
         io_timer_cancel(b->io, &c->unread);
+        io_timer_cancel(b->io, &c->login_timer);
         b->held_bytes -= c->held_bytes;
         budget_release(&b->requests, c->charged_bytes);
         budget_release(&b->fetches, c->fetched_bytes);
@@ -380,5 +413,6 @@ struct conn *conn_free(struct conn *c) {
         frame_queue_done(&c->out);
         io_stream_close(c->stream);
         mem_free(c->front);
+        mem_free(c->login);
         return mem_free(c);
 }

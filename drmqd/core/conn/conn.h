@@ -15,11 +15,15 @@
  * second for each FRAME_BYTES_PER_SEC of it, a missing greeting, and answers of which
  * nothing is taken for so long end it: for a tenth of that where fetches wait for the budget that
  * they hold. Idle otherwise costs nothing and is allowed.
+ *
+ * A connection without any rights (principal.h) is restricted: it has LOGIN_USEC to log in, and its
+ * requests and its unsent responses are limited to LOGIN_BYTES.
  */
 
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "drmqd/core/conn/principal.h"
 #include "drmqd/core/node/metrics.h"
 #include "io/io.h"
 #include "proto/error.h"
@@ -35,6 +39,9 @@ struct request;
 #define FRAME_BYTES_PER_SEC (UINT64_C(16) << 10)
 /* Receive buffers shrink to what is in them past so much, in all. */
 #define HELD_BYTES_MAX (UINT32_C(16) << 20)
+
+#define LOGIN_USEC (10 * USEC_PER_SEC)
+#define LOGIN_BYTES (UINT32_C(16) << 10)
 
 /* How many bytes of a new connection decide its protocol. */
 #define CONN_MAGIC_BYTES 4u
@@ -110,6 +117,12 @@ struct conn {
         bool is_blocked;   /* the socket takes no more for now */
         bool has_unread;   /* answers wait for it: the timer runs */
         struct list seats; /* members of groups that are connected by it (coordinator.h) */
+
+        struct principal principal;
+        struct login_state *login; /* front/login.c; mem_free() */
+        bool is_restricted;
+        struct io_timer login_timer;
+        size_t n_holds; /* request_hold_conn() */
 };
 
 int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 
@@ -99,6 +100,21 @@ int request_new(
         return 0;
 }
 
+void request_hold_conn(struct request *r) {
+        if (!r->conn || r->holds_conn)
+                return;
+        r->holds_conn = true;
+        r->conn->n_holds++;
+}
+
+void request_release_conn(struct request *r) {
+        if (!r->conn || !r->holds_conn)
+                return;
+        r->holds_conn = false;
+        r->conn->n_holds--;
+        conn_touch(r->conn);
+}
+
 void request_put_off(struct request *r) {
         if (!r->conn || r->is_put_off)
                 return;
@@ -153,6 +169,7 @@ static void request_free(struct request *r) {
         if (c && r->is_put_off)
                 c->refuses_line = true;
         request_take_up(r);
+        request_release_conn(r);
         if (c) {
                 list_remove(&r->link);
                 c->n_requests--;
@@ -223,7 +240,12 @@ void request_answer(struct request *r,
         assert(r);
 
         if (r->conn || r->peer) {
-                k = r->send(r, r->type, message, table, table_bytes, body, n_body);
+                struct filter filter = { 0 };
+
+                k = r->conn ? filter_apply(&filter, r->conn, r->type, message) : 0;
+                if (k >= 0)
+                        k = r->send(r, r->type, message, table, table_bytes, body, n_body);
+                filter_undo(&filter);
                 if (k == -EMSGSIZE) {
                         request_fail(r, DRMQ_ERROR_TOO_LARGE, "The response would be too large");
                         return;

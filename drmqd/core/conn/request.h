@@ -64,6 +64,7 @@ struct request {
         uint64_t term;       /* in which its shard was led before it waited; 0: not noted */
         bool is_put_off;     /* of conn.n_put_off */
         struct list in_line; /* conn.line */
+        bool holds_conn;     /* of conn.n_holds */
 
         /* Produce only: the position of each batch in frame.body, one for each row of frame.table.
          * Other bytes may lie between the batches. NULL: they are adjacent and fill the body.
@@ -131,6 +132,11 @@ void request_fail_of(struct request *r,
 void request_recharge(struct request *r, size_t n_bytes);
 /* Frees without an answer (acks none). */
 void request_drop(struct request *r);
+
+/* The connection takes no further request until @r is released or ends. So a request can wait before it
+ * is dispatched, and not be overtaken. Both calls may be repeated. */
+void request_hold_conn(struct request *r);
+void request_release_conn(struct request *r);
 
 /* Requests to produce are judged in the order in which their connection brought them. One that has to wait
  * before it is judged is put off: what comes behind it waits as well, until it is taken up. Where it is refused

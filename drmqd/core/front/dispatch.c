@@ -8,6 +8,10 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/load-report.h"
+#include "drmqd/core/cluster/users.h"
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/front/login.h"
+#include "drmqd/core/front/permit.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/refill.h"
 #include "drmqd/core/repair/scrub.h"
@@ -64,20 +68,31 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_ORDERED_OFFSETS] = handle_ordered_offsets,
                 [FRAME_ORDERED_COMMIT] = handle_position_commit,
                 [FRAME_GROUP_HOLD] = handle_group_hold,
+                [FRAME_LOGIN] = handle_login,
+                [FRAME_ACCESS_LIST] = handle_access_list,
+                [FRAME_ACCESS_CHANGE] = handle_access_change,
         };
 
         bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];
 
+        if (is_known && r->conn && !request_permit(r, conn_dispatch))
+                return;
+
         r->broker->metrics.n_requests[is_known ? r->type : 0]++;
+        if (r->type == FRAME_LOGIN) {
+                handle_login(r); /* at every stage, because status is served at every stage */
+                return;
+        }
         if (r->type == FRAME_PEER_HELLO) {
-                request_fail(
-                        r,
-                        DRMQ_ERROR_NOT_PERMITTED,
-                        "Node %" PRIu64
-                        " at %s rejects connections from other nodes because it is reachable from "
-                        "other machines and has no cluster secret (cluster.secret_file)",
-                        datadir_identity(r->broker->datadir)->node_id,
-                        r->broker->advertise);
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "Node %" PRIu64
+                             " at %s rejects connections from other nodes because it %s and has no "
+                             "cluster secret (cluster.secret_file)",
+                             datadir_identity(r->broker->datadir)->node_id,
+                             r->broker->advertise,
+                             r->broker->auth->is_reachable ? "is reachable from other machines"
+                                                           : "restricts anonymous clients");
                 return;
         }
         if (!is_known) {
@@ -160,12 +175,14 @@ static void peer_dispatch(struct request *r) {
 }
 
 static void probe_dispatch(struct request *r) {
-        assert(r->type == FRAME_METRICS || r->type == REQUEST_HEALTH);
+        assert(r->type == FRAME_METRICS || r->type == FRAME_LOGIN || r->type == REQUEST_HEALTH);
 
-        if (r->type == FRAME_METRICS)
-                handle_metrics(r);
-        else
+        if (r->type == REQUEST_HEALTH)
                 handle_health(r);
+        else if (r->type == FRAME_LOGIN)
+                handle_login(r);
+        else if (request_permit(r, probe_dispatch))
+                handle_metrics(r);
 }
 
 void request_dispatch(struct request *r) {

@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/dispatch.h"
 #include "drmqd/core/front/http.h"
 
@@ -54,6 +55,27 @@ static int conn_http_send_line(struct conn *c, unsigned status, const char *line
         return conn_http_send(c, status, text, strlen(text));
 }
 
+static int conn_http_send_error(struct conn *c, const Drmq__Proto__Error *e) {
+        switch (e->code) {
+        case DRMQ_ERROR_NOT_PERMITTED:
+                if (c->principal.has_logged_in)
+                        return conn_http_send_line(c, 403, e->text);
+                return conn_http_send_line(c,
+                                           401,
+                                           "User anonymous may not read the metrics. Send a bearer "
+                                           "token (drmqctl tokens create, or "
+                                           "auth.metrics_token_file), or use Basic authentication");
+        case DRMQ_ERROR_LOGIN_FAILED:
+                return conn_http_send_line(c, 401, e->text);
+        case DRMQ_ERROR_LOGIN_THROTTLED:
+                return conn_http_send_line(c, 429, e->text);
+        default:
+                return conn_http_send_line(c, 503, e->text);
+        }
+}
+
+static int conn_http_request(struct conn *c, uint16_t type);
+
 static int conn_http_on_response(struct request *r,
                                  uint16_t type,
                                  const void *message,
@@ -80,8 +102,10 @@ static int conn_http_on_response(struct request *r,
                                ? conn_http_send_line(
                                          r->conn, 503, "too many responses are waiting to be read")
                                : k;
+        case FRAME_LOGIN:
+                return conn_http_request(r->conn, FRAME_METRICS);
         default:
-                return conn_http_send_line(r->conn, 503, failure->error->text);
+                return conn_http_send_error(r->conn, failure->error);
         }
 }
 
@@ -94,6 +118,49 @@ static int conn_http_request(struct conn *c, uint16_t type) {
         return 0;
 }
 
+/* The metrics are requested when the login has succeeded. */
+static int conn_http_login(struct conn *c, const char *mechanism, const void *data, size_t n) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        Drmq__Proto__LoginRequest q = DRMQ__PROTO__LOGIN_REQUEST__INIT;
+        _cleanup_(buf_unrefp) struct buf *b = NULL;
+        struct request *r;
+
+        q.mechanism = (char *) mechanism;
+        q.data = (ProtobufCBinaryData){ n, (uint8_t *) data };
+        if (message_pack(&q, &w) < 0)
+                return -ENOMEM;
+        b = buf_new(w.size);
+        if (!b || request_new(c, FRAME_LOGIN, /* f= */ NULL, conn_http_on_response, &r) < 0)
+                return -ENOMEM;
+        r->frame.header = slice_of(b, memcpy(b->data, w.data, w.size), w.size);
+        request_dispatch(r);
+        return 0;
+}
+
+static int conn_http_metrics(struct conn *c, const struct http_request *q) {
+        uint8_t plain[1 + USER_NAME_MAX + 1 + PASSWORD_BYTES_MAX] = { 0 }, *colon;
+        const char *text;
+        ssize_t n_decoded;
+        size_t n;
+
+        /* On a node without access control, the header is meant for a proxy in front of it. */
+        if (!q->authorization ||
+            (!auth_is_in_use(c->broker) && !c->broker->auth->has_metrics_token))
+                return conn_http_request(c, FRAME_METRICS);
+        if (http_credentials(q, "bearer", &text, &n))
+                return conn_http_login(c, "TOKEN", text, n);
+
+        n_decoded = http_credentials(q, "basic", &text, &n)
+                            ? base64_read(text, n, plain + 1, sizeof(plain) - 1)
+                            : -EBADMSG;
+        colon = n_decoded > 0 ? memchr(plain + 1, ':', (size_t) n_decoded) : NULL;
+        if (!colon)
+                return conn_http_send_line(
+                        c, 401, "The Authorization header is not valid Basic or Bearer");
+        *colon = '\0';
+        return conn_http_login(c, "PLAIN", plain, 1 + (size_t) n_decoded);
+}
+
 static int conn_http_answer(struct conn *c, const struct http_request *q) {
         c->broker->metrics.n_http_requests++;
         if (q->status != 0)
@@ -102,7 +169,7 @@ static int conn_http_answer(struct conn *c, const struct http_request *q) {
         if (q->method == HTTP_OPTIONS && (http_path_is(q, "/metrics") || http_path_is(q, "*")))
                 return conn_http_send(c, 200, "", 0);
         if (http_path_is(q, "/metrics"))
-                return conn_http_request(c, FRAME_METRICS);
+                return conn_http_metrics(c, q);
         if (http_path_is(q, "/health"))
                 return conn_http_request(c, REQUEST_HEALTH);
         return conn_http_send_line(
@@ -152,7 +219,7 @@ static bool conn_http_is_answering(const struct conn *c) {
 /* Once the answer is out, the client is told that no more comes; who would be cut off with bytes of
  * his unread might lose it (RFC 9112 9.6). He ends the connection then, or time does. */
 static void conn_http_settle(struct conn *c) {
-        if (!conn_http_is_answering(c) || c->out.n_bytes > 0 || c->is_closing)
+        if (!conn_http_is_answering(c) || c->n_requests > 0 || c->out.n_bytes > 0 || c->is_closing)
                 return;
 
         if (c->has_ended) {

@@ -52,6 +52,24 @@ static bool text_is(struct text t, const char *s) {
         return t.n == strlen(s) && memcmp(t.p, s, t.n) == 0;
 }
 
+/* @s is in lower case. */
+static bool text_is_in_any_case(struct text t, const char *s) {
+        if (t.n != strlen(s))
+                return false;
+        for (size_t i = 0; i < t.n; i++)
+                if ((t.p[i] >= 'A' && t.p[i] <= 'Z' ? t.p[i] - 'A' + 'a' : t.p[i]) != s[i])
+                        return false;
+        return true;
+}
+
+static struct text trim(struct text t) {
+        for (; t.n > 0 && (t.p[0] == ' ' || t.p[0] == '\t'); t.n--)
+                t.p++;
+        while (t.n > 0 && (t.p[t.n - 1] == ' ' || t.p[t.n - 1] == '\t'))
+                t.n--;
+        return t;
+}
+
 /* Takes what stands before @c off the front, and @c. Return: whether there is one. */
 static bool take_until(struct text *t, char c, struct text *ret) {
         const char *end = t->n > 0 ? memchr(t->p, c, t->n) : NULL;
@@ -132,10 +150,17 @@ static unsigned parse_request_line(struct text line, struct http_request *q) {
 
 /* Name and value alike must be of their form; a line that goes on from the one before is not
  * (RFC 9112 5.2). */
-static bool check_field(struct text line) {
+static bool take_field(struct text line, struct http_request *q) {
         struct text name;
 
-        return take_until(&line, ':', &name) && is_token(name) && is_field_value(line);
+        if (!take_until(&line, ':', &name) || !is_token(name) || !is_field_value(line))
+                return false;
+        if (text_is_in_any_case(name, "authorization")) {
+                line = trim(line);
+                q->authorization = line.p;
+                q->authorization_bytes = line.n;
+        }
+        return true;
 }
 
 /* The end of the head, or NULL. */
@@ -167,10 +192,24 @@ int http_parse(const void *p, size_t n, struct http_request *ret) {
         (void) take_line(&head, &line);
         q.status = parse_request_line(line, &q);
         while (q.status == 0 && take_line(&head, &line) && line.n > 0)
-                if (!check_field(line))
+                if (!take_field(line, &q))
                         q.status = 400;
         *ret = q;
         return 1;
+}
+
+bool http_credentials(const struct http_request *q,
+                      const char *scheme,
+                      const char **ret,
+                      size_t *ret_n) {
+        struct text rest = { q->authorization, q->authorization_bytes }, word;
+
+        if (!take_until(&rest, ' ', &word) || !text_is_in_any_case(word, scheme))
+                return false;
+        rest = trim(rest);
+        *ret = rest.p;
+        *ret_n = rest.n;
+        return true;
 }
 
 bool http_path_is(const struct http_request *q, const char *path) {
@@ -186,10 +225,16 @@ const char *http_reason(unsigned status) {
                 return "OK";
         case 400:
                 return "Bad Request";
+        case 401:
+                return "Unauthorized";
+        case 403:
+                return "Forbidden";
         case 404:
                 return "Not Found";
         case 405:
                 return "Method Not Allowed";
+        case 429:
+                return "Too Many Requests";
         case 431:
                 return "Request Header Fields Too Large";
         case 503:
@@ -216,11 +261,16 @@ size_t http_answer_head(char dest[static HTTP_ANSWER_HEAD_BYTES_MAX],
                      "Content-Length: %zu\r\n"
                      "Cache-Control: no-store\r\n"
                      "Allow: GET, HEAD, OPTIONS\r\n"
+                     "%s"
                      "Connection: close\r\n\r\n",
                      status,
                      http_reason(status),
                      content_type,
-                     n_body);
+                     n_body,
+                     status == 401   ? "WWW-Authenticate: Basic realm=\"DRMQ\"\r\n"
+                                       "WWW-Authenticate: Bearer realm=\"DRMQ\"\r\n"
+                     : status == 429 ? "Retry-After: 1\r\n"
+                                     : "");
         assert(n > 0 && (unsigned) n < HTTP_ANSWER_HEAD_BYTES_MAX);
         return (size_t) n;
 }

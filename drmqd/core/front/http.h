@@ -16,7 +16,7 @@
 /* A request's line and headers; past it the answer is 431. */
 #define HTTP_HEAD_BYTES_MAX 8192u
 /* Enough for http_answer_head(). */
-#define HTTP_ANSWER_HEAD_BYTES_MAX 256u
+#define HTTP_ANSWER_HEAD_BYTES_MAX 384u
 
 enum http_method {
         HTTP_GET,
@@ -31,6 +31,8 @@ struct http_request {
         enum http_method method;
         const char *path; /* without the query; borrows from what was parsed; "/…" or "*" */
         size_t path_bytes;
+        const char *authorization; /* the value of that header; borrows; NULL: there is none */
+        size_t authorization_bytes;
 };
 
 /* How much has to be there before http_is_request() can tell. */
@@ -48,12 +50,19 @@ bool http_is_request(const uint8_t p[static HTTP_MAGIC_BYTES]);
  */
 int http_parse(const void *p, size_t n, struct http_request *ret);
 
+/* Whether the Authorization header has this scheme, which is given in lower case. @ret borrows the
+ * credentials after it. */
+bool http_credentials(const struct http_request *q,
+                      const char *scheme,
+                      const char **ret,
+                      size_t *ret_n);
+
 /* The path is this one. */
 bool http_path_is(const struct http_request *q, const char *path);
 
 /**
  * http_answer_head() - everything before the body
- * @status: 200, 400, 404, 405, 431, 503 or 505
+ * @status: 200, 400, 401, 403, 404, 405, 429, 431, 503 or 505
  * @n_body: bytes that follow; for HEAD, that would follow
  *
  * Return: its bytes.

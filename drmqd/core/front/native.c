@@ -2,6 +2,7 @@
 #include "drmqd/core/front/native.h"
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/dispatch.h"
 
 static int request_send(struct request *r,
@@ -78,6 +79,10 @@ int request_new_of_peer(struct broker *b, struct link *l, struct frame *f) {
 static int conn_become_link(struct conn *c, struct frame *f) {
         struct broker *b = c->broker;
         int r;
+
+        /* A node may do everything, so only the secret or the same rights make a client one. */
+        if (!b->auth->has_secret && conn_grants(c).role != ROLE_ADMIN)
+                return -EACCES;
 
         r = c->n_requests > 0 ? -EBADMSG : peers_accept(b->peers, c->stream, &c->in, &c->out, f);
         if (r < 0)

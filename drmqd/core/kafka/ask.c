@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The native requests that a Kafka call issues, to this node or to another one. */
 #include "base/alloc.h"
+#include "drmqd/core/conn/filter.h"
 #include "drmqd/core/front/dispatch.h"
+#include "drmqd/core/front/permit.h"
 #include "drmqd/core/kafka/call.h"
 
 #define PEER_TIMEOUT_USEC (30 * USEC_PER_SEC)
@@ -156,17 +158,57 @@ static int ask_local(struct reply *reply, const struct kafka_ask *ask) {
         return 0;
 }
 
-static void peer_on_done(struct peer_call *c, int error, const struct frame *answer) {
-        struct reply *reply = c->userdata;
+/* The other node does not know the client, so its response is filtered here. */
+static int
+filter_header(const struct reply *reply, const struct frame *answer, struct byte_writer *w) {
+        _cleanup_(message_freep) void *message = NULL;
+        struct filter filter = { 0 };
+        int k;
 
-        if (error >= 0)
+        k = message_unpack(reply->descriptor, answer->header, &message);
+        if (k >= 0)
+                k = filter_apply(&filter, reply->call->conn, answer->type, message);
+        if (k >= 0)
+                k = message_pack(message, w);
+        filter_undo(&filter);
+        return k;
+}
+
+static void peer_on_done(struct peer_call *c, int error, const struct frame *answer) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
+        struct reply *reply = c->userdata;
+        const bool is_filtered = error >= 0 && answer->type != FRAME_ERROR;
+
+        if (is_filtered && filter_header(reply, answer, &w) < 0)
+                reply_fail(reply, DRMQ_ERROR_NO_MEMORY);
+        else if (error >= 0)
                 reply_store(reply,
                             answer->type,
-                            answer->header,
+                            is_filtered ? (struct slice){ .data = w.data, .size = w.size }
+                                        : answer->header,
                             answer->table,
                             &answer->body,
                             answer->body.size > 0);
         reply_end(reply);
+}
+
+/* Other nodes trust this one, so the client's rights are checked here. A denial ends the reply. */
+static bool may_forward(struct reply *reply, const struct kafka_ask *ask) {
+        char text[PERMIT_TEXT_MAX];
+        const enum drmq_error code =
+                permit_forwarding(reply->call->conn,
+                                  ask->type,
+                                  ask->message,
+                                  (struct slice){ .data = ask->table, .size = ask->table_bytes },
+                                  text);
+
+        if (code == DRMQ_ERROR_NONE)
+                return true;
+        reply_fail(reply, code);
+        reply->result.error_text =
+                arena_string(&reply->call->arena, text, strlen(text)) ?: reply->result.error_text;
+        reply_end(reply);
+        return false;
 }
 
 const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_ask *ask) {
@@ -193,6 +235,8 @@ const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_
 
         if (ask->node_id == 0 || ask->node_id == datadir_identity(b->datadir)->node_id)
                 k = ask_local(reply, ask);
+        else if (!may_forward(reply, ask))
+                k = 0;
         else
                 k = peers_call(b->peers,
                                ask->node_id,

@@ -44,6 +44,15 @@ struct broker_listener {
         const char *address; /* that they are given for this node */
 };
 
+#define ANONYMOUS_KEY "auth.anonymous"
+
+/* What a client may do without a login. */
+enum anonymous_access {
+        ANONYMOUS_ADMIN, /* everything */
+        ANONYMOUS_DATA,  /* read and write all topics, in any group */
+        ANONYMOUS_NONE,
+};
+
 struct broker_config {
         const char *data_dir;
         const char *node_name;
@@ -104,6 +113,11 @@ struct broker_config {
         uint64_t mesh_nodes;   /* this and the next two: cluster/mesh.h; 0: the default */
         usec_t gossip_interval_usec;
         uint64_t gossip_fanout;
+        uint64_t anonymous; /* enum anonymous_access */
+        uint32_t uid;       /* of the daemon: like root, an administrator on the Unix socket */
+        /* The user that is created if the cluster has no administrator. NULL password: none is. */
+        const char *admin_user, *admin_password;
+        const char *metrics_token; /* NULL: none */
         usec_t election_timeout_usec;
         usec_t heartbeat_usec;
         uint64_t feature_level; /* the highest that it offers; 0: that of this build */

@@ -128,6 +128,7 @@ struct broker {
 
         struct metrics metrics;
         struct chronicle chronicle;
+        struct auth *auth;    /* conn/auth.h */
         struct list watchers; /* watch.c */
         unsigned n_watchers;
         uint64_t n_events_told;

@@ -45,6 +45,7 @@ enum conn_end {
         CONN_END_HTTP,     /* answered, as HTTP has it here */
         CONN_END_STOP,     /* the node stopped */
         CONN_END_NODE,     /* it is another node's: a link from now on */
+        CONN_END_ACCESS,   /* it did not log in in time, or it lost rights */
         _CONN_END_MAX,
 };
 

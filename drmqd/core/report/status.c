@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/format.h"
 #include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -97,6 +98,8 @@ void handle_status(struct request *r) {
         answer.request_bytes_used = b->requests.used_bytes + b->small_requests.used_bytes;
         answer.request_bytes_limit = b->requests.limit_bytes;
         answer.pid = b->pid;
+        answer.anonymous = (char *) anonymous_access_name(auth_anonymous(b));
+        answer.is_open = auth_is_open(b);
         answer.n_snapshots = (uint32_t) snapshots_held(b, &answer.snapshot_bytes);
         answer.shard = pointers;
         answer.n_shard = b->n_shards;

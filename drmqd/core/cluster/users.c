@@ -1,0 +1,383 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/cluster/users.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/node/route.h"
+
+#define TOKEN_LIFETIME_MS_MAX (UINT64_C(36500) * 24 * 60 * 60 * 1000)
+#define QUOTA_VALUE_MAX (UINT64_C(1) << 40)
+
+/* Changes */
+
+struct change {
+        struct broker *broker;
+        const struct access *state;
+        const Drmq__Proto__AccessChangeRequest *q;
+        struct access_user *user; /* NULL: there is none of that name */
+        struct byte_writer *w;
+        char *text;
+        size_t n_text;
+};
+
+_printf_(3, 4) static enum drmq_error
+        reject(const struct change *c, enum drmq_error code, const char *format, ...) {
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(c->text, c->n_text, format, ap);
+        va_end(ap);
+        return code;
+}
+
+static bool set_verifier(struct access_user *u, ProtobufCBinaryData verifier) {
+        u->has_password = verifier.len > 0;
+        if (!u->has_password)
+                return true;
+        if (verifier.len != sizeof(u->verifier) ||
+            le32_load(verifier.data) < SCRAM_ITERATIONS_MIN ||
+            le32_load(verifier.data) > SCRAM_ITERATIONS_MAX)
+                return false;
+        memcpy(u->verifier, verifier.data, sizeof(u->verifier));
+        return true;
+}
+
+static enum drmq_error change_user(const struct change *c) {
+        const Drmq__Proto__AccessChangeRequest *q = c->q;
+        const bool is_new = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD;
+        struct access_user next = c->user ? *c->user : (struct access_user){ .name = q->user };
+
+        if (is_new && c->user)
+                return reject(c, DRMQ_ERROR_USER_EXISTS, "User %s already exists", q->user);
+        if (is_new && c->state->users.n_nodes >= ACCESS_USERS_MAX)
+                return reject(c,
+                              DRMQ_ERROR_TOO_MANY,
+                              "The cluster has reached the limit of %u users",
+                              ACCESS_USERS_MAX);
+        if (q->role >= _ROLE_MAX)
+                return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "Unknown role");
+
+        if (is_new || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE)
+                next.role = (enum access_role) q->role;
+        if ((is_new || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD) &&
+            !set_verifier(&next, q->verifier))
+                return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "The password verifier is malformed");
+        for (size_t i = 0; q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA && i < q->n_quota;
+             i++) {
+                if (q->quota[i]->kind >= _QUOTA_MAX || q->quota[i]->value > QUOTA_VALUE_MAX)
+                        return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "A quota is out of range");
+                next.quotas[q->quota[i]->kind] = q->quota[i]->value;
+        }
+        access_write_user(c->w, &next);
+        return DRMQ_ERROR_NONE;
+}
+
+static enum drmq_error validate_rule(const struct change *c, const Drmq__Proto__AccessRule *rule) {
+        if (rule->resource >= _RESOURCE_MAX || rule->rights == 0 || rule->rights > RIGHTS_ALL)
+                return reject(
+                        c, DRMQ_ERROR_INVALID_ARGUMENT, "A rule has an unknown resource or right");
+        if (!access_pattern_is_valid((enum access_resource) rule->resource, rule->pattern))
+                return reject(
+                        c,
+                        DRMQ_ERROR_INVALID_NAME,
+                        "A pattern is not valid: use a %s name, in which '*' stands for any characters",
+                        rule->resource == RESOURCE_TOPIC ? "topic" : "group");
+        return DRMQ_ERROR_NONE;
+}
+
+static enum drmq_error change_rules(const struct change *c) {
+        const bool allows = c->q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW;
+        size_t n_rules = c->state->n_rules;
+
+        for (size_t i = 0; i < c->q->n_rule; i++) {
+                const Drmq__Proto__AccessRule *rule = c->q->rule[i];
+                const enum access_resource resource = (enum access_resource) rule->resource;
+                const enum drmq_error code = validate_rule(c, rule);
+                const struct access_rule *old;
+                unsigned before, after;
+
+                if (code != DRMQ_ERROR_NONE)
+                        return code;
+                old = access_find_rule(c->user, resource, rule->pattern);
+                before = old ? old->rights : 0;
+                after = allows ? before | rule->rights : before & ~rule->rights;
+                /* A revocation that does nothing is probably a mistake that leaves a right in place. */
+                if (!allows && after == before)
+                        return reject(c,
+                                      DRMQ_ERROR_UNKNOWN_USER,
+                                      "User %s has no such rule for \"%s\". The pattern must be "
+                                      "written exactly as in drmqctl acl list",
+                                      c->user->name,
+                                      rule->pattern);
+                n_rules += !old;
+                if (n_rules > ACCESS_RULES_MAX || i >= ACCESS_RULES_MAX)
+                        return reject(c,
+                                      DRMQ_ERROR_TOO_MANY,
+                                      "The cluster has reached the limit of %u rules",
+                                      ACCESS_RULES_MAX);
+                if (after != before)
+                        access_write_rule(c->w, c->user->name, resource, rule->pattern, after);
+        }
+        return DRMQ_ERROR_NONE;
+}
+
+/* Also removes all tokens that have expired. */
+static enum drmq_error create_token(const struct change *c) {
+        const Drmq__Proto__AccessChangeRequest *q = c->q;
+        struct access_token token = {
+                .user = c->user,
+                .id = q->token_id,
+                .created_ms = shard_append_time_ms(broker_metadata(c->broker)),
+                .label = q->label,
+        };
+        size_t n_all = 0, n_own = 0;
+
+        if (q->token_id == 0 || access_find_token(c->state, q->token_id) ||
+            q->token_hash.len != sizeof(token.hash) || q->lifetime_ms > TOKEN_LIFETIME_MS_MAX)
+                return reject(c,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "The token is malformed, or its lifetime is too long");
+        if (q->label[0] && (strlen(q->label) > ACCESS_LABEL_MAX || !wide_name_is_valid(q->label)))
+                return reject(c,
+                              DRMQ_ERROR_INVALID_ARGUMENT,
+                              "A label has at most %u bytes of UTF-8, without control characters",
+                              ACCESS_LABEL_MAX);
+
+        MAP_FOREACH(&c->state->tokens, n) {
+                const struct access_token *t = CONTAINER_OF(n, struct access_token, by_id);
+
+                if (t->expires_ms != 0 && t->expires_ms <= token.created_ms) {
+                        access_write_token_remove(c->w, t->id);
+                        continue;
+                }
+                n_all++;
+                n_own += t->user == c->user;
+        }
+        if (n_own >= ACCESS_TOKENS_PER_USER_MAX || n_all >= ACCESS_TOKENS_MAX)
+                return reject(
+                        c,
+                        DRMQ_ERROR_TOO_MANY,
+                        "A user can have %u tokens, and the cluster %u. Revoke one with drmqctl tokens revoke",
+                        ACCESS_TOKENS_PER_USER_MAX,
+                        ACCESS_TOKENS_MAX);
+
+        memcpy(token.hash, q->token_hash.data, sizeof(token.hash));
+        token.expires_ms = q->lifetime_ms > 0 ? token.created_ms + (int64_t) q->lifetime_ms : 0;
+        access_write_token(c->w, &token);
+        return DRMQ_ERROR_NONE;
+}
+
+static bool has_level(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ACCESS;
+}
+
+enum drmq_error users_validate_change(struct broker *b,
+                                      const Drmq__Proto__AccessChangeRequest *q,
+                                      struct byte_writer *w,
+                                      char *text,
+                                      size_t n_text) {
+        const struct change c = {
+                b, auth_state(b), q, access_find_user(auth_state(b), q->user), w, text, n_text,
+        };
+
+        text[0] = '\0';
+        if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE) {
+                if (!access_find_token(c.state, q->token_id))
+                        return reject(&c,
+                                      DRMQ_ERROR_UNKNOWN_USER,
+                                      "There is no token %016" PRIx64,
+                                      q->token_id);
+                access_write_token_remove(w, q->token_id);
+                return DRMQ_ERROR_NONE;
+        }
+        if (!user_name_is_valid(q->user))
+                return reject(&c,
+                              DRMQ_ERROR_INVALID_NAME,
+                              "The user name is reserved or not valid: " USER_NAME_RULE);
+        if (!c.user && q->change != DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD)
+                return reject(&c,
+                              DRMQ_ERROR_UNKNOWN_USER,
+                              "There is no user %s. Add one with: drmqctl users add %s",
+                              q->user,
+                              q->user);
+
+        switch (q->change) {
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA:
+                return change_user(&c);
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_REMOVE:
+                access_write_user_remove(w, q->user);
+                return DRMQ_ERROR_NONE;
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE:
+                return change_rules(&c);
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
+                return create_token(&c);
+        default:
+                return reject(&c,
+                              DRMQ_ERROR_UNKNOWN_TYPE,
+                              "This node does not support that change of users");
+        }
+}
+
+bool users_plan_first_admin(const struct broker *b, struct byte_writer *w) {
+        struct access_user u = { .name = b->auth->first_admin,
+                                 .role = ROLE_ADMIN,
+                                 .has_password = true };
+
+        if (!has_level(b) || !auth_lacks_first_admin(b))
+                return false;
+        memcpy(u.verifier, &b->auth->first_admin_verifier, sizeof(u.verifier));
+        access_write_user(w, &u);
+        return true;
+}
+
+const char *users_validate_anonymous(const struct broker *b, const char *value) {
+        unsigned n_nodes = 0;
+
+        if (!value[0] || streq(value, "admin"))
+                return NULL;
+        MAP_FOREACH(&broker_metadata_state(b)->cluster.nodes, i)
+                n_nodes += CONTAINER_OF(i, struct cluster_node, by_id)->state != NODE_REMOVED;
+        if (n_nodes > 1 && !b->auth->has_secret)
+                return "Without a cluster secret, anyone could pose as a node. First give all nodes "
+                       "cluster.secret_file and restart them";
+        return NULL;
+}
+
+/* Listings */
+
+/* The rows of one repeated field. */
+struct rows {
+        size_t row_bytes, n;
+        uint8_t *data;
+        void **pointers;
+};
+
+static void rows_done(struct rows *rows) {
+        mem_free(rows->data);
+        mem_free((void *) rows->pointers);
+}
+
+static bool rows_init(struct rows *rows, size_t n_max, size_t row_bytes) {
+        *rows = (struct rows){
+                .row_bytes = row_bytes,
+                .data = mem_alloc((n_max + 1) * row_bytes),
+                .pointers = new (void *, n_max + 1),
+        };
+        return rows->data && rows->pointers;
+}
+
+static void *rows_add(struct rows *rows) {
+        rows->pointers[rows->n] = rows->data + rows->n * rows->row_bytes;
+        return rows->pointers[rows->n++];
+}
+
+static void list_user(struct rows *rows, struct access_user *u) {
+        Drmq__Proto__AccessUser *row = rows_add(rows);
+
+        drmq__proto__access_user__init(row);
+        row->name = u->name;
+        row->role = u->role;
+        row->has_password = u->has_password;
+        row->quota = u->quotas;
+        row->n_quota = _QUOTA_MAX;
+        row->n_rules = u->rules[RESOURCE_TOPIC].n_nodes + u->rules[RESOURCE_GROUP].n_nodes;
+        row->n_tokens = u->n_tokens;
+}
+
+static void list_rules(struct rows *rows, struct access_user *u) {
+        for (unsigned i = 0; i < _RESOURCE_MAX; i++)
+                MAP_FOREACH(u->rules + i, n) {
+                        const struct access_rule *rule =
+                                CONTAINER_OF(n, struct access_rule, by_pattern);
+                        Drmq__Proto__AccessRule *row = rows_add(rows);
+
+                        drmq__proto__access_rule__init(row);
+                        row->user = u->name;
+                        row->resource = i;
+                        row->pattern = rule->pattern;
+                        row->rights = rule->rights;
+                }
+}
+
+static void list_tokens(struct rows *rows, struct access_user *u) {
+        LIST_FOREACH(&u->tokens, t, struct access_token, in_user) {
+                Drmq__Proto__AccessToken *row = rows_add(rows);
+
+                drmq__proto__access_token__init(row);
+                row->user = u->name;
+                row->id = t->id;
+                row->created_ms = t->created_ms;
+                row->expires_ms = t->expires_ms;
+                row->label = t->label;
+        }
+}
+
+/* @only is empty for all users. Returns false if there is no memory. */
+static bool fill_list(const struct access *state,
+                      Drmq__Proto__AccessList list,
+                      const char *only,
+                      struct rows *rows,
+                      Drmq__Proto__AccessListResponse *response) {
+        const bool of_users = list == DRMQ__PROTO__ACCESS_LIST__ACCESS_USERS;
+        const bool of_rules = list == DRMQ__PROTO__ACCESS_LIST__ACCESS_RULES;
+
+        if (!(of_users ? rows_init(rows, state->users.n_nodes, sizeof(Drmq__Proto__AccessUser))
+              : of_rules
+                      ? rows_init(rows, state->n_rules, sizeof(Drmq__Proto__AccessRule))
+                      : rows_init(rows, state->tokens.n_nodes, sizeof(Drmq__Proto__AccessToken))))
+                return false;
+
+        MAP_FOREACH(&state->users, n) {
+                struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
+
+                if (!only[0] || streq(only, u->name))
+                        (of_users ? list_user : of_rules ? list_rules : list_tokens)(rows, u);
+        }
+        response->user = (void *) rows->pointers;
+        response->rule = (void *) rows->pointers;
+        response->token = (void *) rows->pointers;
+        *(of_users   ? &response->n_user
+          : of_rules ? &response->n_rule
+                     : &response->n_token) = rows->n;
+        return true;
+}
+
+void handle_access_list(struct request *r) {
+        Drmq__Proto__AccessListResponse response = DRMQ__PROTO__ACCESS_LIST_RESPONSE__INIT;
+        _cleanup_(message_freep) Drmq__Proto__AccessListRequest *q = NULL;
+        _cleanup_(rows_done) struct rows rows = { 0 };
+        const struct access *state = auth_state(r->broker);
+        struct grants grants;
+        const char *only;
+
+        if (!request_unpack(r, &drmq__proto__access_list_request__descriptor, (void **) &q))
+                return;
+        if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
+            request_await_news(r, handle_access_list))
+                return;
+
+        grants = conn_grants(r->conn);
+        only = grants.role == ROLE_ADMIN ? q->user : r->conn->principal.name;
+        if (q->user[0] && !access_find_user(state, q->user)) {
+                request_fail(r, DRMQ_ERROR_UNKNOWN_USER, "There is no user %.128s", q->user);
+                return;
+        }
+        if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
+            !fill_list(state, q->list, only, &rows, &response)) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        response.caller = r->conn->principal.name;
+        response.caller_role = grants.role;
+        response.anonymous = (char *) anonymous_access_name(auth_anonymous(r->broker));
+        request_answer(r, &response, NULL, 0, NULL, 0);
+}

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/conn/audit.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/messages.h"
+#include "drmqd/core/conn/auth.h"
+
+#define WINDOW_USEC (10 * USEC_PER_SEC)
+#define ENTRIES_PER_WINDOW 50u
+#define SUFFIX_MAX 64u
+
+static const char *printable(char *dest, size_t n, const char *text) {
+        (void) snprintf(dest, n, "%s", text);
+        for (char *p = dest; *p; p++)
+                if (*p < ' ' || *p > '~')
+                        *p = '?';
+        return dest;
+}
+
+/* Returns whether another entry may be logged. @suffix then counts those that were left out. */
+static bool take_turn(struct conn *c, struct audit_window *w, char suffix[static SUFFIX_MAX]) {
+        const usec_t now = io_now(c->broker->io);
+
+        if (now >= w->end_usec) {
+                w->end_usec = usec_add(now, WINDOW_USEC);
+                w->n_logged = 0;
+        }
+        if (w->n_logged >= ENTRIES_PER_WINDOW) {
+                w->n_suppressed++;
+                return false;
+        }
+
+        w->n_logged++;
+        suffix[0] = '\0';
+        if (w->n_suppressed > 0)
+                (void) snprintf(suffix,
+                                SUFFIX_MAX,
+                                " (%" PRIu64 " earlier ones were not logged)",
+                                w->n_suppressed);
+        w->n_suppressed = 0;
+        return true;
+}
+
+void audit_change(struct conn *c, const char *operation, const char *what) {
+        char text[1024];
+
+        trace(c->broker->tracer,
+              LOG_NOTICE,
+              DRMQ_MESSAGE_AUDIT_CHANGE,
+              FIELDS(FIELD_USER(c->principal.name),
+                     FIELD_PEER(conn_address(c)),
+                     FIELD_OPERATION(operation)),
+              "User %s (%s) requested to %s",
+              c->principal.name,
+              conn_address(c),
+              printable(text, sizeof(text), what));
+}
+
+void audit_denial(struct conn *c, const char *operation, const char *what) {
+        char text[1024], suffix[SUFFIX_MAX];
+
+        if (take_turn(c, &c->broker->auth->denials, suffix))
+                trace(c->broker->tracer,
+                      LOG_NOTICE,
+                      DRMQ_MESSAGE_ACCESS_DENIED,
+                      FIELDS(FIELD_USER(c->principal.name),
+                             FIELD_PEER(conn_address(c)),
+                             FIELD_OPERATION(operation)),
+                      "Denied: user %s (%s) may not %s%s",
+                      c->principal.name,
+                      conn_address(c),
+                      printable(text, sizeof(text), what),
+                      suffix);
+}
+
+void audit_failed_login(struct conn *c, const char *user, const char *mechanism, const char *why) {
+        char name[USER_NAME_MAX + 1], suffix[SUFFIX_MAX];
+
+        (void) printable(name, sizeof(name), user[0] ? user : "unknown");
+        if (take_turn(c, &c->broker->auth->failed_logins, suffix))
+                trace(c->broker->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_LOGIN_FAILED,
+                      FIELDS(FIELD_USER(name),
+                             FIELD_PEER(conn_address(c)),
+                             FIELD_OPERATION("login")),
+                      "Login of user %s (%s) with %s failed: %s%s",
+                      name,
+                      conn_address(c),
+                      mechanism,
+                      why,
+                      suffix);
+}

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The audit trail: journal entries with the fields DRMQ_USER, DRMQ_PEER and DRMQ_OPERATION. Every
+ * administrative change is logged. Failed logins and denials each have a rate limit, and the next entry
+ * says how many were left out. Control characters in the arguments are replaced. */
+
+#include "drmqd/core/conn/conn.h"
+
+/* @what completes "User X requested to": "delete topic \"orders\"". */
+void audit_change(struct conn *c, const char *operation, const char *what);
+/* @what completes "User X may not". */
+void audit_denial(struct conn *c, const char *operation, const char *what);
+/* @user is the name that the client claimed. */
+void audit_failed_login(struct conn *c, const char *user, const char *mechanism, const char *why);

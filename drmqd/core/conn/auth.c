@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/conn/auth.h"
+
+#include <stdio.h>
+
+#include "auth/token.h"
+#include "base/alloc.h"
+#include "base/messages.h"
+#include "drmqd/core/conn/conn.h"
+#include "drmqd/core/node/route.h"
+
+static_assert(sizeof(struct scram_verifier) == ACCESS_VERIFIER_BYTES, "the state stores it");
+static_assert(AUTH_PROOF_BYTES == ACCESS_HASH_BYTES, "the state stores it");
+static_assert(SCRAM_NAME_MAX == USER_NAME_MAX, "every user can log in");
+
+static int derive_ticket_key(struct auth *a, const uint8_t *secret, size_t n) {
+        static const char purpose[] = "DRMQ ticket key";
+        size_t offset = 0;
+
+        n = auth_secret_trim(secret, n, &offset);
+        return auth_hmac_sha256(secret + offset, n, purpose, strlen(purpose), a->ticket_key);
+}
+
+int auth_new(struct broker *b, const struct broker_config *config) {
+        struct auth *a = b->auth = new0(struct auth, 1);
+
+        if (!a)
+                return -ENOMEM;
+
+        a->anonymous = a->seen_anonymous = (enum anonymous_access) config->anonymous;
+        a->own_uid = config->uid;
+        a->is_reachable = config->must_have_secret;
+        a->has_secret = config->secret != NULL;
+        if (a->has_secret && derive_ticket_key(a, config->secret, config->secret_bytes) < 0)
+                return -ENOMEM;
+
+        a->has_metrics_token = config->metrics_token != NULL;
+        if (config->metrics_token && token_hash(config->metrics_token,
+                                                strlen(config->metrics_token),
+                                                a->metrics_token_hash) < 0)
+                return -ENOMEM;
+
+        if (config->admin_password) {
+                uint8_t salt[SCRAM_SALT_BYTES];
+
+                io_random(b->io, salt, sizeof(salt));
+                (void) snprintf(a->first_admin, sizeof(a->first_admin), "%s", config->admin_user);
+                return scram_verifier_make(config->admin_password,
+                                           salt,
+                                           SCRAM_ITERATIONS_MIN,
+                                           &a->first_admin_verifier);
+        }
+        return 0;
+}
+
+void auth_free(struct broker *b) {
+        if (!b->auth)
+                return;
+        mem_free(b->auth->cache);
+        auth_forget(b->auth, sizeof(*b->auth));
+        b->auth = mem_free(b->auth);
+}
+
+/* Each change of the cluster is an entry of its own, so the first operation says what it is about. */
+static int scan_entry(void *userdata, const struct entry *e) {
+        struct auth *a = userdata;
+
+        if (e->kind == ENTRY_ADMIN && e->body_bytes > 0 &&
+            (*(const uint8_t *) e->body == ADMIN_ACCESS ||
+             (*(const uint8_t *) e->body == ADMIN_SETTING &&
+              memmem(e->body, e->body_bytes, ANONYMOUS_KEY, strlen(ANONYMOUS_KEY)))))
+                a->log_has_changes = true;
+        return 0;
+}
+
+void auth_scan_log(struct broker *b) {
+        struct shard *s = broker_find_shard(b, SHARD_METADATA);
+        uint64_t first, last;
+
+        if (!s)
+                return;
+        first = MAX(s->state->index + 1, shard_log_first_index(s->log));
+        last = shard_log_written_index(s->log);
+        if (first <= last && shard_log_replay(s->log, first, last, scan_entry, b->auth) < 0)
+                b->auth->log_has_changes = true;
+}
+
+const struct access *auth_state(const struct broker *b) {
+        return &broker_metadata_state(b)->access;
+}
+
+const char *anonymous_access_name(enum anonymous_access value) {
+        return value == ANONYMOUS_ADMIN ? "admin" : value == ANONYMOUS_DATA ? "data" : "none";
+}
+
+enum anonymous_access auth_anonymous(const struct broker *b) {
+        const struct cluster *c = &broker_metadata_state(b)->cluster;
+        const struct cluster_setting *s;
+
+        /* Until the owner has merged the cluster's settings into the configuration, the stricter one holds. */
+        if (c->n_setting_changes == b->n_setting_changes && b->stage != BROKER_STARTING)
+                return b->auth->anonymous;
+        s = cluster_setting(c, ANONYMOUS_KEY);
+        if (!s || streq(s->value, "admin"))
+                return b->auth->anonymous;
+        return streq(s->value, "data") && b->auth->anonymous != ANONYMOUS_NONE ? ANONYMOUS_DATA
+                                                                               : ANONYMOUS_NONE;
+}
+
+bool auth_is_open(const struct broker *b) {
+        return b->auth->is_reachable && auth_anonymous(b) != ANONYMOUS_NONE;
+}
+
+bool auth_is_in_use(const struct broker *b) {
+        return auth_state(b)->version > 0 || b->auth->log_has_changes ||
+               b->auth->first_admin[0] != '\0' || auth_anonymous(b) != ANONYMOUS_ADMIN;
+}
+
+bool auth_may_be_stale(const struct broker *b) {
+        const struct shard *s = broker_find_shard(b, SHARD_METADATA);
+
+        return !b->auth->is_current && s && s->raft &&
+               !(shard_is_alone(s) && (shard_is_writable(s) || s->has_failed));
+}
+
+bool auth_lacks_first_admin(const struct broker *b) {
+        const struct access *state = auth_state(b);
+
+        if (!b->auth->first_admin[0] || access_find_user(state, b->auth->first_admin))
+                return false;
+        MAP_FOREACH(&state->users, n)
+                if (CONTAINER_OF(n, struct access_user, by_name)->role == ROLE_ADMIN)
+                        return false;
+        return true;
+}
+
+int auth_ticket_password(const struct broker *b,
+                         const char *name,
+                         char ret[static TICKET_PASSWORD_BYTES]) {
+        uint8_t proof[AUTH_PROOF_BYTES];
+
+        assert(b->auth->has_secret);
+
+        if (auth_hmac_sha256(b->auth->ticket_key, AUTH_PROOF_BYTES, name, strlen(name), proof) < 0)
+                return -ENOMEM;
+        base64_write(ret, proof, sizeof(proof));
+        return 0;
+}
+
+static void warn_if_open(struct broker *b) {
+        const bool is_open = auth_is_open(b);
+
+        if (is_open && !b->auth->has_warned)
+                trace(b->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_OPEN_ACCESS,
+                      /* fields= */ NULL,
+                      "Anyone who can reach this node over the network can %s without a login "
+                      "(auth.anonymous=%s). Add users with drmqctl users add, then run: drmqctl "
+                      "config set auth.anonymous none",
+                      auth_anonymous(b) == ANONYMOUS_ADMIN ? "read, write and administer it"
+                                                           : "read and write all topics",
+                      anonymous_access_name(auth_anonymous(b)));
+        b->auth->has_warned = is_open;
+}
+
+void auth_settle(struct broker *b) {
+        const enum anonymous_access anonymous = auth_anonymous(b);
+        const uint64_t version = auth_state(b)->version;
+        struct auth *a = b->auth;
+
+        if (a->is_reachable && b->stage == BROKER_SERVING)
+                warn_if_open(b);
+        if (a->seen_version == version && a->seen_anonymous == anonymous)
+                return;
+
+        a->seen_version = version;
+        a->seen_anonymous = anonymous;
+        LIST_FOREACH(&b->conns, c, struct conn, link)
+                if (conn_has_lost_rights(c)) {
+                        conn_close(c, CONN_END_ACCESS);
+                        conn_touch(c);
+                }
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * A node's settings for access control, and the memory that goes with them.
+ *
+ * Access control has five parts. lib/state/access.h stores users and rules. front/login.h finds out who a
+ * client is, and principal.h says what that client may do. front/permit.h checks each request, and
+ * filter.h removes from each response what the client may not see. audit.h writes to the journal.
+ */
+
+#include "auth/auth.h"
+#include "auth/scram.h"
+#include "drmqd/core/node/core.h"
+
+#define AUTH_CACHE_SLOTS 4096u
+#define AUTH_THROTTLE_SLOTS 1024u
+/* A ticket (front/login.h) is accepted for this long. */
+#define TICKET_LIFETIME_MS (INT64_C(12) * 60 * 60 * 1000)
+#define TICKET_PASSWORD_BYTES BASE64_BYTES(AUTH_PROOF_BYTES)
+
+struct rights_slot {
+        uint64_t version; /* of the state; 0: the slot is empty */
+        uint64_t user_id, partition_id, group_id;
+        unsigned rights;
+};
+
+struct audit_window {
+        usec_t end_usec;
+        unsigned n_logged;
+        uint64_t n_suppressed;
+};
+
+struct auth {
+        enum anonymous_access anonymous; /* use auth_anonymous() */
+        uint32_t own_uid;
+        bool is_reachable; /* from other machines */
+        bool has_secret;
+        uint8_t ticket_key[AUTH_PROOF_BYTES]; /* derived from the cluster secret */
+        uint8_t local_key[AUTH_PROOF_BYTES];  /* random; never leaves the node */
+        bool has_metrics_token;
+        uint8_t metrics_token_hash[AUTH_PROOF_BYTES];
+        char first_admin[USER_NAME_MAX + 1]; /* empty: none is configured */
+        struct scram_verifier first_admin_verifier;
+
+        bool is_current;      /* shard 0 has been up to date at some time since the start */
+        bool log_has_changes; /* at the start, unapplied entries concerned access */
+        bool has_warned;      /* that the node is open */
+        uint64_t seen_version;
+        enum anonymous_access seen_anonymous;
+
+        struct rights_slot *cache; /* AUTH_CACHE_SLOTS, allocated on first use */
+        usec_t throttle[AUTH_THROTTLE_SLOTS];
+        unsigned n_password_jobs;
+        struct audit_window failed_logins, denials;
+};
+
+/* Return: 0; -ENOMEM. */
+int auth_new(struct broker *b, const struct broker_config *config);
+void auth_free(struct broker *b);
+/* Call it once, after the shards have been opened. Blocks. */
+void auth_scan_log(struct broker *b);
+/* At the end of every event: closes the connections that have lost rights. */
+void auth_settle(struct broker *b);
+
+const struct access *auth_state(const struct broker *b);
+/* The value of auth.anonymous that is in force. */
+enum anonymous_access auth_anonymous(const struct broker *b);
+const char *anonymous_access_name(enum anonymous_access value);
+/* Whether other machines can use the node without a login. */
+bool auth_is_open(const struct broker *b);
+/* Whether there is any sign that the cluster uses access control. */
+bool auth_is_in_use(const struct broker *b);
+/* Whether this node's replica of shard 0 may be missing changes from before the node started. */
+bool auth_may_be_stale(const struct broker *b);
+/* Whether the configured first administrator still has to be created. */
+bool auth_lacks_first_admin(const struct broker *b);
+
+/* The password of the ticket with this SCRAM user name. Return: 0; -ENOMEM. */
+int auth_ticket_password(const struct broker *b,
+                         const char *name,
+                         char ret[static TICKET_PASSWORD_BYTES]);

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Removes from a response the topics and groups that a client may not see, and adds the ticket for a client
+ * on the Unix socket. request_answer() does this for every response, so handlers know nothing of it. The
+ * message is changed in place, and filter_undo() restores it for its owner.
+ */
+
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/conn.h"
+
+/* Zero-initialize it. */
+struct filter {
+        struct filter_edit *edits;
+        size_t n_edits, n_allocated;
+        char *text; /* replaces a string of the message */
+        bool failed;
+};
+
+/* @message is the response of @type. Return: 0; -ENOMEM: the message must not be sent. */
+int filter_apply(struct filter *f, struct conn *c, uint16_t type, const void *message);
+void filter_undo(struct filter *f);

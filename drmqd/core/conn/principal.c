@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/conn/principal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/parse.h"
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/conn.h"
+#include "state/dead-letter.h"
+
+void principal_set(struct principal *p,
+                   enum principal_kind kind,
+                   const char *name,
+                   const char *method) {
+        *p = (struct principal){ .kind = kind,
+                                 .has_logged_in = p->has_logged_in,
+                                 .method = method };
+        (void) snprintf(p->name, sizeof(p->name), "%s", name);
+}
+
+void principal_set_user(struct principal *p, const struct access_user *u, const char *method) {
+        principal_set(p, PRINCIPAL_USER, u->name, method);
+        p->user_id = u->id;
+        p->n_revocations = u->n_revocations;
+}
+
+void conn_init_principal(struct conn *c) {
+        const uint32_t uid = c->stream->uid;
+        char name[32];
+
+        if (!c->stream->is_local) {
+                principal_set(&c->principal, PRINCIPAL_ANONYMOUS, "anonymous", "none");
+                return;
+        }
+        (void) snprintf(name, sizeof(name), "uid:%" PRIu32, uid);
+        principal_set(&c->principal,
+                      uid == 0 || uid == c->broker->auth->own_uid ? PRINCIPAL_OWNER
+                                                                  : PRINCIPAL_LOCAL,
+                      name,
+                      "socket");
+}
+
+const char *conn_address(const struct conn *c) {
+        return !c->stream || c->stream->is_local ? "local"
+               : c->stream->remote[0]            ? c->stream->remote
+                                                 : "unknown";
+}
+
+/* The user that a uid or a certificate stands for may be added while the connection is open. */
+static void find_user_of_transport(struct conn *c) {
+        struct principal *p = &c->principal;
+        const struct access_user *u;
+
+        if (p->kind == PRINCIPAL_LOCAL) {
+                u = access_find_user(auth_state(c->broker), p->name);
+                if (u)
+                        principal_set_user(p, u, p->method);
+        } else if (!p->has_logged_in && c->stream && c->stream->certificate_name) {
+                u = access_find_user(auth_state(c->broker), c->stream->certificate_name);
+                if (u)
+                        principal_set_user(p, u, "certificate");
+        }
+}
+
+/* Returns NULL if the login is no longer valid. */
+static const struct access_user *valid_user(const struct conn *c) {
+        const struct principal *p = &c->principal;
+        const struct access *state = auth_state(c->broker);
+        const struct access_user *u = access_find_user(state, p->name);
+        const struct access_token *t;
+
+        if (!u || u->id != p->user_id || u->n_revocations != p->n_revocations)
+                return NULL;
+        if (p->token_id == 0)
+                return u;
+        t = access_find_token(state, p->token_id);
+        return t && t->user == u &&
+                               (t->expires_ms == 0 || io_wall_ms(c->broker->io) < t->expires_ms)
+                       ? u
+                       : NULL;
+}
+
+static struct grants
+grants_of(enum access_role role, unsigned rights, const struct access_user *u) {
+        return (struct grants){
+                .is_admitted = true,
+                .role = role,
+                .rights = role == ROLE_ADMIN                    ? RIGHTS_ALL | RIGHT_DESCRIBE
+                          : role == ROLE_MONITOR || rights != 0 ? rights | RIGHT_DESCRIBE
+                                                                : 0,
+                .user = u,
+        };
+}
+
+struct grants conn_grants(struct conn *c) {
+        const enum anonymous_access anonymous = auth_anonymous(c->broker);
+        const struct access_user *u;
+
+        if (c->principal.kind == PRINCIPAL_ANONYMOUS || c->principal.kind == PRINCIPAL_LOCAL)
+                find_user_of_transport(c);
+
+        switch (c->principal.kind) {
+        case PRINCIPAL_OWNER:
+                return grants_of(ROLE_ADMIN, 0, NULL);
+        case PRINCIPAL_LOCAL:
+                return grants_of(
+                        anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_MONITOR, RIGHTS_ALL, NULL);
+        case PRINCIPAL_METRICS:
+                return grants_of(ROLE_MONITOR, 0, NULL);
+        case PRINCIPAL_USER:
+                u = valid_user(c);
+                return u ? grants_of(u->role, 0, u) : (struct grants){ 0 };
+        case PRINCIPAL_ANONYMOUS:
+                if (anonymous == ANONYMOUS_NONE)
+                        break;
+                return grants_of(anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_USER,
+                                 RIGHT_READ | RIGHT_WRITE,
+                                 NULL);
+        case PRINCIPAL_NOBODY:
+                break;
+        }
+        return (struct grants){ 0 };
+}
+
+bool conn_has_lost_rights(struct conn *c) {
+        const enum principal_kind kind = c->principal.kind;
+        const struct grants g = conn_grants(c);
+
+        if (kind == PRINCIPAL_USER)
+                return !g.is_admitted;
+        /* It had more rights than the user that its uid or its certificate now stands for. */
+        if (c->principal.kind == PRINCIPAL_USER)
+                return !c->is_restricted;
+        return kind == PRINCIPAL_ANONYMOUS && !g.is_admitted && !c->is_restricted;
+}
+
+/* If @name is dlq.GROUP.TOPIC, copies GROUP and returns TOPIC. A group's name has no dots. */
+static const char *split_dead_letter_topic(const char *name,
+                                           char group[static TOPIC_NAME_MAX + 1]) {
+        size_t n;
+
+        if (strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
+                return NULL;
+        name += strlen(DEAD_LETTER_PREFIX);
+        n = strcspn(name, ".");
+        if (name[n] != '.' || n > TOPIC_NAME_MAX)
+                return NULL;
+        memcpy(group, name, n);
+        group[n] = '\0';
+        return name + n + 1;
+}
+
+static unsigned dead_letter_rights(const struct access_user *u, const char *name) {
+        char group[TOPIC_NAME_MAX + 1];
+        const char *topic = split_dead_letter_topic(name, group);
+
+        if (!topic || !(access_rule_rights(u, RESOURCE_TOPIC, topic) & RIGHT_READ))
+                return 0;
+        return access_rule_rights(u, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE);
+}
+
+unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name) {
+        unsigned rights = g->rights;
+
+        if (g->user && g->role != ROLE_ADMIN) {
+                rights |= access_rule_rights(g->user, resource, name);
+                if (resource == RESOURCE_TOPIC)
+                        rights |= dead_letter_rights(g->user, name);
+        }
+        return rights != 0 ? rights | RIGHT_DESCRIBE : 0;
+}
+
+unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic) {
+        unsigned rights = grants_rights(g, RESOURCE_GROUP, group);
+        char owner[TOPIC_NAME_MAX + 1];
+        const char *origin =
+                streq(group, REDRIVE_GROUP) ? split_dead_letter_topic(topic, owner) : NULL;
+
+        if (!origin || !(grants_rights(g, RESOURCE_TOPIC, topic) & RIGHT_READ))
+                return rights;
+        if (grants_rights(g, RESOURCE_TOPIC, origin) & RIGHT_WRITE)
+                rights |= RIGHT_READ;
+        return rights | RIGHT_DESCRIBE;
+}
+
+bool conn_may(struct conn *c, unsigned rights, enum access_resource resource, const char *name) {
+        const struct grants g = conn_grants(c);
+
+        return (grants_rights(&g, resource, name) & rights) == rights;
+}

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Who is at the other end of a connection, and what that client may do. A connection starts with the
+ * identity of its transport: the uid on a Unix socket, the user that a client certificate names, or
+ * anonymous. A login (front/login.h) replaces that identity for good, even if the login fails.
+ *
+ * front/permit.h checks every struct request with these functions. A protocol calls them itself only for
+ * what it reads directly from the state, or to reject a part of a request instead of all of it.
+ *
+ *  I1  Rights are looked up for each request, so a change takes effect as soon as it is applied.
+ *  I2  A connection whose user is removed, loses a right or has its token revoked is closed. That also
+ *      ends its long polls and its group memberships.
+ */
+
+#include "state/access.h"
+
+struct conn;
+
+enum principal_kind {
+        PRINCIPAL_ANONYMOUS,
+        PRINCIPAL_NOBODY, /* a login has begun or has failed: no rights */
+        PRINCIPAL_USER,
+        PRINCIPAL_OWNER,   /* root or the daemon's user on the Unix socket: an administrator */
+        PRINCIPAL_LOCAL,   /* another uid on the Unix socket, unless there is a user uid:NUMBER */
+        PRINCIPAL_METRICS, /* auth.metrics_token_file: a monitor without rules */
+};
+
+struct principal {
+        enum principal_kind kind;
+        bool has_logged_in; /* the transport's identity no longer counts */
+        const char *method; /* "none", "socket", "certificate", "ticket" or a login mechanism */
+        char name[USER_NAME_MAX + 1];    /* "anonymous", a user, "uid:NUMBER" or "metrics-token" */
+        uint64_t user_id, n_revocations; /* PRINCIPAL_USER: as they were at the login */
+        uint64_t token_id;               /* 0: it did not log in with a token */
+};
+
+/* What a client may do now. Valid until the next entry is applied. */
+struct grants {
+        bool is_admitted; /* false: it may only log in */
+        enum access_role role;
+        unsigned rights;                /* enum access_right, on every topic and group */
+        const struct access_user *user; /* its rules and quotas; NULL: it is no user */
+};
+
+void principal_set(struct principal *p,
+                   enum principal_kind kind,
+                   const char *name,
+                   const char *method);
+void principal_set_user(struct principal *p, const struct access_user *u, const char *method);
+/* Gives a new connection the identity of its transport. */
+void conn_init_principal(struct conn *c);
+
+struct grants conn_grants(struct conn *c);
+/* I2. It is also true for an anonymous client that is no longer admitted. */
+bool conn_has_lost_rights(struct conn *c);
+/* For the journal: "10.0.0.1:4711", or "local" on a Unix socket. */
+const char *conn_address(const struct conn *c);
+
+/* The rights on a topic or a group, which need not exist. RIGHT_DESCRIBE is set if any right is. The
+ * dead-letter topic of a group and a topic can be read by a client that may read both. */
+unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name);
+/* The rights on a group, as a reader of @topic. They differ from grants_rights() only for the group that
+ * sends dead letters back, which anyone may use who may write to their original topic. */
+unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic);
+/* Whether the client has all of @rights. */
+bool conn_may(struct conn *c, unsigned rights, enum access_resource resource, const char *name);

@@ -1,0 +1,662 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/front/permit-table.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/node/route.h"
+#include "state/dead-letter.h"
+
+/* Rights on topics, partitions and groups */
+
+static bool is_settled(const struct check *k, unsigned right) {
+        return k->error != DRMQ_ERROR_NONE || k->grants.rights & right;
+}
+
+static void deny(struct check *k, unsigned right, enum access_resource resource, const char *name) {
+        k->error = DRMQ_ERROR_NOT_PERMITTED;
+        k->right = right;
+        k->resource = resource;
+        k->name = name;
+}
+
+static void deny_operation(struct check *k, const char *what) {
+        k->error = DRMQ_ERROR_NOT_PERMITTED;
+        k->what = what;
+}
+
+static void need(struct check *k, unsigned right, enum access_resource resource, const char *name) {
+        if (!is_settled(k, right) && !(grants_rights(&k->grants, resource, name) & right))
+                deny(k, right, resource, name);
+}
+
+static const struct state *metadata(const struct check *k) {
+        return broker_metadata_state(k->conn->broker);
+}
+
+/* The cached rights of the user on a partition (@group_id is 0) or on a group of it. Ids are never reused,
+ * so only a change of the rules outdates them. Returns NULL if there is no cache. */
+static struct rights_slot *
+cache_slot(const struct check *k, uint64_t partition_id, uint64_t group_id) {
+        const uint64_t version = metadata(k)->access.version;
+        const struct access_user *u = k->grants.user;
+        struct auth *a = k->conn->broker->auth;
+        struct rights_slot *slot;
+
+        if (u && !a->cache)
+                a->cache = new0(struct rights_slot, AUTH_CACHE_SLOTS);
+        if (!u || !a->cache)
+                return NULL;
+
+        slot = a->cache + (u->id * 1237 + group_id * 613 + partition_id) % AUTH_CACHE_SLOTS;
+        if (slot->version != version || slot->user_id != u->id ||
+            slot->partition_id != partition_id || slot->group_id != group_id)
+                *slot = (struct rights_slot){ version, u->id, partition_id, group_id, 0 };
+        return slot;
+}
+
+/* Returns NULL for a deleted partition, which the handler reports. An id that has not been given yet is an
+ * error, because the partition could appear while the handler waits. */
+static const struct topic_partition *find_partition(struct check *k, uint64_t id) {
+        const struct topic_partition *tp = state_topic_partition(metadata(k), id);
+
+        if (!tp && id >= metadata(k)->next_partition_id)
+                k->error = DRMQ_ERROR_UNKNOWN_PARTITION;
+        return tp;
+}
+
+static void need_partition(struct check *k, unsigned right, uint64_t id) {
+        const struct topic_partition *tp;
+        struct rights_slot *slot;
+        unsigned rights;
+
+        if (is_settled(k, right))
+                return;
+        slot = cache_slot(k, id, /* group_id= */ 0);
+        if (slot && slot->rights & right)
+                return;
+        tp = find_partition(k, id);
+        if (!tp)
+                return;
+
+        rights = grants_rights(&k->grants, RESOURCE_TOPIC, tp->topic->name);
+        if (slot)
+                slot->rights = rights;
+        if (!(rights & right)) {
+                deny(k, right, RESOURCE_TOPIC, tp->topic->name);
+                k->partition_id = id;
+        }
+}
+
+/* A group on a partition. Reading needs the same right on the topic, and anything else must see it. */
+static void need_group(struct check *k, unsigned right, const char *group, uint64_t partition_id) {
+        const struct topic_partition *tp;
+
+        need_partition(k, right == RIGHT_READ ? RIGHT_READ : RIGHT_DESCRIBE, partition_id);
+        if (is_settled(k, right))
+                return;
+        tp = find_partition(k, partition_id);
+        if (tp && !(grants_group_rights(&k->grants, group, tp->topic->name) & right))
+                deny(k, right, RESOURCE_GROUP, group);
+}
+
+/* The right to read, for a group that the request names by its id. */
+static void need_group_id(struct check *k, uint64_t partition_id, uint64_t group_id) {
+        const struct broker *b = k->conn->broker;
+        struct rights_slot *slot;
+        const struct group *g;
+        struct shard *s;
+
+        need_partition(k, RIGHT_READ, partition_id);
+        if (is_settled(k, RIGHT_READ) || group_id == 0)
+                return;
+        slot = cache_slot(k, partition_id, group_id);
+        if (slot && slot->rights != 0)
+                return;
+
+        s = broker_find_shard(b, broker_shard_number(b, partition_id));
+        if (!s || s->number == SHARD_METADATA) {
+                if (k->is_forwarded)
+                        k->error = DRMQ_ERROR_NOT_LEADER;
+                return;
+        }
+        g = groups_find_id(&s->state->groups, group_id);
+        if (!g) {
+                /* As for partitions: the group may have been deleted, but it must not appear later. */
+                if (group_id >= s->state->groups.next_id) {
+                        k->error = shard_is_writable(s) ? DRMQ_ERROR_UNKNOWN_GROUP
+                                                        : DRMQ_ERROR_NOT_LEADER;
+                        k->shard = s->number;
+                }
+                return;
+        }
+
+        need_group(k, RIGHT_READ, g->name, g->partition->id);
+        slot = cache_slot(k, partition_id, group_id);
+        if (slot && k->error == DRMQ_ERROR_NONE)
+                slot->rights = RIGHT_READ;
+}
+
+static void need_settling(struct check *k, const uint8_t *table, size_t n_bytes) {
+        const struct settle_row *rows = (const struct settle_row *) table;
+
+        for (size_t i = 0; i < n_bytes / sizeof(*rows); i++)
+                need_group_id(k, le64_get(rows[i].partition_id), le64_get(rows[i].group_id));
+}
+
+/* Checks */
+
+static void check_metadata(struct check *k, const void *message) {
+        const Drmq__Proto__MetadataRequest *q = message;
+
+        /* Only producers ask for a missing topic to be created. */
+        for (size_t i = 0; i < q->n_topic; i++)
+                need(k, q->create ? RIGHT_WRITE : RIGHT_DESCRIBE, RESOURCE_TOPIC, q->topic[i]);
+}
+
+static void check_produce(struct check *k, const void *message) {
+        const struct produce_slice *rows = (const struct produce_slice *) k->table.data;
+        const Drmq__Proto__ProduceRequest *q = message;
+
+        for (size_t i = 0; i < k->table.size / sizeof(*rows); i++)
+                need_partition(k, RIGHT_WRITE, le64_get(rows[i].partition_id));
+        if (q->once)
+                need_partition(k, RIGHT_WRITE, q->once->topic_id);
+        need_settling(k, q->settle.data, q->settle.len);
+}
+
+static void check_fetch(struct check *k, const void *message) {
+        const struct fetch_want *rows = (const struct fetch_want *) k->table.data;
+
+        (void) message;
+        for (size_t i = 0; i < k->table.size / sizeof(*rows); i++)
+                need_partition(k, RIGHT_READ, le64_get(rows[i].partition_id));
+}
+
+static void check_offsets(struct check *k, const void *message) {
+        const Drmq__Proto__OffsetsRequest *q = message;
+
+        for (size_t i = 0; i < q->n_query; i++)
+                need_partition(k, RIGHT_DESCRIBE, q->query[i]->partition_id);
+}
+
+static void check_partition(struct check *k, const void *message) {
+        const Drmq__Proto__PartitionRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_partition(k, RIGHT_DESCRIBE, q->partition_id[i]);
+}
+
+/* Whether the request does no more than a producer's automatic creation, apart from the placement. */
+static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) {
+        const struct topic *with = state_topic(metadata(k), t->with);
+
+        return k->conn->broker->auto_create && t->n_setting == 0 &&
+               (with ? t->partitions <= with->n_partitions : t->if_missing && t->partitions == 0);
+}
+
+static void check_topic_create(struct check *k, const void *message) {
+        const Drmq__Proto__TopicCreateRequest *q = message;
+
+        for (size_t i = 0; i < q->n_topic; i++) {
+                const Drmq__Proto__NewTopic *t = q->topic[i];
+
+                if (!is_automatic(k, t) ||
+                    !(grants_rights(&k->grants, RESOURCE_TOPIC, t->name) & RIGHT_WRITE))
+                        need(k, RIGHT_MANAGE, RESOURCE_TOPIC, t->name);
+                if (t->with[0])
+                        need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, t->with);
+        }
+}
+
+static void check_topic_alter(struct check *k, const void *message) {
+        need(k,
+             RIGHT_MANAGE,
+             RESOURCE_TOPIC,
+             ((const Drmq__Proto__TopicAlterRequest *) message)->name);
+}
+
+static void check_topic_delete(struct check *k, const void *message) {
+        const Drmq__Proto__TopicDeleteRequest *q = message;
+
+        for (size_t i = 0; i < q->n_name; i++)
+                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->name[i]);
+}
+
+static void check_purge(struct check *k, const void *message) {
+        const Drmq__Proto__PurgeRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_partition(k, RIGHT_MANAGE, q->partition_id[i]);
+}
+
+static void check_commit(struct check *k, const void *message) {
+        const Drmq__Proto__PositionCommitRequest *q = message;
+
+        for (size_t i = 0; i < q->n_position; i++)
+                need_group(k, RIGHT_READ, q->group, q->position[i]->partition_id);
+}
+
+static void check_position_fetch(struct check *k, const void *message) {
+        const Drmq__Proto__PositionFetchRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id[i]);
+}
+
+static void check_group_join(struct check *k, const void *message) {
+        const Drmq__Proto__GroupJoinRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition; i++)
+                need_group(k, RIGHT_READ, q->group, q->partition[i]->partition_id);
+}
+
+static void check_group_fetch(struct check *k, const void *message) {
+        const struct group_want *rows = (const struct group_want *) k->table.data;
+
+        (void) message;
+        for (size_t i = 0; i < k->table.size / sizeof(*rows); i++)
+                need_group_id(k, le64_get(rows[i].partition_id), le64_get(rows[i].group_id));
+}
+
+static void check_group_settle(struct check *k, const void *message) {
+        (void) message;
+        need_settling(k, k->table.data, k->table.size);
+}
+
+static void check_group_leave(struct check *k, const void *message) {
+        const Drmq__Proto__GroupLeaveRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_group(k, RIGHT_READ, q->group, q->partition_id[i]);
+}
+
+static void check_group_change(struct check *k, const void *message) {
+        const Drmq__Proto__GroupChangeRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition; i++)
+                need_group(k, RIGHT_MANAGE, q->group, q->partition[i]->partition_id);
+}
+
+static void check_group_why(struct check *k, const void *message) {
+        const Drmq__Proto__GroupWhyRequest *q = message;
+
+        need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
+}
+
+/* A listing is filtered. Asking for one hidden group is denied, so that it does not seem to be missing. */
+static void check_groups(struct check *k, const void *message) {
+        const Drmq__Proto__GroupsRequest *q = message;
+
+        if (q->group[0] && !streq(q->group, REDRIVE_GROUP))
+                need(k, RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+}
+
+static void check_ordered_groups(struct check *k, const void *message) {
+        const Drmq__Proto__OrderedGroupsRequest *q = message;
+
+        if (q->group[0] && !streq(q->group, REDRIVE_GROUP))
+                need(k, RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+}
+
+static void check_ordered_member(struct check *k, const void *message) {
+        const Drmq__Proto__OrderedMemberRequest *q = message;
+
+        need(k, RIGHT_READ, RESOURCE_GROUP, q->group);
+        for (size_t i = 0; i < q->n_topic; i++)
+                need(k, RIGHT_READ, RESOURCE_TOPIC, q->topic[i]);
+}
+
+static void check_clean(struct check *k, const void *message) {
+        if (((const Drmq__Proto__CleanRequest *) message)->start)
+                deny_operation(k, "start the cluster's cleaner");
+}
+
+static void check_scrub(struct check *k, const void *message) {
+        if (((const Drmq__Proto__ScrubRequest *) message)->start)
+                deny_operation(k, "start the cluster's scrubber");
+}
+
+static bool is_caller(const struct check *k, const char *user) {
+        return k->grants.user && streq(k->grants.user->name, user);
+}
+
+static void check_access_list(struct check *k, const void *message) {
+        const Drmq__Proto__AccessListRequest *q = message;
+
+        if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
+            (!k->grants.user || (q->user[0] && !is_caller(k, q->user))))
+                deny_operation(k, "list the cluster's users");
+}
+
+/* Users may change their own passwords and tokens. A token must not outlive itself by making another
+ * credential, and a uid must not be turned into a login from elsewhere. */
+static void check_access_change(struct check *k, const void *message) {
+        const Drmq__Proto__AccessChangeRequest *q = message;
+        const struct access_token *t = access_find_token(&metadata(k)->access, q->token_id);
+        const bool is_own = is_caller(k, q->user) && k->grants.user->has_password &&
+                            k->conn->principal.token_id == 0;
+
+        switch (q->change) {
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
+                if (is_own)
+                        return;
+                break;
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE:
+                if (k->grants.user &&
+                    (t ? t->user == k->grants.user : state_has_done(metadata(k), q->call)))
+                        return;
+                break;
+        default:
+                break;
+        }
+        k->error = DRMQ_ERROR_NOT_PERMITTED;
+}
+
+/* Descriptions for the audit */
+
+static void
+describe_topics(const char *verb, const char *first, size_t count, char *dest, size_t n) {
+        if (count == 1)
+                (void) snprintf(dest, n, "%s topic \"%.249s\"", verb, first);
+        else if (count > 1)
+                (void) snprintf(
+                        dest, n, "%s topic \"%.249s\" and %zu more", verb, first, count - 1);
+}
+
+static const char *topic_of(const struct broker *b, uint64_t partition_id) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), partition_id);
+
+        return tp ? tp->topic->name : "?";
+}
+
+static void describe_metadata(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__MetadataRequest *q = message;
+        const char *first = NULL;
+        size_t count = 0;
+
+        for (size_t i = 0; q->create && b->auto_create && i < q->n_topic; i++)
+                if (!state_topic(broker_metadata_state(b), q->topic[i]) && count++ == 0)
+                        first = q->topic[i];
+        describe_topics("create", first, count, dest, n);
+}
+
+static void
+describe_topic_create(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__TopicCreateRequest *q = message;
+        const char *first = NULL;
+        size_t count = 0;
+
+        for (size_t i = 0; i < q->n_topic; i++)
+                if (!(q->topic[i]->if_missing &&
+                      state_topic(broker_metadata_state(b), q->topic[i]->name)) &&
+                    count++ == 0)
+                        first = q->topic[i]->name;
+        describe_topics("create", first, count, dest, n);
+}
+
+static void
+describe_topic_alter(const struct broker *b, const void *message, char *dest, size_t n) {
+        (void) b;
+        describe_topics(
+                "alter", ((const Drmq__Proto__TopicAlterRequest *) message)->name, 1, dest, n);
+}
+
+static void
+describe_topic_delete(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__TopicDeleteRequest *q = message;
+
+        (void) b;
+        if (q->n_name > 0)
+                describe_topics("delete", q->name[0], q->n_name, dest, n);
+}
+
+static void describe_purge(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__PurgeRequest *q = message;
+
+        if (q->n_partition_id > 0)
+                describe_topics("purge", topic_of(b, q->partition_id[0]), 1, dest, n);
+}
+
+static const char *word_of(const char *const *words, size_t n_words, int value) {
+        return value >= 0 && (size_t) value < n_words ? words[value] : "change";
+}
+
+static void
+describe_group_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        static const char *const verbs[] = { "pause", "resume", "delete", "reset" };
+        const Drmq__Proto__GroupChangeRequest *q = message;
+
+        if (q->n_partition > 0)
+                (void) snprintf(dest,
+                                n,
+                                "%s group \"%.200s\" on topic \"%.249s\"",
+                                word_of(verbs, ELEMENTSOF(verbs), (int) q->change),
+                                q->group,
+                                topic_of(b, q->partition[0]->partition_id));
+}
+
+static void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {
+        (void) b;
+        if (((const Drmq__Proto__CleanRequest *) message)->start)
+                (void) snprintf(dest, n, "start the cleaner");
+}
+
+static void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n) {
+        (void) b;
+        if (((const Drmq__Proto__ScrubRequest *) message)->start)
+                (void) snprintf(dest, n, "start the scrubber");
+}
+
+static void
+describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__SnapshotCreateRequest *q = message;
+
+        (void) b;
+        (void) snprintf(dest, n, "create backup \"%.64s\"", q->name);
+}
+
+/* Every download begins with the table of contents. */
+static void
+describe_backup_read(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__SnapshotReadRequest *q = message;
+
+        (void) b;
+        if (q->file == 0 && q->position == 0)
+                (void) snprintf(dest, n, "read backup \"%.64s\"", q->name);
+}
+
+static void
+describe_backup_delete(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__SnapshotDeleteRequest *q = message;
+
+        (void) b;
+        (void) snprintf(dest, n, "delete backup \"%.64s\"", q->name);
+}
+
+static void
+describe_node_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        static const char *const verbs[] = { "add", "remove", "drain", "undrain", "replace" };
+        const Drmq__Proto__NodeChangeRequest *q = message;
+
+        (void) b;
+        (void) snprintf(dest,
+                        n,
+                        "%s node %" PRIu64,
+                        word_of(verbs, ELEMENTSOF(verbs), (int) q->change),
+                        q->node_id);
+}
+
+static void
+describe_config_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__ConfigChangeRequest *q = message;
+
+        (void) b;
+        if (q->value[0])
+                (void) snprintf(dest, n, "set %.100s to %.100s", q->key, q->value);
+        else
+                (void) snprintf(dest, n, "unset %.100s", q->key);
+}
+
+static void describe_rules(const Drmq__Proto__AccessChangeRequest *q, char *dest, size_t n) {
+        const bool allows = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW;
+        const Drmq__Proto__AccessRule *rule = q->rule[0];
+        char more[48] = "";
+
+        if (q->n_rule > 1)
+                (void) snprintf(more, sizeof(more), " and %zu more", q->n_rule - 1);
+        (void) snprintf(dest,
+                        n,
+                        "%s%s%s%s on %s \"%.249s\"%s %s user \"%.128s\"",
+                        allows ? "grant" : "revoke",
+                        rule->rights & RIGHT_READ ? " read" : "",
+                        rule->rights & RIGHT_WRITE ? " write" : "",
+                        rule->rights & RIGHT_MANAGE ? " manage" : "",
+                        rule->resource == RESOURCE_TOPIC ? "topic" : "group",
+                        rule->pattern,
+                        more,
+                        allows ? "to" : "from",
+                        q->user);
+}
+
+static void
+describe_access_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        static const char *const verbs[] = {
+                "add",
+                "remove",
+                "change the password of",
+                "change the role of",
+                "grant rights to",
+                "revoke rights from",
+                "change the quotas of",
+                "create a token for",
+        };
+        const Drmq__Proto__AccessChangeRequest *q = message;
+        const bool has_role = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD ||
+                              q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE;
+
+        (void) b;
+        if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE)
+                (void) snprintf(dest, n, "revoke token %016" PRIx64, q->token_id);
+        else if (q->n_rule > 0 && (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW ||
+                                   q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE))
+                describe_rules(q, dest, n);
+        else
+                (void) snprintf(dest,
+                                n,
+                                "%s user \"%.128s\"%s%s",
+                                word_of(verbs, ELEMENTSOF(verbs), (int) q->change),
+                                q->user,
+                                has_role ? " with role " : "",
+                                has_role ? access_role_name((enum access_role) q->role) : "");
+}
+
+/* The table */
+
+#define MESSAGE(name) (&drmq__proto__##name##_request__descriptor)
+
+/* clang-format off */
+static const struct permit_row rows[_FRAME_TYPE_MAX] = {
+        /* Topics and messages */
+        [FRAME_METADATA] = { "metadata", "use this cluster", ROLE_USER, true,
+                MESSAGE(metadata), check_metadata, describe_metadata },
+        [FRAME_PRODUCE] = { "produce", "produce", ROLE_USER, false, MESSAGE(produce), check_produce, NULL },
+        [FRAME_PRODUCE_ONCE] = { "produce_once", "produce", ROLE_USER, false,
+                MESSAGE(produce), check_produce, NULL },
+        [FRAME_FETCH] = { "fetch", "consume", ROLE_USER, false, NULL, check_fetch, NULL },
+        [FRAME_OFFSETS] = { "offsets", "look up offsets", ROLE_USER, false,
+                MESSAGE(offsets), check_offsets, NULL },
+        [FRAME_PARTITION] = { "partition", "describe partitions", ROLE_USER, false,
+                MESSAGE(partition), check_partition, NULL },
+        [FRAME_TOPIC_CREATE] = { "topic_create", "create topics", ROLE_USER, true,
+                MESSAGE(topic_create), check_topic_create, describe_topic_create },
+        [FRAME_TOPIC_ALTER] = { "topic_alter", "alter topics", ROLE_USER, true,
+                MESSAGE(topic_alter), check_topic_alter, describe_topic_alter },
+        [FRAME_TOPIC_DELETE] = { "topic_delete", "delete topics", ROLE_USER, true,
+                MESSAGE(topic_delete), check_topic_delete, describe_topic_delete },
+        [FRAME_PURGE] = { "purge", "purge topics", ROLE_USER, true, MESSAGE(purge), check_purge, describe_purge },
+
+        /* Groups and committed offsets */
+        [FRAME_POSITION_COMMIT] = { "position_commit", "commit offsets", ROLE_USER, false,
+                MESSAGE(position_commit), check_commit, NULL },
+        [FRAME_ORDERED_COMMIT] = { "ordered_commit", "commit offsets", ROLE_USER, false,
+                MESSAGE(position_commit), check_commit, NULL },
+        [FRAME_POSITION_FETCH] = { "position_fetch", "read committed offsets", ROLE_USER, false,
+                MESSAGE(position_fetch), check_position_fetch, NULL },
+        [FRAME_ORDERED_OFFSETS] = { "ordered_offsets", "read committed offsets", ROLE_USER, false,
+                MESSAGE(position_fetch), check_position_fetch, NULL },
+        [FRAME_GROUP_JOIN] = { "group_join", "join groups", ROLE_USER, false,
+                MESSAGE(group_join), check_group_join, NULL },
+        [FRAME_GROUP_FETCH] = { "group_fetch", "consume", ROLE_USER, false, NULL, check_group_fetch, NULL },
+        [FRAME_GROUP_SETTLE] = { "group_settle", "acknowledge messages", ROLE_USER, false,
+                NULL, check_group_settle, NULL },
+        [FRAME_GROUP_HOLD] = { "group_hold", "hold leases", ROLE_USER, false, NULL, check_group_settle, NULL },
+        [FRAME_GROUP_LEAVE] = { "group_leave", "leave groups", ROLE_USER, false,
+                MESSAGE(group_leave), check_group_leave, NULL },
+        [FRAME_GROUPS] = { "groups", "list groups", ROLE_USER, false, MESSAGE(groups), check_groups, NULL },
+        [FRAME_GROUP_CHANGE] = { "group_change", "change groups", ROLE_USER, true,
+                MESSAGE(group_change), check_group_change, describe_group_change },
+        [FRAME_GROUP_WHY] = { "group_why", "describe groups", ROLE_USER, false,
+                MESSAGE(group_why), check_group_why, NULL },
+        [FRAME_ORDERED_MEMBER] = { "ordered_member", "join groups", ROLE_USER, false,
+                MESSAGE(ordered_member), check_ordered_member, NULL },
+        [FRAME_ORDERED_GROUPS] = { "ordered_groups", "list groups", ROLE_USER, false,
+                MESSAGE(ordered_groups), check_ordered_groups, NULL },
+
+        /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
+        [FRAME_STATUS] = { "status", "read the cluster's status", ROLE_USER, false, NULL, NULL, NULL },
+        [FRAME_NODES] = { "nodes", "list the cluster's nodes", ROLE_USER, false, NULL, NULL, NULL },
+        [FRAME_SHARDS] = { "shards", "list the cluster's shards", ROLE_USER, false, NULL, NULL, NULL },
+        [FRAME_WATCH] = { "watch", "watch the cluster's events", ROLE_USER, false, NULL, NULL, NULL },
+        [FRAME_METRICS] = { "metrics", "read the cluster's metrics", ROLE_USER, false, NULL, NULL, NULL },
+        [FRAME_CONFIG] = { "config", "read the cluster's settings", ROLE_MONITOR, false, NULL, NULL, NULL },
+        [FRAME_CLEAN] = { "clean", "use the cluster's cleaner", ROLE_MONITOR, true,
+                MESSAGE(clean), check_clean, describe_clean },
+        [FRAME_SCRUB] = { "scrub", "use the cluster's scrubber", ROLE_MONITOR, true,
+                MESSAGE(scrub), check_scrub, describe_scrub },
+
+        /* Administration */
+        [FRAME_SNAPSHOT_CREATE] = { "snapshot_create", "create backups of the cluster", ROLE_ADMIN, true,
+                MESSAGE(snapshot_create), NULL, describe_backup_create },
+        [FRAME_SNAPSHOT_LIST] = { "snapshot_list", "list the cluster's backups", ROLE_ADMIN, false,
+                NULL, NULL, NULL },
+        [FRAME_SNAPSHOT_READ] = { "snapshot_read", "read the cluster's backups", ROLE_ADMIN, true,
+                MESSAGE(snapshot_read), NULL, describe_backup_read },
+        [FRAME_SNAPSHOT_DELETE] = { "snapshot_delete", "delete the cluster's backups", ROLE_ADMIN, true,
+                MESSAGE(snapshot_delete), NULL, describe_backup_delete },
+        [FRAME_NODE_CHANGE] = { "node_change", "change the cluster's nodes", ROLE_ADMIN, true,
+                MESSAGE(node_change), NULL, describe_node_change },
+        [FRAME_SHARD_ADD] = { "shard_add", "add a shard to the cluster", ROLE_ADMIN, true, NULL, NULL, NULL },
+        [FRAME_SHARD_CHANGE] = { "shard_change", "change a shard of the cluster", ROLE_ADMIN, true,
+                NULL, NULL, NULL },
+        [FRAME_TRANSFER_LEADER] = { "transfer_leader", "move a leader of the cluster", ROLE_ADMIN, true,
+                NULL, NULL, NULL },
+        [FRAME_CONFIG_CHANGE] = { "config_change", "change the cluster's settings", ROLE_ADMIN, true,
+                MESSAGE(config_change), NULL, describe_config_change },
+
+        /* Users. Anyone may log in. */
+        [FRAME_LOGIN] = { "login", "log in", ROLE_USER, false, NULL, NULL, NULL },
+        [FRAME_ACCESS_LIST] = { "access_list", "list the cluster's users", ROLE_USER, false,
+                MESSAGE(access_list), check_access_list, NULL },
+        [FRAME_ACCESS_CHANGE] = { "access_change", "change the cluster's users", ROLE_USER, true,
+                MESSAGE(access_change), check_access_change, describe_access_change },
+};
+/* clang-format on */
+
+bool permit_has_row(uint16_t type) {
+        return type < _FRAME_TYPE_MAX && rows[type].name;
+}
+
+const struct permit_row *permit_row(uint16_t type) {
+        static const struct permit_row other = {
+                .name = "other",
+                .what = "administer the cluster",
+                .role = ROLE_ADMIN,
+        };
+
+        return permit_has_row(type) ? rows + type : &other;
+}

@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/front/permit.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/conn/audit.h"
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/front/permit-table.h"
+#include "drmqd/core/node/route.h"
+
+const char *permit_operation_name(uint16_t type) {
+        return permit_has_row(type) ? permit_row(type)->name : NULL;
+}
+
+/* Messages */
+
+static const char *right_name(unsigned right) {
+        return right == RIGHT_WRITE ? "write" : right == RIGHT_MANAGE ? "manage" : "read";
+}
+
+static void describe_denial(const struct check *k, bool names_topic, char *dest, size_t n) {
+        const char *verb = k->right == RIGHT_DESCRIBE ? "describe"
+                           : k->right == RIGHT_WRITE  ? "write to"
+                                                      : right_name(k->right);
+
+        if (!k->name)
+                (void) snprintf(dest, n, "%s", k->what);
+        else if (!names_topic)
+                (void) snprintf(dest, n, "%s partition %" PRIu64, verb, k->partition_id);
+        else
+                (void) snprintf(dest,
+                                n,
+                                "%s %s \"%.249s\"",
+                                verb,
+                                k->resource == RESOURCE_TOPIC ? "topic" : "group",
+                                k->name);
+}
+
+static void report_denial(const struct check *k, const char *operation, char *text) {
+        const struct principal *p = &k->conn->principal;
+        /* A partition id must not reveal the name of a topic. */
+        const bool is_named = k->partition_id == 0 || !k->name ||
+                              grants_rights(&k->grants, k->resource, k->name) != 0;
+        char what[280];
+
+        describe_denial(k, /* names_topic= */ true, what, sizeof(what));
+        audit_denial(k->conn, operation, what);
+        describe_denial(k, is_named, what, sizeof(what));
+
+        if (p->kind == PRINCIPAL_ANONYMOUS || p->kind == PRINCIPAL_NOBODY)
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "User anonymous may not %s. Log in with DRMQ_USER and "
+                        "DRMQ_PASSWORD_FILE, or use the node's Unix socket. An administrator "
+                        "creates a login with: drmqctl users add NAME",
+                        what);
+        else if (!k->grants.is_admitted)
+                (void) snprintf(text, PERMIT_TEXT_MAX, "The login of user %s has expired", p->name);
+        else if (k->name && is_named && k->grants.user)
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "User %s may not %s. An administrator grants rights with drmqctl acl allow",
+                        p->name,
+                        what);
+        else
+                (void) snprintf(text, PERMIT_TEXT_MAX, "User %s may not %s", p->name, what);
+}
+
+void permit_deny(struct conn *c,
+                 const char *operation,
+                 unsigned right,
+                 enum access_resource resource,
+                 const char *name,
+                 char text[static PERMIT_TEXT_MAX]) {
+        const struct check k = {
+                .conn = c,
+                .grants = conn_grants(c),
+                .right = right,
+                .resource = resource,
+                .name = name,
+        };
+
+        report_denial(&k, operation, text);
+}
+
+/* Decisions */
+
+/* Sets k->error. */
+static void decide(struct check *k, const struct permit_row *row, const void *message) {
+        k->what = row->what;
+        if (k->grants.role == ROLE_ADMIN)
+                return;
+        if (k->grants.role < row->role)
+                k->error = DRMQ_ERROR_NOT_PERMITTED;
+        else if (row->check)
+                row->check(k, message);
+        /* The row was checked only so that the error can name the resource. */
+        if (!k->grants.is_admitted)
+                k->error = DRMQ_ERROR_NOT_PERMITTED;
+}
+
+static void audit(struct conn *c, const struct permit_row *row, const void *message) {
+        char what[PERMIT_TEXT_MAX] = "";
+
+        if (!row->is_change)
+                return;
+        if (row->describe)
+                row->describe(c->broker, message, what, sizeof(what));
+        else
+                (void) snprintf(what, sizeof(what), "%s", row->what);
+        if (what[0])
+                audit_change(c, row->name, what);
+}
+
+static void explain(const struct check *k, const struct permit_row *row, char *text) {
+        if (k->error == DRMQ_ERROR_NOT_PERMITTED)
+                report_denial(k, row->name, text);
+        else
+                (void) snprintf(text, PERMIT_TEXT_MAX, "%s", drmq_error_text(k->error));
+}
+
+/* A node that is joining has no idea yet whether the cluster uses access control. */
+static bool is_joining(const struct broker *b) {
+        const struct node_identity *id = datadir_identity(b->datadir);
+        const struct cluster_node *self =
+                cluster_node(&broker_metadata_state(b)->cluster, id->node_id);
+
+        return b->has_peers && (!self || self->incarnation != identity_incarnation(id));
+}
+
+bool permit_must_wait(struct conn *c) {
+        return auth_may_be_stale(c->broker) && c->principal.kind != PRINCIPAL_OWNER &&
+               c->principal.kind != PRINCIPAL_METRICS && auth_is_in_use(c->broker);
+}
+
+static bool must_wait(struct request *r, const struct permit_row *row) {
+        const struct broker *b = r->broker;
+
+        if (permit_must_wait(r->conn))
+                return true;
+        return row->check && r->frame.header.size > 0 && auth_may_be_stale(b) && is_joining(b) &&
+               broker_metadata_state(b)->topics.n_nodes > 0 &&
+               r->conn->principal.kind != PRINCIPAL_OWNER;
+}
+
+bool permit_await_current(struct request *r, void (*resume)(struct request *r)) {
+        if (r->awaited & AWAITED_IN_VAIN) {
+                request_fail_of(r,
+                                SHARD_METADATA,
+                                DRMQ_ERROR_NOT_LEADER,
+                                "Shard 0 has no reachable leader");
+                return true;
+        }
+        request_hold_conn(r);
+        if (request_await_metadata(r, resume))
+                return true;
+        r->broker->auth->is_current = true;
+        return false;
+}
+
+static bool needs_message(const struct check *k, const struct permit_row *row) {
+        if (!row->descriptor)
+                return false;
+        return row->describe || (k->grants.role != ROLE_ADMIN && row->check);
+}
+
+bool request_permit(struct request *r, void (*resume)(struct request *r)) {
+        const struct permit_row *row = permit_row(r->type);
+        _cleanup_(message_freep) void *message = NULL;
+        struct check k = { .conn = r->conn, .table = r->frame.table };
+        char text[PERMIT_TEXT_MAX];
+
+        if (r->type == FRAME_LOGIN)
+                return true;
+        if (must_wait(r, row) && permit_await_current(r, resume)) /* I3 */
+                return false;
+
+        k.grants = conn_grants(r->conn);
+        if (!k.grants.is_admitted && r->conn->principal.kind == PRINCIPAL_USER) {
+                /* The token has expired, or the connection is about to be closed anyway. */
+                conn_close(r->conn, CONN_END_ACCESS);
+                request_drop(r);
+                return false;
+        }
+        if (needs_message(&k, row) && !request_unpack(r, row->descriptor, &message))
+                return false;
+
+        decide(&k, row, message);
+        if (k.error == DRMQ_ERROR_NONE) {
+                request_release_conn(r);
+                audit(r->conn, row, message);
+                return true;
+        }
+
+        /* I2. A client that is not known at all cannot cause traffic between the nodes. */
+        if (k.grants.is_admitted || r->conn->stream->certificate_name) {
+                request_hold_conn(r);
+                if (request_await_news(r, resume))
+                        return false;
+        }
+        if (k.error == DRMQ_ERROR_UNKNOWN_PARTITION && r->awaited & AWAITED_IN_VAIN)
+                k.error = DRMQ_ERROR_NOT_LEADER;
+        explain(&k, row, text);
+        request_fail_of(r, k.shard, k.error, "%s", text);
+        return false;
+}
+
+enum drmq_error permit_forwarding(struct conn *c,
+                                  uint16_t type,
+                                  const void *message,
+                                  struct slice table,
+                                  char text[static PERMIT_TEXT_MAX]) {
+        const struct permit_row *row = permit_row(type);
+        struct check k = {
+                .conn = c, .grants = conn_grants(c), .table = table, .is_forwarded = true
+        };
+
+        if (permit_must_wait(c))
+                k.error = DRMQ_ERROR_NOT_LEADER;
+        else
+                decide(&k, row, message);
+        if (k.error == DRMQ_ERROR_NONE)
+                audit(c, row, message);
+        else
+                explain(&k, row, text);
+        return k.error;
+}

@@ -1,0 +1,316 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Users, permission rules and tokens. Verifiers and hashes are made here, so no secret reaches a node. */
+
+#include "api/api.h"
+#include "auth/scram.h"
+#include "auth/token.h"
+#include "base/alloc.h"
+
+#define CHANGE(name) DRMQ__PROTO__ACCESS_CHANGE__ACCESS_##name
+#define LIST(name) DRMQ__PROTO__ACCESS_LIST__ACCESS_##name
+
+static int explain(drmq_client *c, int r) {
+        if (r == -EOPNOTSUPP && strstr(c->text, "requests of type"))
+                client_say(c, "the node does not support users and permissions; upgrade it");
+        return r;
+}
+
+static int change(drmq_client *c,
+                  Drmq__Proto__AccessChange what,
+                  const char *user,
+                  Drmq__Proto__AccessChangeRequest *q) {
+        q->change = what;
+        q->user = (char *) user;
+        q->call = client_new_call(c);
+        return explain(c,
+                       client_call_to(c,
+                                      ROSTER_SHARD_METADATA,
+                                      FRAME_ACCESS_CHANGE,
+                                      q,
+                                      &drmq__proto__access_change_response__descriptor,
+                                      NULL,
+                                      NULL));
+}
+
+static int change_user(drmq_client *c,
+                       Drmq__Proto__AccessChange what,
+                       const char *user,
+                       const char *password,
+                       enum drmq_role role) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        uint8_t salt[SCRAM_SALT_BYTES];
+        struct scram_verifier verifier;
+
+        assert_return(c && user, -EINVAL);
+
+        if (password && (!password[0] || strlen(password) > PASSWORD_BYTES_MAX)) {
+                client_say(c, "a password has 1 to %u bytes", PASSWORD_BYTES_MAX);
+                return -EINVAL;
+        }
+        if (password) {
+                io_random(c->io, salt, sizeof(salt));
+                if (scram_verifier_make(password, salt, SCRAM_ITERATIONS_MIN, &verifier) < 0)
+                        return client_no_memory(c);
+                q.verifier = (ProtobufCBinaryData){ sizeof(verifier), (uint8_t *) &verifier };
+        }
+        q.role = role;
+        return change(c, what, user, &q);
+}
+
+_public_ int
+drmq_user_add(drmq_client *c, const char *user, const char *password, enum drmq_role role) {
+        return change_user(c, CHANGE(USER_ADD), user, password, role);
+}
+
+_public_ int drmq_user_remove(drmq_client *c, const char *user) {
+        return change_user(c, CHANGE(USER_REMOVE), user, NULL, DRMQ_ROLE_USER);
+}
+
+_public_ int drmq_user_set_password(drmq_client *c, const char *user, const char *password) {
+        return change_user(c, CHANGE(PASSWORD), user, password, DRMQ_ROLE_USER);
+}
+
+_public_ int drmq_user_set_role(drmq_client *c, const char *user, enum drmq_role role) {
+        return change_user(c, CHANGE(ROLE), user, NULL, role);
+}
+
+_public_ int
+drmq_user_set_quota(drmq_client *c, const char *user, enum drmq_quota quota, uint64_t value) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        Drmq__Proto__AccessQuota row = DRMQ__PROTO__ACCESS_QUOTA__INIT, *rows = &row;
+
+        assert_return(c && user, -EINVAL);
+
+        row.kind = quota;
+        row.value = value;
+        q.quota = &rows;
+        q.n_quota = 1;
+        return change(c, CHANGE(QUOTA), user, &q);
+}
+
+static int change_rules(drmq_client *c,
+                        Drmq__Proto__AccessChange what,
+                        const char *user,
+                        const struct drmq_rule *rules,
+                        size_t n) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        _cleanup_(mem_freep) Drmq__Proto__AccessRule *rows = NULL, **pointers = NULL;
+
+        assert_return(c && user && rules && n > 0, -EINVAL);
+
+        rows = new (Drmq__Proto__AccessRule, n);
+        pointers = new (Drmq__Proto__AccessRule *, n);
+        if (!rows || !pointers)
+                return client_no_memory(c);
+        for (size_t i = 0; i < n; i++) {
+                assert_return(rules[i].pattern, -EINVAL);
+                drmq__proto__access_rule__init(rows + i);
+                rows[i].resource = rules[i].resource;
+                rows[i].pattern = (char *) rules[i].pattern;
+                rows[i].rights = rules[i].rights;
+                pointers[i] = rows + i;
+        }
+        q.rule = pointers;
+        q.n_rule = n;
+        return change(c, what, user, &q);
+}
+
+_public_ int
+drmq_acl_allow(drmq_client *c, const char *user, const struct drmq_rule *rules, size_t n) {
+        return change_rules(c, CHANGE(ALLOW), user, rules, n);
+}
+
+_public_ int
+drmq_acl_revoke(drmq_client *c, const char *user, const struct drmq_rule *rules, size_t n) {
+        return change_rules(c, CHANGE(REVOKE), user, rules, n);
+}
+
+_public_ int drmq_token_create(drmq_client *c,
+                               const char *user,
+                               const char *label,
+                               uint64_t lifetime_usec,
+                               const char **ret_token,
+                               uint64_t *ret_id) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        uint8_t random[TOKEN_RANDOM_BYTES], hash[AUTH_PROOF_BYTES];
+        char text[TOKEN_TEXT_BYTES];
+        int r;
+
+        assert_return(c && user && ret_token, -EINVAL);
+
+        io_random(c->io, random, sizeof(random));
+        q.token_id = io_random_u64(c->io) | 1;
+        token_format(text, q.token_id, random);
+        if (token_hash(text, strlen(text), hash) < 0)
+                return client_no_memory(c);
+        q.token_hash = (ProtobufCBinaryData){ sizeof(hash), hash };
+        q.lifetime_ms = lifetime_usec / USEC_PER_MSEC + (lifetime_usec % USEC_PER_MSEC != 0);
+        q.label = (char *) (label ?: "");
+        r = change(c, CHANGE(TOKEN_CREATE), user, &q);
+        if (r < 0)
+                return r;
+
+        client_forget(c);
+        *ret_token = client_keep_string(c, text);
+        if (ret_id)
+                *ret_id = q.token_id;
+        return *ret_token ? 0 : client_no_memory(c);
+}
+
+_public_ int drmq_token_revoke(drmq_client *c, uint64_t id) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+
+        assert_return(c, -EINVAL);
+
+        q.token_id = id;
+        return change(c, CHANGE(TOKEN_REVOKE), "", &q);
+}
+
+/* Listings */
+
+struct listing {
+        drmq_client *client;
+        bool failed;
+        struct drmq_caller_info *caller;
+        struct drmq_user_info *users;
+        struct drmq_rule *rules;
+        struct drmq_token_info *tokens;
+        size_t n_users, n_rules, n_tokens;
+};
+
+static const char *keep(struct listing *l, const char *s) {
+        s = client_keep_string(l->client, s);
+        l->failed = l->failed || !s;
+        return s;
+}
+
+static void take_user(struct listing *l, const Drmq__Proto__AccessUser *m) {
+        struct drmq_user_info *u = l->users + l->n_users++;
+
+        *u = (struct drmq_user_info){
+                .name = keep(l, m->name),
+                .role = (enum drmq_role) m->role,
+                .has_password = m->has_password,
+                .n_rules = m->n_rules,
+                .n_tokens = m->n_tokens,
+        };
+        for (size_t i = 0; i < MIN(m->n_quota, ELEMENTSOF(u->quotas)); i++)
+                u->quotas[i] = m->quota[i];
+}
+
+static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__AccessListResponse *m = (const void *) answer;
+        struct listing *l = userdata;
+
+        if (r < 0)
+                return r;
+        client_forget(l->client);
+        l->caller = client_keep(l->client, sizeof(*l->caller));
+        l->users = client_keep(l->client, m->n_user * sizeof(*l->users));
+        l->rules = client_keep(l->client, m->n_rule * sizeof(*l->rules));
+        l->tokens = client_keep(l->client, m->n_token * sizeof(*l->tokens));
+        if (!l->caller || !l->users || !l->rules || !l->tokens)
+                return client_no_memory(l->client);
+
+        *l->caller = (struct drmq_caller_info){
+                .name = keep(l, m->caller),
+                .role = (enum drmq_role) m->caller_role,
+                .anonymous = keep(l, m->anonymous),
+        };
+        for (size_t i = 0; i < m->n_user; i++)
+                take_user(l, m->user[i]);
+        for (size_t i = 0; i < m->n_rule; i++)
+                l->rules[l->n_rules++] = (struct drmq_rule){
+                        .user = keep(l, m->rule[i]->user),
+                        .resource = (enum drmq_resource) m->rule[i]->resource,
+                        .pattern = keep(l, m->rule[i]->pattern),
+                        .rights = m->rule[i]->rights,
+                };
+        for (size_t i = 0; i < m->n_token; i++)
+                l->tokens[l->n_tokens++] = (struct drmq_token_info){
+                        .id = m->token[i]->id,
+                        .user = keep(l, m->token[i]->user),
+                        .label = keep(l, m->token[i]->label),
+                        .created_ms = m->token[i]->created_ms,
+                        .expires_ms = m->token[i]->expires_ms,
+                };
+        return l->failed ? client_no_memory(l->client) : 0;
+}
+
+static int
+list(drmq_client *c, Drmq__Proto__AccessList what, const char *user, struct listing *ret) {
+        Drmq__Proto__AccessListRequest q = DRMQ__PROTO__ACCESS_LIST_REQUEST__INIT;
+
+        *ret = (struct listing){ .client = c };
+        q.list = what;
+        q.user = (char *) (user ?: "");
+        return explain(c,
+                       client_call(c,
+                                   FRAME_ACCESS_LIST,
+                                   &q,
+                                   &drmq__proto__access_list_response__descriptor,
+                                   on_list,
+                                   ret));
+}
+
+_public_ int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret) {
+        struct listing l;
+        int r;
+
+        assert_return(c && ret, -EINVAL);
+
+        r = list(c, LIST(CALLER), NULL, &l);
+        if (r >= 0)
+                *ret = l.caller;
+        return r;
+}
+
+_public_ int drmq_users_list(drmq_client *c,
+                             const char *user,
+                             const struct drmq_user_info **ret,
+                             size_t *ret_n) {
+        struct listing l;
+        int r;
+
+        assert_return(c && ret && ret_n, -EINVAL);
+
+        r = list(c, LIST(USERS), user, &l);
+        if (r < 0)
+                return r;
+        *ret = l.users;
+        *ret_n = l.n_users;
+        return 0;
+}
+
+_public_ int
+drmq_acl_list(drmq_client *c, const char *user, const struct drmq_rule **ret, size_t *ret_n) {
+        struct listing l;
+        int r;
+
+        assert_return(c && ret && ret_n, -EINVAL);
+
+        r = list(c, LIST(RULES), user, &l);
+        if (r < 0)
+                return r;
+        *ret = l.rules;
+        *ret_n = l.n_rules;
+        return 0;
+}
+
+_public_ int drmq_tokens_list(drmq_client *c,
+                              const char *user,
+                              const struct drmq_token_info **ret,
+                              size_t *ret_n) {
+        struct listing l;
+        int r;
+
+        assert_return(c && ret && ret_n, -EINVAL);
+
+        r = list(c, LIST(TOKENS), user, &l);
+        if (r < 0)
+                return r;
+        *ret = l.tokens;
+        *ret_n = l.n_tokens;
+        return 0;
+}

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The credentials of a client: from its caller, or from the environment. */
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "api/api.h"
+#include "auth/auth.h"
+#include "auth/password.h"
+#include "auth/token.h"
+
+static const char *variable(const char *name) {
+        const char *value = secure_getenv(name);
+
+        return value && *value ? value : NULL;
+}
+
+/* A pipe can be read only once, but a program may create several clients. */
+static int read_secret(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
+        static char pipe_path[64], pipe_secret[PASSWORD_BYTES_MAX + 1];
+        static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+        const bool is_descriptor =
+                strncmp(path, "/dev/", 5) == 0 && strlen(path) < sizeof(pipe_path);
+        int r = 0;
+
+        if (!is_descriptor)
+                return password_read(path, ret);
+
+        (void) pthread_mutex_lock(&mutex);
+        if (!streq(path, pipe_path)) {
+                r = password_read(path, pipe_secret);
+                (void) snprintf(pipe_path, sizeof(pipe_path), "%s", r < 0 ? "" : path);
+        }
+        memcpy(ret, pipe_secret, sizeof(pipe_secret));
+        (void) pthread_mutex_unlock(&mutex);
+        return r;
+}
+
+int client_init_login(drmq_client *c) {
+        struct credentials *credentials = roster_credentials(c->roster);
+        const char *user = variable("DRMQ_USER");
+        const char *path = variable(user ? "DRMQ_PASSWORD_FILE" : "DRMQ_TOKEN_FILE");
+        char secret[PASSWORD_BYTES_MAX + 1];
+        int r;
+
+        if (!path && user)
+                return credentials_set(
+                        credentials,
+                        CREDENTIALS_BROKEN,
+                        NULL,
+                        "a user is given without a password; set DRMQ_PASSWORD_FILE");
+        if (!path && variable("DRMQ_PASSWORD_FILE"))
+                return credentials_set(credentials,
+                                       CREDENTIALS_BROKEN,
+                                       NULL,
+                                       "a password is given without a user; set DRMQ_USER");
+        if (!path)
+                return 0;
+
+        r = read_secret(path, secret);
+        if (r < 0) {
+                (void) snprintf(secret,
+                                sizeof(secret),
+                                "cannot read the %s from %.300s: %s",
+                                user ? "password" : "token",
+                                path,
+                                password_error(r));
+                return credentials_set(credentials, CREDENTIALS_BROKEN, NULL, secret);
+        }
+        r = credentials_set(
+                credentials, user ? CREDENTIALS_PASSWORD : CREDENTIALS_TOKEN, user, secret);
+        auth_forget(secret, sizeof(secret));
+        return r;
+}
+
+static int set(drmq_client *c, enum credentials_kind kind, const char *user, const char *secret) {
+        if (!session_is_idle(roster_main(c->roster)) || roster_n_connections(c->roster) > 0) {
+                client_say(c, "the login must be set before the client connects");
+                return -EBUSY;
+        }
+        if (secret && kind != CREDENTIALS_BROKEN &&
+            (!secret[0] || strlen(secret) > PASSWORD_BYTES_MAX)) {
+                client_say(c, "a password or token has 1 to %u bytes", PASSWORD_BYTES_MAX);
+                return -EINVAL;
+        }
+        return credentials_set(roster_credentials(c->roster), kind, user, secret) < 0
+                       ? client_no_memory(c)
+                       : 0;
+}
+
+_public_ int drmq_client_set_login(drmq_client *c, const char *user, const char *password) {
+        assert_return(c && user && password, -EINVAL);
+
+        return set(c, CREDENTIALS_PASSWORD, user, password);
+}
+
+_public_ int drmq_client_set_token(drmq_client *c, const char *token) {
+        assert_return(c && token, -EINVAL);
+
+        return set(c, CREDENTIALS_TOKEN, NULL, token);
+}
+
+_public_ int drmq_client_set_anonymous(drmq_client *c) {
+        assert_return(c, -EINVAL);
+
+        return set(c, CREDENTIALS_ANONYMOUS, NULL, NULL);
+}
+
+static int on_metadata(int r, const ProtobufCMessage *answer, void *userdata) {
+        const drmq_client *c = userdata;
+
+        if (r >= 0)
+                roster_take_ticket(c->roster, (const Drmq__Proto__MetadataResponse *) answer);
+        return r;
+}
+
+_public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
+        const Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        const struct credentials *source;
+        int r;
+
+        assert_return(c && from && c != from, -EINVAL);
+
+        source = roster_credentials(from->roster);
+        /* Without a ticket, the other client is anonymous, and its calls say so. */
+        if (roster_may_get_ticket(from->roster)) {
+                const usec_t timeout_usec = from->timeout_usec;
+
+                from->timeout_usec = MIN(timeout_usec, USEC_PER_SEC);
+                (void) client_call_to(from,
+                                      ROSTER_HERE,
+                                      FRAME_METADATA,
+                                      &m,
+                                      &drmq__proto__metadata_response__descriptor,
+                                      on_metadata,
+                                      from);
+                from->timeout_usec = timeout_usec;
+        }
+        r = set(c, source->kind, source->user, source->secret);
+        if (r >= 0 && credentials_set_ticket(roster_credentials(c->roster),
+                                             source->ticket_user,
+                                             source->ticket_password) < 0)
+                return client_no_memory(c);
+        return r;
+}

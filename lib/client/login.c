@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/login.h"
+
+#include <stdio.h>
+
+#include "auth/auth.h"
+#include "auth/scram.h"
+#include "base/alloc.h"
+#include "client/call.h"
+
+static_assert(LOGIN_TEXT_MAX == CALL_TEXT_MAX, "answer_unpack() writes it");
+
+struct login {
+        enum credentials_kind kind;
+        bool is_ticket, has_proved;
+        char *password;
+        struct scram scram;
+};
+
+static char *secret_free(char *s) {
+        if (s)
+                auth_forget(s, strlen(s));
+        return mem_free(s);
+}
+
+static int replace_pair(char **user, char **secret, const char *new_user, const char *new_secret) {
+        char *a = new_user ? mem_strdup(new_user) : NULL,
+             *b = new_secret ? mem_strdup(new_secret) : NULL;
+
+        if ((new_user && !a) || (new_secret && !b)) {
+                mem_free(a);
+                secret_free(b);
+                return -ENOMEM;
+        }
+        mem_free(*user);
+        secret_free(*secret);
+        *user = a;
+        *secret = b;
+        return 0;
+}
+
+int credentials_set(struct credentials *c,
+                    enum credentials_kind kind,
+                    const char *user,
+                    const char *secret) {
+        const int r = replace_pair(&c->user, &c->secret, user, secret);
+
+        if (r >= 0)
+                c->kind = kind;
+        return r;
+}
+
+int credentials_set_ticket(struct credentials *c, const char *user, const char *password) {
+        return replace_pair(&c->ticket_user, &c->ticket_password, user, password);
+}
+
+void credentials_done(struct credentials *c) {
+        (void) credentials_set(c, CREDENTIALS_NONE, NULL, NULL);
+        (void) credentials_set_ticket(c, NULL, NULL);
+}
+
+struct login *login_free(struct login *l) {
+        if (!l)
+                return NULL;
+        secret_free(l->password);
+        auth_forget(l, sizeof(*l));
+        return mem_free(l);
+}
+DEFINE_CLEANUP(struct login *, login_free)
+
+static int send_step(struct frame_queue *out, const char *mechanism, const char *data) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        Drmq__Proto__LoginRequest q = DRMQ__PROTO__LOGIN_REQUEST__INIT;
+        int r;
+
+        q.mechanism = (char *) mechanism;
+        q.data = (ProtobufCBinaryData){ strlen(data), (uint8_t *) data };
+        r = message_pack(&q, &w);
+        return r < 0 ? r
+                     : frame_queue_push(
+                               out, FRAME_LOGIN, 0, UINT64_MAX, w.data, w.size, NULL, 0, NULL, 0);
+}
+
+static int give_up(char *text, int error, const char *why) {
+        (void) snprintf(text, LOGIN_TEXT_MAX, "%s", why);
+        return error;
+}
+
+static int
+start_scram(struct login *l, const struct credentials *c, struct io *io, struct frame_queue *out) {
+        uint8_t random[SCRAM_NONCE_BYTES];
+
+        l->password = mem_strdup(l->is_ticket ? c->ticket_password : c->secret);
+        if (!l->password)
+                return -ENOMEM;
+        io_random(io, random, sizeof(random));
+        if (scram_client_start(
+                    &l->scram, SCRAM_SHA_256, l->is_ticket ? c->ticket_user : c->user, random) < 0)
+                return -EACCES;
+        return send_step(out, "SCRAM-SHA-256", l->scram.out);
+}
+
+int login_start(const struct credentials *c,
+                struct io_stream *stream,
+                struct frame_queue *out,
+                struct login **ret,
+                char text[static LOGIN_TEXT_MAX]) {
+        _cleanup_(login_freep) struct login *l = NULL;
+        int r;
+
+        *ret = NULL;
+        text[0] = '\0';
+        if (!c || (c->kind == CREDENTIALS_NONE && (!c->ticket_user || stream->is_local)))
+                return 0;
+        if (c->kind == CREDENTIALS_BROKEN)
+                return give_up(text, -EACCES, c->secret);
+
+        l = new0(struct login, 1);
+        if (!l)
+                return -ENOMEM;
+        l->is_ticket = c->kind == CREDENTIALS_NONE;
+        l->kind = l->is_ticket ? CREDENTIALS_PASSWORD : c->kind;
+        r = l->kind == CREDENTIALS_PASSWORD ? start_scram(l, c, stream->io, out)
+            : l->kind == CREDENTIALS_TOKEN  ? send_step(out, "TOKEN", c->secret)
+                                            : send_step(out, "ANONYMOUS", "");
+        if (r == -EACCES)
+                return give_up(text, r, "Login failed: the user name is not valid");
+        if (r >= 0)
+                *ret = TAKE_PTR(l);
+        return r;
+}
+
+static int on_error(const struct login *l, uint32_t code, char *text) {
+        /* An older node treats everybody alike. */
+        if (code == DRMQ_ERROR_UNKNOWN_TYPE && (l->kind == CREDENTIALS_ANONYMOUS || l->is_ticket)) {
+                text[0] = '\0';
+                return 1;
+        }
+        if (code == DRMQ_ERROR_UNKNOWN_TYPE)
+                return give_up(text, -EOPNOTSUPP, "the node does not support logins; upgrade it");
+        if (code == DRMQ_ERROR_LOGIN_THROTTLED)
+                return -EUSERS;
+        if (!drmq_error_is_retriable(code))
+                return -EACCES;
+        text[0] = '\0';
+        return -EAGAIN;
+}
+
+int login_continue(struct login *l,
+                   const struct frame *response,
+                   struct frame_queue *out,
+                   char text[static LOGIN_TEXT_MAX]) {
+        _cleanup_(message_freep) Drmq__Proto__LoginResponse *m = NULL;
+        uint32_t code = 0;
+        int r;
+
+        text[0] = '\0';
+        if (!(response->flags & FRAME_ANSWER))
+                return -EPROTO;
+        r = answer_unpack(response,
+                          FRAME_LOGIN,
+                          &drmq__proto__login_response__descriptor,
+                          (ProtobufCMessage **) &m,
+                          &code,
+                          text);
+        if (r < 0)
+                return r;
+        if (code != DRMQ_ERROR_NONE)
+                return on_error(l, code, text);
+        if (!m || m->is_done != (l->kind != CREDENTIALS_PASSWORD || l->has_proved))
+                return -EPROTO;
+        if (l->kind != CREDENTIALS_PASSWORD)
+                return 1;
+
+        if (l->has_proved) {
+                r = scram_client_finish(&l->scram, m->data.data, m->data.len);
+                if (r == -EACCES)
+                        return give_up(
+                                text,
+                                r,
+                                "Login failed: the node could not prove that it knows this user");
+                return r == -EBADMSG ? -EPROTO : r < 0 ? r : 1;
+        }
+        l->has_proved = true;
+        r = scram_client_prove(&l->scram,
+                               l->password,
+                               l->is_ticket ? 1 : SCRAM_ITERATIONS_MIN,
+                               m->data.data,
+                               m->data.len);
+        return r == -EBADMSG ? -EPROTO : r < 0 ? r : send_step(out, "", l->scram.out);
+}

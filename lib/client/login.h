@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The client's side of a login (drmqd/core/front/login.h). A session logs in after its greeting, before it
+ * counts as up. A password is proved with SCRAM-SHA-256, and the node must prove itself in return. */
+
+#include "io/io.h"
+#include "proto/frame.h"
+
+#define LOGIN_TEXT_MAX 512u
+
+enum credentials_kind {
+        CREDENTIALS_NONE, /* the transport says who the client is */
+        CREDENTIALS_PASSWORD,
+        CREDENTIALS_TOKEN,
+        CREDENTIALS_ANONYMOUS,
+        CREDENTIALS_BROKEN, /* they could not be loaded, and `secret` says why */
+};
+
+/* Zero-initialize it. */
+struct credentials {
+        enum credentials_kind kind;
+        char *user, *secret;
+        /* From a node's Unix socket. Used for TCP connections if there are no other credentials. */
+        char *ticket_user, *ticket_password;
+};
+
+/* These copy the strings, which may be NULL. Return: 0; -ENOMEM. */
+int credentials_set(struct credentials *c,
+                    enum credentials_kind kind,
+                    const char *user,
+                    const char *secret);
+int credentials_set_ticket(struct credentials *c, const char *user, const char *password);
+void credentials_done(struct credentials *c);
+
+struct login;
+
+/* Queues the first request on @out. @c may be NULL.
+ * Return: 0, and NULL in @ret if no login is needed; -EACCES, with the reason in @text; -ENOMEM. */
+int login_start(const struct credentials *c,
+                struct io_stream *stream,
+                struct frame_queue *out,
+                struct login **ret,
+                char text[static LOGIN_TEXT_MAX]);
+/* Return: 1 logged in; 0 the next request is queued; a negative errno. If a new attempt cannot be expected to
+ * do better, @text says why, and the error is -EACCES, -EUSERS or -EOPNOTSUPP. Otherwise @text is empty. */
+int login_continue(struct login *l,
+                   const struct frame *response,
+                   struct frame_queue *out,
+                   char text[static LOGIN_TEXT_MAX]);
+struct login *login_free(struct login *l);
