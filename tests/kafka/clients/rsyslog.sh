@@ -30,8 +30,9 @@ action(type="omfile" file="$name.err")
 END
 # rsyslogd does not say when it has delivered everything, so it stays until scenario.py kills the process group.
 "${rsyslogd[@]}" &
+mkfifo "$name.pause"
 until [ -s "$name.port" ]; do
         kill -0 $!
-        sleep 0.05
+        read -r -t 0.05 _ <>"$name.pause" || true
 done
 cat >"/dev/tcp/127.0.0.1/$(<"$name.port")"
