@@ -56,14 +56,17 @@ _drmqctl() {
         if [[ $cur == -* ]]; then
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --rack-aware --data-dir= --accept-loss --wait --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
+                        --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader node watch metrics clean scrub top shell topics offsets groups dlq log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics clean scrub top shell topics offsets groups dlq log config help
+                ;;
+        balance)
+                _drmq_offer pause resume
                 ;;
         scrub)
                 _drmq_offer start status

@@ -24,6 +24,7 @@ _arguments -C -s -S \
         '--from=[log dump\: start at this entry]:index: ' \
         '--groups[log dump\: show segment headers, group commits and footers instead of entries]' \
         '--to=[log salvage\: the directory to create; transfer-leader\: the new leader; groups reset\: beginning, end, an offset, -N or a time]:where:->where' \
+        '--auto[transfer-leader\: let the balancer choose the leader again]' \
         '--partition=[topics purge, groups why, commit, reset\: the partition]:n: ' \
         '--delay=[groups nack\: redeliver after TIME]:time: ' \
         '--rate=[dlq redrive\: maximum message rate]:rate: ' \
@@ -57,6 +58,7 @@ first)
                 'nodes:list the nodes and the links between them'
                 'shards:list the replicas of each shard and their lag'
                 'transfer-leader:move the leadership of a shard to another node'
+                'balance:show how even the cluster is, and the planned and running moves'
                 'node:add, remove, drain, undrain, replace, recover'
                 'watch:follow elections, membership changes and lag'
                 'metrics:print node metrics in Prometheus format'
@@ -89,6 +91,15 @@ rest)
                         _describe verb verbs
                 elif [[ $words[2] == (describe|alter|purge|delete) ]]; then
                         _drmq_topics
+                fi
+                ;;
+        balance)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'pause:stop starting moves and replacing dead nodes'
+                                'resume:end a pause'
+                        )
+                        _describe verb verbs
                 fi
                 ;;
         scrub)

@@ -10,6 +10,7 @@
 #include "cli/interrupt.h"
 #include "cli/rate.h"
 #include "cli/verbs.h"
+#include "drmqctl/balance.h"
 #include "drmqctl/scrub.h"
 #include "drmqctl/users.h"
 #include "drmqctl/view.h"
@@ -42,6 +43,7 @@ enum {
         ARG_TOMBSTONE_RETENTION,
         ARG_BEFORE,
         ARG_WAIT,
+        ARG_AUTO,
 };
 
 /* As many as a node gives a topic. */
@@ -101,6 +103,11 @@ static const struct option_spec options[] = {
           "DIR|NODE|WHERE",
           "log salvage: the directory to create; transfer-leader: the new "
           "leader; groups reset: beginning, end, an offset, -N or a time",
+          true },
+        { ARG_AUTO,
+          "auto",
+          NULL,
+          "transfer-leader: let the balancer choose the leader again",
           true },
         { ARG_PARTITION,
           "partition",
@@ -178,7 +185,7 @@ static const int acl_options[] = { ARG_TOPIC_PATTERN, ARG_GROUP_PATTERN, 0 };
 static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, 0 };
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
-static const int transfer_options[] = { ARG_TO, 0 };
+static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
 static const int recover_options[] = { ARG_DATA_DIR, ARG_SHARD, ARG_ACCEPT_LOSS, 0 };
 static const int why_options[] = { ARG_PARTITION, 0 };
 static const int reset_options[] = { ARG_TO, ARG_PARTITION, ARG_YES, 0 };
@@ -259,7 +266,33 @@ static const struct verb verbs[] = {
           "move the leadership of a shard to another node",
           transfer_leader,
           .example = "transfer-leader 1 --to 2",
+          .details = "--to pins the leadership to that node until you use --auto.",
           .own_option = &transfer_to },
+        { "balance",
+          "",
+          0,
+          0,
+          NULL,
+          "show how even the cluster is, and the planned and running moves",
+          balance_show,
+          .example = "balance --json" },
+        { "balance pause",
+          "",
+          0,
+          0,
+          NULL,
+          "stop starting moves and replacing dead nodes",
+          balance_pause,
+          .example = "balance pause",
+          .details = "Running moves finish. Drains and removals of nodes still proceed." },
+        { "balance resume",
+          "",
+          0,
+          0,
+          NULL,
+          "end a pause",
+          balance_resume,
+          .example = "balance resume" },
         { "node add",
           "NODE ADDRESS",
           2,
@@ -792,6 +825,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_TO:
                 arg_view.to = value;
                 return 0;
+        case ARG_AUTO:
+                arg_view.is_auto = true;
+                return 0;
         case ARG_WAIT:
                 arg_view.wait = true;
                 return 0;
@@ -861,6 +897,8 @@ static int parse_argv(int argc, char **argv) {
         if (id < 0)
                 return id;
         r = options_exclude(&o, ARG_JSON, ARG_TABLE);
+        if (r >= 0)
+                r = options_exclude(&o, ARG_TO, ARG_AUTO);
         if (r < 0)
                 return r;
         r = verbs_find(&o, &arg_verb, &arg_args, &arg_n_args);

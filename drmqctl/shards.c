@@ -150,6 +150,15 @@ int shards_alter(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
+static int unpin_leader(drmq_client *c, uint64_t shard) {
+        const int r = drmq_leader_unpin(c, shard);
+
+        if (r < 0)
+                return connect_error(c, r, "Cannot unpin the leader of shard %" PRIu64, shard);
+        log_info("The leader of shard %" PRIu64 " is chosen automatically", shard);
+        return EXIT_DONE;
+}
+
 int transfer_leader(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         uint64_t shard, to = 0, leader;
@@ -160,6 +169,8 @@ int transfer_leader(char **args, size_t n_args, void *userdata) {
         r = parse_shard(args[0], &shard);
         if (r != 0)
                 return r;
+        if (v->is_auto)
+                return unpin_leader(v->client, shard);
         if (v->to && (parse_uint64(v->to, &to) < 0 || to == 0)) {
                 log_error("Option --to: '%s' is not a node number; see drmqctl --help", v->to);
                 return EXIT_USAGE;

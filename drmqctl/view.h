@@ -25,6 +25,7 @@ struct view {
         uint64_t delay_usec; /* --delay; 0: not given */
         double rate;         /* --rate, a second; 0: not given */
         bool accept_loss;
+        bool is_auto;   /* --auto */
         uint64_t shard; /* --shard, where has_shard */
         uint64_t from_index;
         bool has_shard, groups, progress, wait;

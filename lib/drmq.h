@@ -770,6 +770,48 @@ struct drmq_scrub_info {
  * wait for it. */
 int drmq_scrub(drmq_client *c, bool start, const struct drmq_scrub_info **ret);
 
+/* The balancer: drmq_balance(3). The figures of a node leave out shard 0. */
+struct drmq_balance_node {
+        uint64_t node_id;
+        const char *rack;  /* NULL: none */
+        const char *roles; /* "metadata", "data" or "metadata,data" */
+        const char *state; /* "active", "draining", "leaving", "down" or "dead" */
+        uint64_t n_bytes;
+        uint64_t load;                   /* bytes per second written to the shards that it leads */
+        uint64_t disk_bytes, free_bytes; /* 0: not known */
+        uint64_t down_usec;
+        uint32_t n_replicas, n_leaders;
+        bool is_metadata_voter, is_nearly_full;
+};
+struct drmq_balance_move {
+        uint64_t shard;
+        uint64_t from_node_id; /* 0: the shard gains a replica */
+        uint64_t to_node_id;
+        const char *reason;
+        uint64_t done_bytes, total_bytes;
+        bool is_leadership; /* only the leader changes */
+        bool is_running;    /* false: planned */
+};
+struct drmq_balance_info {
+        uint64_t node_id; /* that runs the balancer */
+        const char
+                *state; /* "balanced", "measuring", "moving", "degraded", "suspended" or "paused" */
+        uint64_t replace_after_usec; /* 0: never */
+        const struct drmq_balance_node *nodes;
+        size_t n_nodes;
+        const struct drmq_balance_move *moves;
+        size_t n_moves;
+        const uint64_t *pinned_shards, *crowded_shards, *degraded_shards;
+        size_t n_pinned_shards, n_crowded_shards, n_degraded_shards;
+        uint32_t replica_spread; /* the largest difference in replicas between comparable nodes */
+        bool is_paused;
+};
+int drmq_balance(drmq_client *c, const struct drmq_balance_info **ret);
+int drmq_balance_pause(drmq_client *c);
+int drmq_balance_resume(drmq_client *c);
+/* Lets the balancer choose the shard's leader again, after drmq_leader_transfer() to a given node. */
+int drmq_leader_unpin(drmq_client *c, uint64_t shard);
+
 struct drmq_offset_info {
         uint32_t partition;
         uint64_t offset;
