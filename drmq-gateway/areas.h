@@ -12,6 +12,7 @@
         X(consume) \
         X(topics) \
         X(cluster) \
+        X(balance) \
         X(metrics) \
         X(topic_usage) \
         X(group_status) \

@@ -8,6 +8,7 @@
 
 #include "drmq-gateway/areas.h"
 #include "drmq-gateway/backend.h"
+#include "drmq-gateway/balance.h"
 #include "drmq-gateway/replicas.h"
 
 static bool is_missing(const struct drmq_cluster_node *node) {
@@ -155,23 +156,38 @@ static void put_assignment(struct writer *w,
                                   json_object_get(s, "replicas")));
 }
 
+/* Null if the cluster has no balancer, or shard 0 has no leader to ask. */
+static json_t *balancer_or_null(drmq_client *c, json_t *shards) {
+        json_t *balance;
+
+        if (!json_is_integer(json_object_get(replicas_find(shards, 0), "leader")) ||
+            balance_load(c, &balance) < 0)
+                return json_null();
+        return balance;
+}
+
 static int get_plan(struct http_request *q, drmq_client *c) {
         const struct drmq_topic_info *topics;
         json_auto_t *shards = NULL;
+        json_auto_t *balancer = NULL;
         const char *separator = "";
         struct writer w;
         size_t n;
         int r;
 
         r = replicas_load(q, c, &shards);
-        if (r >= 0)
-                r = drmq_topics_list(c, &topics, &n);
+        if (r < 0)
+                return r;
+        balancer = balancer_or_null(c, shards);
+        r = drmq_topics_list(c, &topics, &n);
         if (r < 0)
                 return r;
 
         writer_init_memory(&w);
         writer_put_string(&w, "{\"moves\":");
         writer_put_tree(&w, pending_moves(shards));
+        writer_put_string(&w, ",\"balancer\":");
+        writer_put_tree(&w, json_incref(balancer));
         writer_put_string(&w, ",\"shards\":");
         writer_put_tree(&w, json_incref(shards));
         writer_put_string(&w, ",\"partitions\":[");

@@ -39,6 +39,8 @@ produce() { # FIRST LAST
         done
         leader=$(jq .leader "$reply")
         gets /admin/assignment-plan '.moves == [] and (.partitions[0] | .topic == "orders" and (.replicas | length) == 3)'
+        patience=30 wait_until gets /admin/assignment-plan '.balancer.state == "balanced" and (.balancer.nodes | map(.replicas)) == [1, 1, 1]'
+        gets /admin/balance '.replace_after_ms == 600000 and .moves == [] and .nodes[0].rack == null'
 
         curl -sN --noproxy '*' -m 120 "$url/topics/orders/partitions/0/stream?offset=0" >events 3>&- &
         reader=$!

@@ -92,6 +92,41 @@ export async function consume(topic: string, partition: number, offset: number, 
   return (await request<{ messages: Message[] }>("GET", path, { signal })).messages;
 }
 
+// ---- The balancer ----
+
+export interface BalanceNode {
+  id: number;
+  rack: string | null;
+  roles: string;
+  state: string;
+  replicas: number;
+  leaders: number;
+  bytes: number;
+  load_bytes_per_second: number;
+  nearly_full: boolean;
+  down_ms: number | null;
+}
+
+export interface Move {
+  shard: number;
+  kind: "replica" | "leader";
+  from: number | null;
+  to: number;
+  reason: string;
+  state: "running" | "planned";
+  done_bytes: number;
+  total_bytes: number;
+}
+
+export interface Balance {
+  state: "balanced" | "measuring" | "moving" | "degraded" | "suspended" | "paused";
+  nodes: BalanceNode[];
+  moves: Move[];
+  crowded_shards: number[];
+}
+
+export const getBalance = (signal: AbortSignal) => request<Balance>("GET", "admin/balance", { signal });
+
 // ---- Groups ----
 
 export interface GroupRow {

@@ -45,6 +45,7 @@ await scenario("", async (page) => {
   });
   await shows(region(page, "Recent events"), new RegExp(`Node ${killed} is down`));
   await shows(region(page, "Replica lag"), new RegExp(`Node ${killed}\\s+offline`));
+  await shows(region(page, "Racks and balance"), new RegExp(`degraded.*No rack.*Node ${killed}\\s+1 replica\\s+down`, "s"));
 
   const [second, third] = (await shell("cluster_live")).split("\n");
   await shell(`cluster_kill ${second}`);

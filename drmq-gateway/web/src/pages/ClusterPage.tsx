@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
+import { BalanceCard } from "../cluster/BalanceCard";
 import { EventList } from "../cluster/EventList";
 import { SHARDS_MAX } from "../cluster/layout";
 import { LeaderTimeline } from "../cluster/LeaderTimeline";
@@ -51,6 +52,7 @@ export function ClusterPage() {
               </div>
             </Card>
           </div>
+          <BalanceCard />
           <Card title="Nodes">
             <NodeTable cluster={cluster} sample={currentSample(feed)} />
           </Card>
