@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -111,6 +112,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         _cleanup_(mem_freep) Drmq__Proto__PeerCheckpoint *rows = NULL;
         _cleanup_(mem_freep) Drmq__Proto__PeerCheckpoint **pointers = NULL;
         Drmq__Proto__PeerPing ping = DRMQ__PROTO__PEER_PING__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer gossip = {};
         const struct broker *b = userdata;
         _cleanup_(mem_freep) uint64_t *damaged = new (uint64_t, b->n_shards + 1);
         _cleanup_(mem_freep) Drmq__Proto__PeerLag *lags = watch_lags(b, &ping.n_lag);
@@ -150,6 +152,9 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         ping.compaction = compaction_pointers;
         fill_compactions(b, compactions, &ping);
         listeners_fill_ping(b, &ping);
+        mesh_write_ping(b->mesh, node_id, &gossip);
+        if (!gossip.failed)
+                ping.gossip = (ProtobufCBinaryData){ gossip.size, gossip.data };
         (void) message_pack(&ping, w); /* @w knows */
 }
 
@@ -196,14 +201,17 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
         if (b->scrubber)
                 scrubber_on_ping(b->scrubber, node_id, ping->has_corruption);
         watch_on_lags(b, node_id, ping->lag, ping->n_lag);
-        return 0;
+        return mesh_on_ping(b->mesh, node_id, ping->gossip.data, ping->gossip.len);
 }
 
 static void on_link(void *userdata, const struct peer_event *e) {
         struct broker *b = userdata;
 
         if (e->lane == PEER_CONTROL) {
-                watch_on_link(userdata, e->node_id, e->error == 0, e->why);
+                if (b->mesh)
+                        mesh_on_link(b->mesh, e->node_id, e->error == 0);
+                if (!e->is_optional)
+                        watch_on_link(userdata, e->node_id, e->error == 0, e->why);
                 for (size_t i = 0; i < b->n_shards; i++)
                         shard_on_link(b->shards[i], e->node_id, e->error == 0);
                 if (b->drive)
@@ -211,6 +219,9 @@ static void on_link(void *userdata, const struct peer_event *e) {
         }
         if (e->lane == PEER_BULK)
                 cluster_on_link(userdata, e->node_id, e->error == 0);
+        /* The node needs our listeners for its clients, and there may be no CONTROL lane to it. */
+        if (e->lane == PEER_BULK && e->error == 0 && b->listeners)
+                peers_ping_node(b->peers, e->node_id, PEER_BULK);
 }
 
 /* In turn: one that is busy has enough for all the room that there is, again and again. */
@@ -245,6 +256,18 @@ static void on_refused(void *userdata, uint64_t node_id, enum drmq_error code, c
         cluster_on_refused(userdata, node_id, code, text);
 }
 
+static bool needs_link(void *userdata, uint64_t node_id) {
+        const struct broker *b = userdata;
+
+        return !b->mesh || mesh_needs_link(b->mesh, node_id);
+}
+
+static bool is_reported_up(void *userdata, uint64_t node_id) {
+        const struct broker *b = userdata;
+
+        return b->mesh && mesh_reports_up(b->mesh, node_id);
+}
+
 static void on_event_done(void *userdata) {
         broker_settle(userdata);
 }
@@ -260,6 +283,8 @@ static const struct peers_events peers_events = {
         .on_room = on_room,
         .on_refused = on_refused,
         .is_member = is_member,
+        .needs_link = needs_link,
+        .is_reported_up = is_reported_up,
         .on_event_done = on_event_done,
 };
 

@@ -12,6 +12,7 @@
 #include "drmqd/core/cluster/birth.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -74,6 +75,7 @@ static void on_born(void *userdata, const struct birth_member *members, size_t n
                 return; /* it had only forgotten who the others are */
 
         b->shard_config.node_id = datadir_identity(b->datadir)->node_id; /* it may be new */
+        mesh_on_joined(b->mesh);
         r = broker_open_shards(b, &what);
         if (r < 0) {
                 broker_fail(b, r, what ?: "cannot open the initial shards");
@@ -168,6 +170,8 @@ int cluster_open(struct broker *b, const struct broker_config *config, char **re
         int r;
 
         r = drive_new(b, &b->drive);
+        if (r >= 0)
+                r = mesh_new(b, config, &b->mesh);
         if (r < 0)
                 return r;
         b->lost_timer = (struct io_timer){ .on_timer = on_lost, .userdata = b };
@@ -523,6 +527,8 @@ void cluster_settle(struct broker *b) {
                 keep_feature_level(b);
                 if (b->stage == BROKER_FAILED)
                         return;
+                mesh_touch(b->mesh);
+                mesh_settle(b->mesh); /* first, so that no needless link is dialed */
                 link_nodes(b);
                 look_for_leader(b);
                 clock_set_alone(&b->clock, !has_others(b));
@@ -530,6 +536,7 @@ void cluster_settle(struct broker *b) {
                 drive_touch(b->drive);
         }
         drive_settle(b->drive);
+        mesh_settle(b->mesh);
 }
 
 void cluster_on_shard_changed(struct broker *b, struct shard *s, unsigned changes) {
@@ -537,6 +544,7 @@ void cluster_on_shard_changed(struct broker *b, struct shard *s, unsigned change
                 hand_overs_go_on(b, s, /* has_ended= */ (changes & SHARD_TRANSFER_ENDED) != 0);
         if (!b->drive)
                 return; /* all ends */
+        mesh_touch(b->mesh);
         if (s->number == SHARD_METADATA && changes & SHARD_ROLE) {
                 tell_address(b);
                 look_for_leader(b);
@@ -578,6 +586,7 @@ void cluster_free(struct broker *b) {
         peers_call_cancel(&b->lost_call);
         io_timer_cancel(b->io, &b->lost_timer);
         b->drive = drive_free(b->drive);
+        b->mesh = mesh_free(b->mesh);
         b->birth = birth_free(b->birth);
         b->no_state = state_free(b->no_state);
         b->birth_record = mem_free(b->birth_record);

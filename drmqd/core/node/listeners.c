@@ -16,7 +16,8 @@ struct listeners {
         uint16_t ports[BROKER_LISTENERS_MAX];
         Drmq__Proto__PeerListener own[BROKER_LISTENERS_MAX];
         Drmq__Proto__PeerListener *pointers[BROKER_LISTENERS_MAX];
-        struct list heard; /* only members, so at most CLUSTER_NODES_MAX */
+        struct list heard;
+        size_t n_heard; /* at most CLUSTER_NODES_MAX */
 };
 
 int listeners_open(struct broker *b, const struct broker_listener *configured, size_t n) {
@@ -87,13 +88,15 @@ void listeners_on_ping(struct broker *b, uint64_t node_id, const Drmq__Proto__Pe
         struct listeners *l = b->listeners;
         struct heard *h;
 
-        if (!l || !cluster_node(&broker_metadata_state(b)->cluster, node_id))
+        if (!l)
                 return;
         h = find_heard(l, node_id);
         if (!h) {
-                h = new0(struct heard, 1);
+                /* Shard 0 may not list the node here yet, and in a large cluster it pings only once. */
+                h = l->n_heard < CLUSTER_NODES_MAX ? new0(struct heard, 1) : NULL;
                 if (!h)
                         return;
+                l->n_heard++;
                 h->node_id = node_id;
                 list_append(&l->heard, &h->link);
         }

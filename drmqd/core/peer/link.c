@@ -268,8 +268,9 @@ void link_ping(struct link *l) {
         byte_writer_le64(&w, now);
         byte_writer_le64(&w, peer->ping_usec);
         byte_writer_le64(&w, peer->ping_heard_usec > 0 ? now - peer->ping_heard_usec : 0);
+        /* With sparse links the list would grow with the cluster, and gossip takes its place. */
         LIST_FOREACH(&l->peers->peers, other, struct peer, link)
-                if (link_stands(other->links[PEER_CONTROL]) &&
+                if (!l->peers->is_sparse && link_stands(other->links[PEER_CONTROL]) &&
                     usec_sub(now, other->links[PEER_CONTROL]->heard_usec) <= PEER_HEARD_USEC)
                         byte_writer_le64(&w, other->node_id);
         byte_writer_init(&header, 0);
@@ -755,6 +756,9 @@ static int link_take_bulk(struct link *l, struct frame *f) {
                 return link_take_error(l, f);
         else if (l->is_limited && f->type != FRAME_BIRTH && f->type != FRAME_JOIN)
                 return -EPROTO;
+        else if (f->type == FRAME_PEER_PING && l->peers->events->on_ping)
+                return l->peers->events->on_ping(
+                        l->peers->userdata, l->theirs.node_id, l->theirs.incarnation, f->header);
         else if (!list_is_empty(&l->waiting) || !link_may_serve(l))
                 return link_put_off(l, f);
         else

@@ -75,6 +75,7 @@ struct peer {
         bool is_marked; /* peers_set() */
         /* from the first time on that it was told: what is said last may be lost with the connection */
         unsigned n_told;
+        unsigned n_idle_pings;              /* since its CONTROL lane was last needed */
         struct link *links[_PEER_LANE_MAX]; /* under way or standing */
         struct dial dials[_PEER_LANE_MAX];
 
@@ -117,6 +118,7 @@ struct peers {
         usec_t told_usec; /* when people were told of a stranger last */
         struct io_timer tick;
         usec_t next_ping_usec;
+        bool is_sparse;
         bool is_settling;
 };
 

@@ -28,6 +28,9 @@
 #define HEARS_MAX 1024u
 /* One that was removed, and has been told, is looked for so often, and then let be. */
 #define PEER_TOLD_MAX 5u
+/* A CONTROL lane that is not needed stays for so many pings: the other node may learn that later. */
+#define IDLE_PINGS_MAX 10u
+#define FEATURE_LEVEL_BULK_PING 7u
 
 /* ---- Peers ---- */
 
@@ -108,6 +111,20 @@ static void peer_release(struct peer *peer) {
                 peer_free(peer);
 }
 
+static bool peer_is_optional(const struct peer *peer) {
+        const struct peers *p = peer->peers;
+
+        return p->is_sparse && !p->events->needs_link(p->userdata, peer->node_id);
+}
+
+static bool peer_is_up(const struct peer *peer) {
+        const struct peers *p = peer->peers;
+
+        return link_stands(peer->links[PEER_CONTROL]) ||
+               (p->is_sparse && peer->is_listed && !peer->is_removed &&
+                p->events->is_reported_up(p->userdata, peer->node_id));
+}
+
 /* ---- Dialing ---- */
 
 /* It was removed, and no other life of it has shown up, which was let in again since. */
@@ -127,7 +144,8 @@ static bool peer_is_ours_to_dial(const struct peer *peer, enum peer_lane lane) {
                 return lane == PEER_ASK;
         if (lane == PEER_ASK || p->node_id < peer->node_id || (peer->is_removed && peer->is_told))
                 return false;
-        return lane == PEER_BULK || (!peer_has_gone(peer) && !cluster_id_is_null(p->cluster_id));
+        return lane == PEER_BULK || (!peer_has_gone(peer) && !cluster_id_is_null(p->cluster_id) &&
+                                     !peer_is_optional(peer));
 }
 
 /* Between half of it and all of it, so that they do not come all at once. */
@@ -321,6 +339,22 @@ void peers_set_cluster(struct peers *p, const uint8_t cluster_id[static PEER_CLU
                 peer_dial(peer);
 }
 
+void peers_set_sparse(struct peers *p, bool is_sparse) {
+        p->is_sparse = is_sparse;
+        LIST_FOREACH(&p->peers, peer, struct peer, link)
+                if (!heap_node_is_linked(&peer->dials[PEER_CONTROL].timer.node))
+                        dial_now(peer->dials + PEER_CONTROL);
+}
+
+void peers_renew_bulk(struct peers *p, uint64_t node_id) {
+        const struct peer *peer = peers_find(p, node_id);
+        struct link *l = peer ? peer->links[PEER_BULK] : NULL;
+
+        if (link_stands(l) && !link_stands(peer->links[PEER_CONTROL]) &&
+            usec_sub(io_now(p->io), l->up_usec) >= PEER_HEARD_USEC)
+                link_end(l, -ETIMEDOUT, "other nodes report that it has failed");
+}
+
 void peers_set_node_id(struct peers *p, uint64_t node_id) {
         assert(cluster_id_is_null(p->cluster_id));
 
@@ -375,14 +409,36 @@ void peers_ping(struct peers *p) {
                         link_ping(l);
 }
 
+void peers_ping_node(struct peers *p, uint64_t node_id, enum peer_lane lane) {
+        const struct peer *peer = peers_find(p, node_id);
+        struct link *l = peer ? peer->links[lane] : NULL;
+
+        if (link_stands(l) && !l->is_limited &&
+            (lane == PEER_CONTROL ||
+             MIN(p->feature_level_max, l->theirs.feature_level_max) >= FEATURE_LEVEL_BULK_PING))
+                link_ping(l);
+}
+
+static void ping_or_retire(struct link *l) {
+        struct peer *peer = l->peer;
+
+        peer->n_idle_pings = l->is_dialed && peer_is_optional(peer) ? peer->n_idle_pings + 1 : 0;
+        if (peer->n_idle_pings > IDLE_PINGS_MAX)
+                link_end(l, -ECANCELED, "the connection is not needed");
+        else
+                link_ping(l);
+}
+
 static void peers_on_tick(struct io_timer *t, void *userdata) {
         struct peers *p = userdata;
         const usec_t now = io_now(p->io);
         const bool is_ping = now >= p->next_ping_usec;
 
         (void) t;
+        /* With sparse links, at the same moments as slow heartbeats: the node wakes up once for both. */
         if (is_ping)
-                p->next_ping_usec = usec_add(now, PEER_PING_USEC);
+                p->next_ping_usec =
+                        usec_add(now - (p->is_sparse ? now % PEER_PING_USEC : 0), PEER_PING_USEC);
         LIST_FOREACH(&p->links, l, struct link, link) {
                 struct peer *peer = l->peer;
 
@@ -390,7 +446,7 @@ static void peers_on_tick(struct io_timer *t, void *userdata) {
                         continue;
                 if (usec_sub(now, l->heard_usec) < PEER_SILENCE_USEC) {
                         if (is_ping)
-                                link_ping(l);
+                                ping_or_retire(l);
                         continue;
                 }
                 link_end(l, -ETIMEDOUT, "nothing was received from it for 3 s");
@@ -409,12 +465,13 @@ static void peers_announce(struct link *l, int error, const char *why) {
                 .incarnation = l->theirs.incarnation,
                 .lane = l->lane,
                 .is_limited = l->is_limited,
+                .is_optional = l->peer && peer_is_optional(l->peer),
                 .error = error,
                 .why = why,
         };
         struct peers *p = l->peers;
 
-        if (l->lane == PEER_CONTROL && error == 0)
+        if (l->lane == PEER_CONTROL && !e.is_optional && error == 0)
                 trace(p->tracer,
                       LOG_NOTICE,
                       DRMQ_MESSAGE_PEER_UP,
@@ -422,7 +479,7 @@ static void peers_announce(struct link *l, int error, const char *why) {
                       "Node %" PRIu64 " at %s is connected",
                       l->theirs.node_id,
                       l->theirs.address);
-        else if (l->lane == PEER_CONTROL)
+        else if (l->lane == PEER_CONTROL && !e.is_optional)
                 trace(p->tracer,
                       LOG_NOTICE,
                       DRMQ_MESSAGE_PEER_DOWN,
@@ -496,6 +553,7 @@ int peers_on_up(struct link *l) {
         l->heard_usec = peer->heard_usec = l->up_usec;
         if (l->lane == PEER_CONTROL) {
                 peer->n_links++;
+                peer->n_idle_pings = 0;
                 peer->ping_usec = peer->ping_heard_usec = peer->rtt_usec = 0;
                 peer->has_hears = false;
                 if (p->next_ping_usec <= l->up_usec)
@@ -612,7 +670,7 @@ void peers_on_ping(struct link *l, const struct frame *f) {
                 if (peer->n_hears == 0 ||
                     le64_get(ids[i]) > peer->hears[peer->n_hears - 1]) /* each once */
                         peer->hears[peer->n_hears++] = le64_get(ids[i]);
-        peer->has_hears = true;
+        peer->has_hears = n > 0 || !l->peers->is_sparse; /* link_ping() */
 }
 
 /* ---- Control lane ---- */
@@ -967,7 +1025,8 @@ void peers_status(const struct peers *p, size_t i, struct peer_status *ret) {
                            : any              ? any->theirs.address
                                               : "",
                 .is_removed = peer->is_removed,
-                .is_up = link_stands(l),
+                .is_up = peer_is_up(peer),
+                .is_optional = peer_is_optional(peer),
                 .has_bulk = link_stands(peer->links[PEER_BULK]),
                 .version = peer->version[0] != '\0' ? peer->version : NULL,
                 .feature_level_max = peer->feature_level_max,
@@ -976,7 +1035,7 @@ void peers_status(const struct peers *p, size_t i, struct peer_status *ret) {
                 .rtt_usec = peer->rtt_usec,
                 .n_links = peer->n_links,
                 .n_dropped = peer->n_dropped,
-                .error = peer->error,
+                .error = peer_is_optional(peer) && peer_is_up(peer) ? "" : peer->error,
                 .has_hears = link_stands(l) && peer->has_hears,
                 .hears = peer->hears,
                 .n_hears = peer->n_hears,
@@ -999,7 +1058,7 @@ bool peers_is_up(const struct peers *p, uint64_t node_id) {
         if (node_id == p->node_id)
                 return true;
         peer = peers_find(p, node_id);
-        return peer && link_stands(peer->links[PEER_CONTROL]);
+        return peer && peer_is_up(peer);
 }
 
 bool peers_life_is_up(const struct peers *p, uint64_t node_id, uint64_t incarnation) {

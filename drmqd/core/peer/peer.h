@@ -26,7 +26,10 @@
  * nothing arrived for PEER_SILENCE_USEC is closed, and the BULK lane with it. What arrives is a
  * sign of life of the link, never of a shard's leader.
  *
- * Callbacks may call anything here but peers_free(). What they close is freed by peers_settle().
+  * In a large cluster the links are sparse: a CONTROL lane is dialed only if the owner needs it, and the
+ * node that dialed it closes it some seconds after that has ceased.
+ *
+* Callbacks may call anything here but peers_free(). What they close is freed by peers_settle().
  */
 
 #include "base/macro.h"
@@ -76,6 +79,7 @@ struct peer_event {
         uint64_t incarnation;
         enum peer_lane lane;
         bool is_limited;
+        bool is_optional; /* the links are sparse, and this one is not needed */
         /* what went wrong: -ECONNRESET the kernel ended it, -ETIMEDOUT silence, …; 0: it is up */
         int error;
         const char *why; /* in words; NULL: it is up */
@@ -114,6 +118,10 @@ struct peers_events {
         /* Whether a node may be of this incarnation although peers_set() says another: it is a
          * member of a shard's log. May be NULL. */
         bool (*is_member)(void *userdata, uint64_t node_id, uint64_t incarnation);
+        /* Only while the links are sparse: whether the CONTROL lane to a node is needed, and whether other
+ * nodes report it to be up. */
+        bool (*needs_link)(void *userdata, uint64_t node_id);
+        bool (*is_reported_up)(void *userdata, uint64_t node_id);
         /* Last thing of every event: the owner calls peers_settle(). */
         void (*on_event_done)(void *userdata);
 };
@@ -161,6 +169,11 @@ void peers_set_node_id(struct peers *p, uint64_t node_id);
 /* The level that the cluster uses: who cannot do it is refused from now on. Nothing where it is not
  * higher than before, or higher than ours. */
 void peers_set_feature_level_min(struct peers *p, uint32_t level);
+/* Call it again whenever needs_link() may have changed. */
+void peers_set_sparse(struct peers *p, bool is_sparse);
+/* The node has failed or restarted. Without a CONTROL lane, nothing else would show that the BULK lane
+ * leads nowhere, so it is made again unless it is new. */
+void peers_renew_bulk(struct peers *p, uint64_t node_id);
 /* Sends the rows that are queued, writes, frees what is closed. */
 void peers_settle(struct peers *p);
 
@@ -168,6 +181,8 @@ void peers_settle(struct peers *p);
 
 /* Now, beside those that come every second: what goes with them is news. */
 void peers_ping(struct peers *p);
+/* The same for one node. On the BULK lane, this does nothing if the node is too old to accept it. */
+void peers_ping_node(struct peers *p, uint64_t node_id, enum peer_lane lane);
 /* Queues a row (not RAFT_APPEND) for m->to; copies. It is dropped where no link to that incarnation
  * stands: raft repeats. */
 void peers_send(struct peers *p, const struct raft_message *m);
@@ -264,11 +279,12 @@ struct peer_status {
         uint64_t incarnation; /* of the link, else as it was set */
         const char *address;
         bool is_removed;
-        bool is_up;                 /* its CONTROL lane */
+        bool is_up;                 /* as peers_is_up() */
+        bool is_optional;           /* as in struct peer_event */
         bool has_bulk;              /* its BULK lane */
         const char *version;        /* NULL: not known */
         uint32_t feature_level_max; /* 0: not known */
-        usec_t up_usec;             /* since when it is up */
+        usec_t up_usec;             /* since when its CONTROL lane is up; 0: it is not */
         usec_t heard_usec;          /* when something arrived last; 0: never */
         usec_t rtt_usec;            /* 0: not measured */
         struct peer_traffic traffic[_PEER_LANE_MAX];
@@ -285,9 +301,9 @@ struct peer_status {
 size_t peers_n(const struct peers *p);
 /* The @i-th known node, ascending by id; borrows until the next call. */
 void peers_status(const struct peers *p, size_t i, struct peer_status *ret);
-/* Whether @node_id's CONTROL lane stands (ourselves: true). */
+/* Whether @node_id's CONTROL lane stands or, with sparse links, others report it up (ourselves: true). */
 bool peers_is_up(const struct peers *p, uint64_t node_id);
-/* The same of one life of it. */
+/* Whether the CONTROL lane to one life of it stands. */
 bool peers_life_is_up(const struct peers *p, uint64_t node_id, uint64_t incarnation);
 /* The address that it advertises, where it was heard a moment ago; else NULL. Valid until the next event. */
 const char *peers_heard_at(const struct peers *p, uint64_t node_id, uint64_t incarnation);

@@ -154,7 +154,8 @@ static unsigned voters_due(const struct cluster *c, uint64_t number) {
         MAP_FOREACH(&c->nodes, i) {
                 const struct cluster_node *node = CONTAINER_OF(i, struct cluster_node, by_id);
 
-                n += node->state == NODE_ACTIVE && node->incarnation != 0;
+                n += node->state == NODE_ACTIVE && node->incarnation != 0 &&
+                     node_labels_have_role(&node->labels, NODE_ROLE_METADATA);
         }
         return MIN(n, CLUSTER_METADATA_VOTERS_MAX);
 }

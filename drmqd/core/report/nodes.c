@@ -82,7 +82,7 @@ static void nodes_from_links(const struct broker *b, struct nodes_view *v) {
                 if (s.version)
                         m->version = (char *) s.version;
                 m->feature_level_max = s.feature_level_max;
-                m->link_usec = s.is_up ? now - s.up_usec : 0;
+                m->link_usec = s.up_usec > 0 ? now - s.up_usec : 0;
                 m->heard_usec = s.heard_usec > 0 ? now - s.heard_usec : 0;
                 m->rtt_usec = s.rtt_usec;
                 m->received_bytes = s.received_bytes;
