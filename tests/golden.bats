@@ -139,3 +139,18 @@ serves_store() { # NODE
         drmq-snapshot restore "$golden/store/backup.tar.zst" --data-dir "$(drmqd_dir restored)/data"
         serves_store restored
 }
+
+@test "a checkpoint with a rack and a shard class is read" {
+        mkdir "$(drmqd_dir placed)"
+        tar -C "$(drmqd_dir placed)" -xzf "$golden/placement/stopped.tar.gz"
+        drmqctl log verify "$(drmqd_dir placed)/data"
+        drmqctl log salvage "$(drmqd_dir placed)/data" --to rescued-placed
+        drmqctl log dump rescued-placed --shard 0 | grep -q 'shard 2 is for rack-aware topics with 1 replica'
+
+        start_drmqd_as placed --set node.rack=r1
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/placed/socket
+        [ "$(drmq-recv placed -e)" = one ]
+        drmqctl topics create second --replicas 1 --rack-aware
+        drmqctl topics describe second --json | jq -e '.partitions[0].shard == 2'
+        stop_drmqd placed
+}
