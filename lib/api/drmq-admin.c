@@ -178,24 +178,8 @@ static int create_some(struct results *rs, uint32_t n_partitions, struct placeme
         return r < 0 || rs->n_repeated == 0 ? r : check_repeated(rs, n_partitions);
 }
 
-static int on_level(int r, const ProtobufCMessage *answer, void *userdata) {
-        const Drmq__Proto__NodesResponse *m = (const void *) answer;
-
-        if (r < 0 || m->feature_level >= REPLICAS_FEATURE_LEVEL)
-                return r;
-        client_say(
-                userdata,
-                "replicas per topic are not available until every node of the cluster runs a version that has them (feature level %u; the cluster has %" PRIu32
-                ")",
-                REPLICAS_FEATURE_LEVEL,
-                m->feature_level);
-        return -EOPNOTSUPP;
-}
-
 /* An older node would ignore the replica count, so this checks the feature level first. */
 static int check_placement(drmq_client *c, struct placement where) {
-        Drmq__Proto__NodesRequest m = DRMQ__PROTO__NODES_REQUEST__INIT;
-
         if (where.with)
                 return client_check_topic_name(c, where.with);
         if (where.n_replicas == 0 && !where.is_rack_aware)
@@ -204,13 +188,7 @@ static int check_placement(drmq_client *c, struct placement where) {
                 client_say(c, "a topic can have at most %u replicas", REPLICAS_MAX);
                 return -EINVAL;
         }
-        return client_call_to(c,
-                              ROSTER_SHARD_METADATA,
-                              FRAME_NODES,
-                              &m,
-                              &drmq__proto__nodes_response__descriptor,
-                              on_level,
-                              c);
+        return client_check_level(c, REPLICAS_FEATURE_LEVEL, "replicas per topic");
 }
 
 static int create_all(drmq_client *c,

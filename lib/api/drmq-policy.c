@@ -11,6 +11,7 @@
 
 /* FEATURE_LEVEL_POLICIES of the broker. An older node would ignore the settings without an error. */
 #define FEATURE_LEVEL_NEEDED 6u
+#define LEVEL_POLL_USEC (20 * USEC_PER_MSEC)
 #define PARTITIONS_PER_REQUEST 4096u
 /* A list of all topics waits this long for a shard, and then goes on without its numbers. */
 #define LIST_USEC (2 * USEC_PER_SEC)
@@ -18,28 +19,51 @@
 /* ---- Settings ---- */
 
 static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
-        const Drmq__Proto__NodesResponse *m = (const void *) answer;
+        if (r >= 0)
+                *(uint32_t *) userdata =
+                        ((const Drmq__Proto__NodesResponse *) answer)->feature_level;
+        return r;
+}
 
-        if (r < 0 || m->feature_level >= FEATURE_LEVEL_NEEDED)
-                return r;
-        client_say(userdata,
-                   "topic settings and purging are not available until every node of the cluster "
-                   "runs a version that has them (feature level %u; the cluster has %" PRIu32 ")",
-                   FEATURE_LEVEL_NEEDED,
-                   m->feature_level);
+int client_check_level(drmq_client *c, uint32_t needed, const char *features) {
+        Drmq__Proto__NodesRequest m = DRMQ__PROTO__NODES_REQUEST__INIT;
+        const usec_t deadline_usec = client_deadline(c);
+        uint32_t level = 0;
+        int r;
+
+        /* A node that has just started reports level 0 until it has applied its first entries. */
+        for (;;) {
+                r = client_call_to(c,
+                                   ROSTER_SHARD_METADATA,
+                                   FRAME_NODES,
+                                   &m,
+                                   &drmq__proto__nodes_response__descriptor,
+                                   on_nodes,
+                                   &level);
+                if (r < 0 || level >= needed)
+                        return r;
+                if (level > 0)
+                        break;
+                if (io_now(c->io) >= deadline_usec) {
+                        client_say(c, "the node has not learned the cluster's feature level yet");
+                        return -EAGAIN;
+                }
+                r = client_run(c, usec_add(io_now(c->io), LEVEL_POLL_USEC));
+                if (r < 0 && r != -ETIMEDOUT)
+                        return r;
+        }
+        client_say(
+                c,
+                "%s are not available until every node of the cluster runs a version that has them (feature level %" PRIu32
+                "; the cluster has %" PRIu32 ")",
+                features,
+                needed,
+                level);
         return -EOPNOTSUPP;
 }
 
 static int check_level(drmq_client *c) {
-        Drmq__Proto__NodesRequest m = DRMQ__PROTO__NODES_REQUEST__INIT;
-
-        return client_call_to(c,
-                              ROSTER_SHARD_METADATA,
-                              FRAME_NODES,
-                              &m,
-                              &drmq__proto__nodes_response__descriptor,
-                              on_nodes,
-                              c);
+        return client_check_level(c, FEATURE_LEVEL_NEEDED, "topic settings and purging");
 }
 
 int client_pack_settings(drmq_client *c,

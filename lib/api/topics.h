@@ -27,6 +27,8 @@ int client_topic_offsets(drmq_client *c,
                          enum drmq_from from,
                          int64_t value,
                          struct drmq_offset_info **ret);
+/* Returns -EOPNOTSUPP if the cluster is below feature level @needed. @features: a plural for the message. */
+int client_check_level(drmq_client *c, uint32_t needed, const char *features);
 /* Converts settings for a request. If there are any, it also checks that the cluster supports them. */
 int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,

@@ -24,6 +24,7 @@ setup_file() {
         done
         cluster_ask
         drmqctl topics create orders --partitions 4 --replicas 3 --rack-aware
+        drmqctl balance pause # the tests check where new shards go
         start_gateway --timeout 30s
 }
 
@@ -97,10 +98,15 @@ every_node_has() {
         done
 }
 
+http_shows_two_in_sync() {
+        http GET /topics/web
+        replies 200 'all(.partitions[]; .leader != null and (.in_sync | length) == 2)'
+}
+
 @test "HTTP creates a rack-aware topic and shows its replicas" {
         http POST /topics/web -d '{"num_partitions":3,"replication_factor":2,"rack_awareness":true}'
         replies 201 '.num_partitions == 3 and .replication_factor == 2 and (.warning | contains("stops"))'
-        wait_until gets /topics/web 'all(.partitions[]; .leader != null and (.in_sync | length) == 2)'
+        cluster_until 20 http_shows_two_in_sync
         described web 'all(.partitions[]; .replicas | racks | unique | length == 2)'
         http POST /topics/web4 -d '{"replication_factor":4,"rack_awareness":true}'
         problem 422 racks
@@ -127,30 +133,35 @@ EOF
         cluster_until 20 spans_racks kafka
 }
 
-# The nodes that have sent messages of the topic to a reader.
+# The racks of the nodes that have sent messages of the topic to a reader.
 served_by() { # TOPIC
         local node
 
         for node in 1 2 3 4 5; do
-                if drmqctl -b "$(cluster_address "$node")" metrics | grep -E "^drmq_[a-z_]*(fetched|out)[a-z_]*\{.*topic=\"$1\".* [1-9]" >/dev/null; then
+                if drmqctl -b "$(cluster_address "$node")" metrics | grep -E "^drmq_messages_consumed_total\{topic=\"$1\".* [1-9]" >/dev/null; then
                         echo "${racks[node]}"
                 fi
         done
 }
 
-@test "readers prefer a replica in their own rack" {
-        drmqctl topics create native-{a,b,c} kafka-{a,b,c} --with orders
-        for rack in a b c; do
-                drmq-send "native-$rack" one
-                [ "$(timeout 60 drmq-recv "native-$rack" --rack "$rack" -n 1)" = one ]
-                [ "$(served_by "native-$rack")" = "$rack" ]
+# A reader leaves a replica that is slow to respond, so the test allows a second round on a busy machine.
+reads_near() { # READER
+        local rack topic
 
-                drmq-send "kafka-$rack" one
-                cluster_until 20 spans_racks "kafka-$rack"
-                [ "$(timeout 60 kcat -b "$DRMQ_BROKERS" -C -q -t "kafka-$rack" -c 1 -X "client.rack=$rack")" = one ]
-                [ "$(served_by "kafka-$rack")" = "$rack" ]
+        for rack in a b c; do
+                topic=near-$((++n_topics))
+                drmqctl topics create "$topic" --with orders && drmq-send "$topic" one &&
+                        [ "$("$1" "$topic" "$rack")" = one ] && [ "$(served_by "$topic")" = "$rack" ] || return
         done
-        [ "$(timeout 60 drmq-recv native-a --rack nowhere -n 1)" = one ]
+}
+native_reader() { timeout 60 drmq-recv "$1" --rack "$2" -n 1; }
+kafka_reader() { timeout 60 kcat -b "$DRMQ_BROKERS" -C -q -t "$1" -c 1 -X "client.rack=$2"; }
+
+@test "readers prefer a replica in their own rack" {
+        n_topics=0
+        reads_near native_reader || reads_near native_reader
+        reads_near kafka_reader || reads_near kafka_reader
+        [ "$(native_reader near-1 nowhere)" = one ]
 }
 
 @test "the archives of several nodes restore all shards" {

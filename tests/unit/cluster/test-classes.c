@@ -79,18 +79,18 @@ static bool has_distinct_racks(const struct cluster *c, const struct cluster_sha
 }
 
 TEST(a_rack_aware_class_has_distinct_racks_or_is_rejected) {
-        struct prng prng;
+        struct random rng;
 
-        prng_init(&prng, 7);
+        random_init(&rng, 7);
         for (unsigned round = 0; round < 300; round++) {
-                const struct shard_class k = { 1 + (unsigned) prng_below(&prng, 4), true };
-                const size_t n = 1 + prng_below(&prng, ELEMENTSOF(all));
+                const struct shard_class k = { 1 + (unsigned) random_below(&rng, 4), true };
+                const size_t n = 1 + random_below(&rng, ELEMENTSOF(all));
                 _cleanup_(state_freep) struct state *s = NULL;
                 char nodes[ELEMENTSOF(all) + 1] = "", problem[CLASS_PROBLEM_MAX];
                 unsigned n_racks = 0;
 
                 for (size_t i = 0; i < n; i++) {
-                        const char c = "aabcd-M"[prng_below(&prng, 7)];
+                        const char c = "aabcd-M"[random_below(&rng, 7)];
 
                         n_racks += c >= 'a' && !strchr(nodes, c);
                         nodes[i] = c;
