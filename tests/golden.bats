@@ -154,3 +154,17 @@ serves_store() { # NODE
         drmqctl topics describe second --json | jq -e '.partitions[0].shard == 2'
         stop_drmqd placed
 }
+
+@test "a directory with users, rules and tokens is read" {
+        mkdir "$(drmqd_dir users)"
+        tar -C "$(drmqd_dir users)" -xzf "$golden/access/killed.tar.gz"
+        start_drmqd_as users
+        local tcp
+        tcp=$(cat "$(drmqd_dir users)/address")
+        [ "$(drmqctl -b "unix:$(drmqd_dir users)/socket" users list)" = $'ann\tuser\tyes\t2\t1\nbob\tmonitor\tyes\t1\t0' ]
+        [ "$(drmq-recv -b "$tcp" --token-file "$golden/access/token" orders -e)" = hello ]
+        drmq-send -b "$tcp" --user ann --password-file <(echo golden) orders again
+        run drmq-send -b "$tcp" orders anonymous
+        stop_drmqd users
+        [ "$status" -eq 6 ]
+}

@@ -40,6 +40,9 @@ static const ProtobufCMessageDescriptor *const descriptors[] = {
         &drmq__proto__snapshot_delete_response__descriptor,
         &drmq__proto__metrics_request__descriptor,
         &drmq__proto__metrics_response__descriptor,
+        &drmq__proto__login_request__descriptor,
+        &drmq__proto__login_response__descriptor,
+        &drmq__proto__access_change_request__descriptor,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {

@@ -5,13 +5,16 @@
 
 load ../lib/drmq
 load ../lib/access
+load ../lib/tls
 
 setup_file() {
+        tls_setup
         echo first-password >"$(password_file root)"
         mkdir "$BATS_FILE_TMPDIR/credentials"
         echo metrics-0123456789abcdef >"$BATS_FILE_TMPDIR/credentials/metrics-token"
         CREDENTIALS_DIRECTORY=$BATS_FILE_TMPDIR/credentials DRMQ_AUTH_ADMIN_USER=root \
-                DRMQ_AUTH_ADMIN_PASSWORD_FILE=$(password_file root) start_drmqd
+                DRMQ_AUTH_ADMIN_PASSWORD_FILE=$(password_file root) start_drmqd \
+                "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem"
         TCP=$(cat "$(drmqd_dir)/address")
         export TCP
         drmqctl config set auth.anonymous none
@@ -27,7 +30,6 @@ teardown_file() { stop_drmqd; }
 
 log_has() { grep -qE -- "$1" "$(drmqd_dir)/log"; }
 http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' "${@:2}" "http://$TCP$1"; }
-has_member() { drmqctl groups describe "$1" --json | grep -q '"connected":true'; }
 
 @test "an anonymous client is told how to get a login, at once" {
         denied anonymous 'User anonymous may not write to topic "orders".*DRMQ_USER.*drmqctl users add' drmq-send orders x
@@ -127,6 +129,18 @@ has_member() { drmqctl groups describe "$1" --json | grep -q '"connected":true';
         drmqctl config show >"$(drmqd_dir)/config"
         run grep -rlaE 'the secret of|first-password|metrics-0123' "$(drmqd_dir)" --exclude socket
         [ -z "$output" ]
+}
+
+@test "over TLS, a password or a client certificate names the user" {
+        tls_certificate billing
+        tls_certificate stranger
+        export DRMQ_CA=$tls/ca.pem
+        local TCP
+        TCP=tls://$(tls_address)
+        as billing drmq-send orders-tls one
+        as anonymous drmq-send --cert "$tls/billing.pem" --cert-key "$tls/billing.key" orders-tls two
+        denied anonymous 'User billing may not' drmq-send --cert "$tls/billing.pem" --cert-key "$tls/billing.key" secrets x
+        denied anonymous 'User anonymous may not' drmq-send --cert "$tls/stranger.pem" --cert-key "$tls/stranger.key" orders x
 }
 
 @test "a login on the Unix socket gives up the rights of the uid" {
@@ -239,6 +253,7 @@ END
 
 @test "users survive a backup, and the log shows no verifier" {
         drmq-snapshot create --to "$BATS_TEST_TMPDIR/backup.tar.zst"
+        mkdir "$(drmqd_dir copy)"
         drmq-snapshot restore "$BATS_TEST_TMPDIR/backup.tar.zst" --data-dir "$(drmqd_dir copy)/data"
         start_drmqd_as copy
         TCP=$(cat "$(drmqd_dir copy)/address")

@@ -1,0 +1,82 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Access control in a cluster of three nodes.
+
+load ../lib/drmq
+load ../lib/cluster
+load ../lib/access
+
+setup() {
+        cluster_setup
+        (umask 077 && echo a-secret-for-three-nodes >"$BATS_TEST_TMPDIR/secret")
+}
+teardown() { cluster_teardown; }
+
+socket_of() { echo "unix:$cluster/$1/socket"; }
+start_secured() {
+        # Each node gets a socket in its own folder.
+        # shellcheck disable=SC2016
+        printf '#!/bin/sh\nexec drmqd "$@" --listen "unix:$XDG_RUNTIME_DIR/socket"\n' >"$BATS_TEST_TMPDIR/drmqd"
+        chmod +x "$BATS_TEST_TMPDIR/drmqd"
+        export CLUSTER_DRMQD=$BATS_TEST_TMPDIR/drmqd
+        cluster_start 3 --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret"
+        export DRMQ_BROKERS
+        DRMQ_BROKERS=$(socket_of "$(cluster_follower 0)")
+        add_user billing
+        drmqctl acl allow billing read,write --topic orders
+        drmq-send orders first
+        run_timeout drmqctl config set auth.anonymous none
+        expect 0
+        silent
+}
+
+@test "the owner administers through the socket of any node, and a change holds on every node at once" {
+        start_secured
+        for node in 1 2 3; do
+                DRMQ_BROKERS=$(socket_of "$node")
+                add_user "user$node"
+                drmqctl acl allow "user$node" write --topic "topic$node"
+                TCP=$(cluster_address $((node % 3 + 1)))
+                as "user$node" drmq-send "topic$node" hello
+                [ "$(drmq-recv "topic$node" -e)" = hello ]
+                denied "user$node" "User user$node may not" drmq-send orders x
+                denied anonymous 'User anonymous may not' drmq-send orders x
+        done
+        wait_until drmqctl status
+        drmqctl clean status
+        cat "$cluster"/*/log | grep -qE 'User uid:[0-9]+ \(127\.0\.0\.1:[0-9]+\) requested to add user'
+}
+
+@test "a node that restarts without a quorum serves only its owner" {
+        start_secured
+        TCP=$(cluster_address 1)
+        wait_until sh -c "drmqctl -b $(socket_of 1) config show auth.anonymous | grep -q none"
+        for node in 1 2 3; do cluster_kill "$node" KILL; done
+        cluster_node_start 1
+        wait_until drmqctl -b "$(socket_of 1)" nodes
+
+        for user in anonymous billing; do
+                run --separate-stderr as "$user" drmq-recv orders -n 1 --from beginning --timeout 1s
+                [ "$status" -ne 0 ]
+                [ -z "$output" ]
+        done
+        [ "$(curl -s --noproxy '*' -o /dev/null -w '%{http_code}' "http://$TCP/metrics")" != 200 ]
+
+        cluster_node_start 2
+        [ "$(as billing drmq-recv orders -n 1 --from beginning)" = first ]
+}
+
+@test "a cluster without a secret cannot be closed, because anyone could pose as a node" {
+        cluster_start 2
+        run_timeout drmqctl config set auth.anonymous none
+        expect 1
+        says 'cluster.secret_file'
+}
+
+@test "users wait for feature level 7" {
+        cluster_start 1 --set cluster.feature_level=6
+        run_timeout drmqctl users add early --no-password
+        expect 1
+        says 'not available until every node runs this version'
+}

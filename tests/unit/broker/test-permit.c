@@ -1,0 +1,266 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * Every operation, tried by an anonymous client, after a wrong password, by users who each lack one thing that it
+ * needs, and by a user who has just what it needs. An operation that the broker serves must have a row.
+ *
+ * Another protocol adds a `struct protocol`, its rows, and a test that its operations all have one.
+ */
+
+#include "drmqd/core/front/permit.h"
+#include "tests/lib/access-fixture.h"
+#include "tests/lib/test.h"
+
+struct operation;
+
+struct protocol {
+        const char *name;
+        void (*connect)(struct broker_client *c, struct broker_fixture *f);
+        bool (*log_in)(struct broker_client *c, const char *user, const char *password);
+        /* Performs the operation. Returns whether the broker denied it. */
+        bool (*is_denied)(struct broker_client *c, const struct operation *o);
+};
+
+struct operation {
+        const struct protocol *protocol;
+        unsigned key; /* the frame type */
+        enum access_role role;
+        unsigned on_topic, on_group; /* the right that it needs on "t" and on "g", or 0 */
+        const void *message;
+        const void *table;
+        size_t table_bytes;
+};
+
+/* The native protocol */
+
+static bool native_log_in(struct broker_client *c, const char *user, const char *password) {
+        return access_log_in(c, user, password) == DRMQ_ERROR_NONE;
+}
+
+static enum drmq_error native_error(struct broker_client *c, const struct operation *o) {
+        _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
+                c,
+                broker_client_send(
+                        c, (uint16_t) o->key, o->message, o->table, o->table_bytes, NULL, 0));
+
+        return broker_reply_error(r);
+}
+
+static bool native_is_denied(struct broker_client *c, const struct operation *o) {
+        return native_error(c, o) == DRMQ_ERROR_NOT_PERMITTED;
+}
+
+static const struct protocol native = {
+        "native", broker_client_connect, native_log_in, native_is_denied
+};
+
+#define R RIGHT_READ
+#define W RIGHT_WRITE
+#define M RIGHT_MANAGE
+#define D RIGHT_DESCRIBE
+#define REQUEST(Type, name, ...) PROTO(Type##Request, name##_request, __VA_ARGS__)
+#define ONE(field, Type, name, ...)                                                                \
+        .n_##field = 1, .field = (Drmq__Proto__##Type *[]) {                                       \
+                PROTO(Type, name, __VA_ARGS__)                                                     \
+        }
+#define NAMED(field)                                                                               \
+        .n_##field = 1, .field = (char *[]) {                                                      \
+                "t"                                                                                \
+        }
+#define PARTITION                                                                                  \
+        .n_partition_id = 1, .partition_id = (uint64_t[]) {                                        \
+                ACCESS_PARTITION                                                                   \
+        }
+#define TABLE(row) &(row), sizeof(row)
+#define EMPTY REQUEST(Status, status), NULL, 0
+#define CHANGE(what, ...)                                                                          \
+        REQUEST(AccessChange,                                                                      \
+                access_change,                                                                     \
+                .change = DRMQ__PROTO__ACCESS_CHANGE__ACCESS_##what,                               \
+                .user = "other",                                                                   \
+                __VA_ARGS__)
+
+static const struct produce_slice produced = { .partition_id = { { ACCESS_PARTITION } } };
+static const struct fetch_want fetched = { .partition_id = { { ACCESS_PARTITION } } };
+static const struct group_want leased = { .partition_id = { { ACCESS_PARTITION } },
+                                          .group_id = { { ACCESS_GROUP_ID } } };
+static const struct settle_row settled = {
+        .partition_id = { { ACCESS_PARTITION } },
+        .group_id = { { ACCESS_GROUP_ID } },
+        .delivery = { { 1 } },
+        .kind = SETTLE_ACK,
+};
+
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers"
+/* clang-format off */
+static const struct operation operations[] = {
+        { &native, FRAME_METADATA, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_METADATA, ROLE_USER, D, 0, REQUEST(Metadata, metadata, NAMED(topic)) },
+        { &native, FRAME_METADATA, ROLE_USER, W, 0, REQUEST(Metadata, metadata, NAMED(topic), .create = true) },
+        { &native, FRAME_PRODUCE, ROLE_USER, W, 0, REQUEST(Produce, produce), TABLE(produced) },
+        { &native, FRAME_PRODUCE, ROLE_USER, R, R,
+          REQUEST(Produce, produce, .settle = { sizeof(settled), (uint8_t *) &settled }) },
+        { &native, FRAME_PRODUCE_ONCE, ROLE_USER, W, 0, REQUEST(Produce, produce), TABLE(produced) },
+        { &native, FRAME_PRODUCE_ONCE, ROLE_USER, W, 0,
+          REQUEST(Produce, produce, .once = PROTO(ProduceKey, produce_key, .topic_id = ACCESS_PARTITION)) },
+        { &native, FRAME_FETCH, ROLE_USER, R, 0, REQUEST(Fetch, fetch), TABLE(fetched) },
+        { &native, FRAME_OFFSETS, ROLE_USER, D, 0,
+          REQUEST(Offsets, offsets, ONE(query, OffsetQuery, offset_query, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_PARTITION, ROLE_USER, D, 0, REQUEST(Partition, partition, PARTITION) },
+        { &native, FRAME_TOPIC_CREATE, ROLE_USER, M, 0,
+          REQUEST(TopicCreate, topic_create, ONE(topic, NewTopic, new_topic, .name = "t", .partitions = 2)) },
+        { &native, FRAME_TOPIC_ALTER, ROLE_USER, M, 0, REQUEST(TopicAlter, topic_alter, .name = "t") },
+        { &native, FRAME_TOPIC_DELETE, ROLE_USER, M, 0, REQUEST(TopicDelete, topic_delete, NAMED(name)) },
+        { &native, FRAME_PURGE, ROLE_USER, M, 0, REQUEST(Purge, purge, PARTITION) },
+
+        { &native, FRAME_POSITION_COMMIT, ROLE_USER, R, R, REQUEST(PositionCommit, position_commit, .group = "g",
+          ONE(position, Position, position, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_ORDERED_COMMIT, ROLE_USER, R, R, REQUEST(PositionCommit, position_commit, .group = "g",
+          ONE(position, Position, position, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_POSITION_FETCH, ROLE_USER, D, D, REQUEST(PositionFetch, position_fetch, .group = "g", PARTITION) },
+        { &native, FRAME_ORDERED_OFFSETS, ROLE_USER, D, D, REQUEST(PositionFetch, position_fetch, .group = "g", PARTITION) },
+        { &native, FRAME_GROUP_JOIN, ROLE_USER, R, R, REQUEST(GroupJoin, group_join, .group = "g", .member = 8,
+          ONE(partition, GroupJoinPartition, group_join_partition, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_GROUP_FETCH, ROLE_USER, R, R, REQUEST(GroupFetch, group_fetch, .member = ACCESS_MEMBER), TABLE(leased) },
+        { &native, FRAME_GROUP_SETTLE, ROLE_USER, R, R, REQUEST(GroupSettle, group_settle), TABLE(settled) },
+        { &native, FRAME_GROUP_HOLD, ROLE_USER, R, R, REQUEST(GroupHold, group_hold), TABLE(settled) },
+        { &native, FRAME_GROUP_LEAVE, ROLE_USER, R, R, REQUEST(GroupLeave, group_leave, .group = "g", PARTITION) },
+        { &native, FRAME_GROUPS, ROLE_USER, 0, 0, REQUEST(Groups, groups, .shard = 1) },
+        { &native, FRAME_GROUPS, ROLE_USER, 0, D, REQUEST(Groups, groups, .shard = 1, .group = "g") },
+        { &native, FRAME_GROUP_CHANGE, ROLE_USER, D, M, REQUEST(GroupChange, group_change, .group = "g",
+          ONE(partition, GroupChangePartition, group_change_partition, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_GROUP_WHY, ROLE_USER, D, D, REQUEST(GroupWhy, group_why, .group = "g", .partition_id = ACCESS_PARTITION) },
+        { &native, FRAME_ORDERED_MEMBER, ROLE_USER, R, R, REQUEST(OrderedMember, ordered_member, .group = "g", NAMED(topic)) },
+        { &native, FRAME_ORDERED_GROUPS, ROLE_USER, 0, D, REQUEST(OrderedGroups, ordered_groups, .group = "g") },
+
+        { &native, FRAME_STATUS, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_NODES, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_SHARDS, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_WATCH, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_METRICS, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_BALANCE, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_CONFIG, ROLE_MONITOR, 0, 0, EMPTY },
+        { &native, FRAME_CLEAN, ROLE_MONITOR, 0, 0, EMPTY },
+        { &native, FRAME_CLEAN, ROLE_ADMIN, 0, 0, REQUEST(Clean, clean, .start = true) },
+        { &native, FRAME_SCRUB, ROLE_MONITOR, 0, 0, EMPTY },
+        { &native, FRAME_SCRUB, ROLE_ADMIN, 0, 0, REQUEST(Scrub, scrub, .start = true) },
+        { &native, FRAME_SNAPSHOT_CREATE, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_SNAPSHOT_LIST, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_SNAPSHOT_READ, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_SNAPSHOT_DELETE, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_NODE_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_SHARD_ADD, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_SHARD_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_TRANSFER_LEADER, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_BALANCE_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_CONFIG_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
+
+        { &native, FRAME_ACCESS_LIST, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_ACCESS_LIST, ROLE_ADMIN, 0, 0,
+          REQUEST(AccessList, access_list, .list = DRMQ__PROTO__ACCESS_LIST__ACCESS_RULES, .user = "other") },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(USER_ADD) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(USER_REMOVE) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(PASSWORD) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(ROLE) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(ALLOW) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(REVOKE) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(QUOTA) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(TOKEN_CREATE) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(TOKEN_REVOKE, .token_id = 5) },
+};
+/* clang-format on */
+
+/* The cross product */
+
+static struct access_fixture f;
+
+/* @user is NULL for no login. */
+static void
+expect(const struct operation *o, const char *user, const char *password, bool is_denied) {
+        struct broker_client c;
+
+        o->protocol->connect(&c, &f.node);
+        if (user)
+                ASSERT_EQ(o->protocol->log_in(&c, user, password),
+                          streq(password, ACCESS_PASSWORD));
+        /* Twice, because the second decision comes from the cache. */
+        for (unsigned i = 0; i < 2; i++)
+                if (o->protocol->is_denied(&c, o) != is_denied) {
+                        printf("# row %td, %s operation %u, user %s\n",
+                               o - operations,
+                               o->protocol->name,
+                               o->key,
+                               user ?: "anonymous");
+                        ASSERT_EQ(!is_denied, is_denied);
+                }
+        broker_client_end(&c);
+}
+
+static unsigned all_but(unsigned right) {
+        return right == D ? 0 : RIGHTS_ALL & ~right;
+}
+
+/* Any right implies D. */
+static unsigned just(unsigned right) {
+        return right == D ? W : right;
+}
+
+/* The user also has all rights on other names. */
+static void expect_with(const struct operation *o,
+                        const char *user,
+                        enum access_role role,
+                        unsigned on_topic,
+                        unsigned on_group,
+                        bool is_denied) {
+        access_add_user(&f, user, role);
+        access_allow(&f, user, RESOURCE_TOPIC, "t", on_topic);
+        access_allow(&f, user, RESOURCE_GROUP, "g", on_group);
+        access_allow(&f, user, RESOURCE_TOPIC, "g*", RIGHTS_ALL);
+        access_allow(&f, user, RESOURCE_GROUP, "*t", RIGHTS_ALL);
+        expect(o, user, ACCESS_PASSWORD, is_denied);
+}
+
+static void cross(const struct operation *o) {
+        access_fixture_start(&f);
+        access_add_user(&f, "other", ROLE_ADMIN);
+
+        expect(o, NULL, NULL, /* is_denied= */ true);
+        expect(o, "other", "wrong", /* is_denied= */ true);
+        if (o->role > ROLE_USER)
+                expect_with(o, "lacks-role", o->role - 1, RIGHTS_ALL, RIGHTS_ALL, true);
+        if (o->on_topic)
+                expect_with(o, "lacks-topic", o->role, all_but(o->on_topic), RIGHTS_ALL, true);
+        if (o->on_group)
+                expect_with(o, "lacks-group", o->role, RIGHTS_ALL, all_but(o->on_group), true);
+        expect_with(o, "permitted", o->role, just(o->on_topic), just(o->on_group), false);
+        access_fixture_done(&f);
+}
+
+TEST(every_operation_needs_exactly_its_rights) {
+        for (size_t i = 0; i < ELEMENTSOF(operations); i++)
+                cross(operations + i);
+}
+
+static bool has_row(const struct protocol *protocol, unsigned key) {
+        for (size_t i = 0; i < ELEMENTSOF(operations); i++)
+                if (operations[i].protocol == protocol && operations[i].key == key)
+                        return true;
+        return false;
+}
+
+TEST(every_native_operation_has_a_row) {
+        access_fixture_start(&f);
+        for (unsigned type = 1; type < _FRAME_TYPE_MAX; type++) {
+                const struct operation o = { &native, type, ROLE_ADMIN, 0, 0, EMPTY };
+
+                if (type == FRAME_PEER_HELLO || type == FRAME_LOGIN ||
+                    native_error(&f.admin, &o) == DRMQ_ERROR_UNKNOWN_TYPE)
+                        continue;
+                if (!has_row(&native, type) || !permit_operation_name((uint16_t) type))
+                        printf("# frame type %u needs a row here and in front/permit-table.c\n",
+                               type);
+                ASSERT_TRUE(has_row(&native, type));
+                ASSERT_NOT_NULL(permit_operation_name((uint16_t) type));
+        }
+        access_fixture_done(&f);
+}
