@@ -169,6 +169,8 @@ static void respell_size(char *value) {
 
 int config_set(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
+        const struct drmq_user_info *users;
+        size_t n_users;
         int r;
 
         (void) n_args;
@@ -183,6 +185,9 @@ int config_set(char **args, size_t n_args, void *userdata) {
         r = drmq_config_set(v->client, args[0], args[1]);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot set %s", args[0]);
+        /* This waits until the node has applied the setting, so that it issues a ticket for the others. */
+        if (streq(args[0], "auth.anonymous"))
+                (void) drmq_users_list(v->client, /* user= */ NULL, &users, &n_users);
         tell_who_does_not_follow(v->client, args[0]);
         return EXIT_DONE;
 }

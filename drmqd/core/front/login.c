@@ -370,6 +370,18 @@ static const char *find_mechanism(const char *name) {
         return NULL;
 }
 
+/* The other logins also work without a quorum. */
+static bool depends_on_users(const struct broker *b, const Drmq__Proto__LoginRequest *q) {
+        static const char owner[] = "n,,n=" TICKET_PREFIX "owner/";
+
+        if (streq(q->mechanism, "TOKEN"))
+                return !is_metrics_token(b->auth, q->data);
+        if (streq(q->mechanism, "SCRAM-SHA-256"))
+                return q->data.len < strlen(owner) ||
+                       memcmp(q->data.data, owner, strlen(owner)) != 0;
+        return !streq(q->mechanism, "ANONYMOUS");
+}
+
 /* A user who was added a moment ago must be able to log in on any node. Returns true if @r waits. */
 static bool await_users(struct request *r) {
         const struct shard *s = broker_find_shard(r->broker, SHARD_METADATA);
@@ -395,9 +407,7 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
                      "Unknown login mechanism; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or TOKEN");
                 return;
         }
-        if (!streq(mechanism, "ANONYMOUS") &&
-            !(streq(mechanism, "TOKEN") && is_metrics_token(r->broker->auth, q->data)) &&
-            await_users(r))
+        if (depends_on_users(r->broker, q) && await_users(r))
                 return;
 
         c->login = new0(struct login_state, 1);

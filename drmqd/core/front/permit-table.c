@@ -193,7 +193,8 @@ static void check_partition(struct check *k, const void *message) {
 static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) {
         const struct topic *with = state_topic(metadata(k), t->with);
 
-        return k->conn->broker->auto_create && t->n_setting == 0 &&
+        return k->conn->broker->auto_create && t->n_setting == 0 && t->replicas == 0 &&
+               !t->is_rack_aware &&
                (with ? t->partitions <= with->n_partitions : t->if_missing && t->partitions == 0);
 }
 
