@@ -147,7 +147,7 @@ static void change_times(struct sim_sender *s) {
 /* Return: as producer_append(). */
 static int send_one(struct sim_sender *s) {
         unsigned topic = (unsigned) random_below(&s->random, s->all->n_topics);
-        bool is_large = random_chance(&s->random, 1, s->is_hostile ? 24 : 30);
+        bool is_large = random_chance(&s->random, 1, s->large_one_in ?: s->is_hostile ? 24 : 30);
         size_t size = random_between(
                 &s->random,
                 s->is_hostile && is_large ? SIM_VALUE_BYTES_HOSTILE : SIM_VALUE_BYTES_MIN,

@@ -59,6 +59,7 @@ struct sim_sender {
         struct random random;
         struct producer_config config;
         size_t value_bytes_max;
+        unsigned large_one_in; /* one value in this many may be large; 0: the default */
         unsigned burst_max;    /* messages at a time */
         usec_t pause_max_usec; /* between two times */
         unsigned keys;         /* so many different ones; 0: none */

@@ -8,10 +8,27 @@
 static const struct sim_focus focuses[] = {
         {
                 .name = "crashes",
-                .fault_usec = 20 * USEC_PER_SEC,
+                .fault_usec = 40 * USEC_PER_SEC,
                 .n_servers = 1,
                 .acts = CRASHES | ACT(BREAK) | ACT(FLIP_COPY),
                 .pause_max_usec = 200 * USEC_PER_MSEC,
+                .value_bytes_max = 2000,
+        },
+        {
+                .name = "torn-writes",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 1,
+                .acts = ACT(CRASH_IN_OPERATION) | ACT(SLOW_DISK),
+                .pause_max_usec = 20 * USEC_PER_MSEC,
+        },
+        {
+                .name = "restarts",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_KAFKA,
+                .acts = ACT(KILL) | ACT(CRASH_IN_OPERATION) | ACT(STOP) | ACT(SLOW_DISK),
+                .pause_max_usec = 800 * USEC_PER_MSEC,
+                .value_bytes_max = 100,
         },
         {
                 .name = "relaxed-sync",
@@ -20,15 +37,15 @@ static const struct sim_focus focuses[] = {
                 .acts = CRASHES,
                 .pause_max_usec = 800 * USEC_PER_MSEC,
                 .sync_usec = 100 * USEC_PER_MSEC,
+                .value_bytes_max = 2000,
         },
         {
                 .name = "size-limit",
-                .fault_usec = 15 * USEC_PER_SEC,
+                .fault_usec = 10 * USEC_PER_SEC,
                 .n_servers = 1,
                 .acts = CRASHES,
                 .pause_max_usec = 800 * USEC_PER_MSEC,
                 .log_max_bytes = 2U << 20U,
-                .value_bytes_max = 20000,
         },
         {
                 .name = "elections",
@@ -62,18 +79,47 @@ static const struct sim_focus focuses[] = {
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,
                 .parts = SIM_PART_OPERATOR,
-                .acts = ACT(WIPE) | ACT(POWER_CUT) | ACT(ISOLATE),
-                .pause_max_usec = 800 * USEC_PER_MSEC,
+                .acts = ACT(WIPE) | ACT(POWER_CUT) | ACT(CRASH_IN_OPERATION) | ACT(SLOW_LINK) |
+                        ACT(ISOLATE),
+                .pause_max_usec = 200 * USEC_PER_MSEC,
+                .ambushes_of_8 = 2,
                 .log_max_bytes = 2U << 20U,
-                .value_bytes_max = 20000,
+        },
+        {
+                .name = "replacements",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_OPERATOR,
+                .acts = ACT(WIPE) | ACT(ISOLATE) | ACT(SPLIT) | ACT(SLOW_LINK) | ACT(POWER_CUT_ALL),
+                .pause_max_usec = 200 * USEC_PER_MSEC,
+                .ambushes_of_8 = 2,
+                .value_bytes_max = 100,
         },
         {
                 .name = "groups",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_WORKERS,
+                .acts = ACT(KILL) | ACT(CRASH_IN_OPERATION) | ACT(BREAK) | ACT(ISOLATE_PEERS),
+                .pause_max_usec = 800 * USEC_PER_MSEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "pauses",
                 .fault_usec = 30 * USEC_PER_SEC,
                 .n_servers = 1,
-                .parts = SIM_PART_WORKERS | SIM_PART_OWNERS,
-                .acts = CRASHES | ACT(PAUSE) | ACT(KILL_CLIENT),
-                .pause_max_usec = 2 * USEC_PER_SEC,
+                .parts = SIM_PART_WORKERS,
+                .acts = ACT(PAUSE),
+                .pause_max_usec = 2000 * USEC_PER_MSEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "ordered-groups",
+                .fault_usec = 60 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_OWNERS,
+                .acts = ACT(KILL_CLIENT),
+                .pause_max_usec = 2000 * USEC_PER_MSEC,
                 .value_bytes_max = 100,
         },
         {
@@ -138,7 +184,7 @@ unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed) {
 void sim_focus_configure(const struct sim_focus *f, struct broker_config *c) {
         c->default_partitions = f->parts & SIM_PART_OWNERS ? 4 : 1;
         c->segment_bytes = 1U << 20U;
-        c->checkpoint_bytes = 64U << 10U;
+        c->checkpoint_bytes = f->log_max_bytes > 0 ? 4U << 20U : 64U << 10U;
         c->log_max_bytes = f->log_max_bytes;
         c->log_max_age_usec = 0;
 }

@@ -35,7 +35,7 @@ struct sim_focus {
         unsigned ambushes_of_8; /* elections that an act follows at once */
         usec_t sync_usec;       /* log.sync */
         uint64_t log_max_bytes;
-        size_t value_bytes_max; /* 0: by the seed */
+        size_t value_bytes_max; /* 0: large values imitate the log's own headers */
 };
 
 /* Returns NULL after the last one. */

@@ -192,15 +192,15 @@ static void set_up_sender(struct run *run, struct sim_sender *s) {
         s->config.batch_bytes = PICK(r, 2000, 16 << 10, 256 << 10);
         s->config.timeout_usec = PICK(r, 3 * USEC_PER_SEC, 30 * USEC_PER_SEC, 30 * USEC_PER_SEC);
         s->config.partitioner = (enum producer_partitioner) random_below(r, PRODUCER_CALLBACK);
-        s->has_times = random_chance(r, 1, 3);
-        if (random_chance(r, 1, 4)) {
+        /* After a time to live the cleaner frees the log, so a focus on other things avoids one. */
+        s->has_times = random_chance(r, 1, 3) && has(run, SIM_PART_WORKERS);
+        s->large_one_in = run->focus ? 4 : 0;
+        if (run->focus && run->focus->value_bytes_max > 0)
+                s->value_bytes_max = run->focus->value_bytes_max;
+        else if (run->focus || random_chance(r, 1, 4)) {
                 s->is_hostile = true;
                 s->value_bytes_max = 40000;
                 s->config.codec = CODEC_NONE;
-        }
-        if (run->focus && run->focus->value_bytes_max > 0) {
-                s->is_hostile = false;
-                s->value_bytes_max = run->focus->value_bytes_max;
         }
 }
 

@@ -1,31 +1,80 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The simulator: clean runs are clean, a seed is a run to the byte, and its alarms go off: each planted bug
-# (lib/base/bug.h) is found by the ordinary run, from no special seed.
+# The simulator: clean runs are clean, a seed is a run to the byte, and its alarms go off. Each planted bug
+# (lib/base/bug.h) is found by a focused run, from no special seed. margins.sh shows how reliably.
 
 bats_require_minimum_version 1.5.0
 load ../lib/volume
 
-# found BUG CHECKER... — ordinary runs with the bug planted, from the first seed on, are stopped by one of these checkers
-# within a minute of processor time: past that the kernel ends them.
+# found BUG FOCUS CHECKER...: one of these checkers stops one of the first 200 runs that have the bug. A run that
+# another checker stops does not count.
 found() {
-        local bug=$1 checker
+        local bug=$1 focus=$2 seed=0
+        shift 2
+
+        while ((seed < 200)); do
+                run -1 drmq-sim --seeds $((seed + 1))-200 --focus "$focus" --plant "$bug"
+                [[ $output =~ FAILED\ checker\ ([a-z-]+):.*\;\ replay:\ drmq-sim\ --seed\ ([0-9]+)\ --focus ]]
+                seed=${BASH_REMATCH[2]}
+                echo "# $bug: found by checker ${BASH_REMATCH[1]} with seed $seed" >&3
+                [[ " $* " != *" ${BASH_REMATCH[1]} "* ]] || return 0
+        done
+        return 1
+}
+
+# exercised FOCUS COUNT...: runs without a bug are clean, and go on until each of these counts has been above zero.
+exercised() {
+        local focus=$1 seed count seen=
         shift
 
-        # shellcheck disable=SC2016 # for the inner shell
-        run -1 bash -c 'ulimit -t 60; exec drmq-sim --first 1 --count 1000000 --plant "$1"' - "$bug"
-        [[ $output =~ FAILED\ checker\ ([a-z]+):.*\;\ replay:\ drmq-sim\ --seed\ [0-9]+\ --plant\ $bug ]]
-        checker=${BASH_REMATCH[1]}
-        echo "# $bug: found by checker $checker" >&3
-        [[ " $* " == *" $checker "* ]]
+        for ((seed = 1; seed <= 50; seed++)); do
+                run -0 drmq-sim --seed "$seed" --focus "$focus" --counts
+                seen+=$output$'\n'
+                for count; do
+                        grep -Eq "^ *[1-9][0-9]* $count\$" <<<"$seen" || continue 2
+                done
+                return 0
+        done
+        echo "never counted: $count"
+        return 1
 }
 
 @test "runs without a planted bug are clean" {
-        run -0 drmq-sim --first 1 --for "$(volume 20s 60s)"
+        run -0 drmq-sim --first 1 --count "$(volume 8 60)"
         echo "# $output" >&3
-        # log.sync at an interval, and never, are among them, and log.max_bytes: both do take something
-        [[ $output =~ ^[0-9]+\ runs\ clean:\ [1-9][0-9]*\ messages\ acknowledged.*\ [1-9][0-9]*\ not\ synced\ yet\ and\ lost,\ [1-9][0-9]*\ gone\ by\ retention$ ]]
+        [[ $output =~ ^[0-9]+\ runs\ clean:\ [1-9][0-9]*\ messages\ acknowledged ]]
+}
+
+@test "every focus is clean without a planted bug" {
+        local focuses focus
+
+        focuses=$(drmq-sim --help | sed -n 's/.*--focus NAME.*: //p')
+        [[ $focuses == *compaction* ]]
+        for focus in $focuses; do
+                drmq-sim --first 1 --count "$(volume 2 30)" --focus "$focus" --quiet
+        done
+}
+
+@test "a relaxed log.sync loses messages, and log.max_bytes deletes some" {
+        run -0 drmq-sim --count 5 --focus relaxed-sync
+        [[ $output =~ \ [1-9][0-9]*\ not\ synced\ yet\ and\ lost ]]
+        run -0 drmq-sim --count 5 --focus size-limit
+        [[ $output =~ \ [1-9][0-9]*\ gone\ by\ retention$ ]]
+}
+
+@test "time retention, purges and the cleaner run under faults" {
+        exercised policies 'messages deleted by time retention' 'messages purged' 'messages deleted by cleanup=acked' \
+                'bytes written by the cleaner' 'bytes freed by the cleaner' 'power cut'
+}
+
+@test "compaction and the scrubber run under faults" {
+        exercised compaction 'messages removed by compaction' 'tombstones dropped' 'files repaired by the scrubber' \
+                'a bit flips in the log' 'power cut'
+}
+
+@test "the Kafka front end runs under faults" {
+        exercised kafka 'Kafka batches acknowledged' 'Kafka commits acknowledged' 'power cut'
 }
 
 @test "a seed printed twice is the same to the byte, wherever memory lies and whatever is in it" {
@@ -59,7 +108,7 @@ found() {
 @test "a failure replays from its seed, with the same words" {
         local again
 
-        run -1 drmq-sim --plant ack-before-fsync --requests-per-second 100 --for 60s --quiet
+        run -1 drmq-sim --plant ack-before-fsync --focus crashes --requests-per-second 100 --count 200 --quiet
         again=$output
         # shellcheck disable=SC2086 # the replay line is a command
         run -1 ${again#*replay: }
@@ -67,131 +116,147 @@ found() {
 }
 
 @test "planted: a group write is not synced" {
-        found skip-fsync acknowledged agree complete damage dense durable topics
+        found skip-fsync crashes acknowledged agree complete damage dense durable topics
 }
 
 @test "planted: durable is reported before the sync" {
-        found ack-before-fsync acknowledged agree complete damage dense durable topics
+        found ack-before-fsync crashes acknowledged agree complete damage dense durable topics
 }
 
 @test "planted: with log.sync at an interval, what is not synced stays so when its time is" {
-        found skip-interval lost
+        found skip-interval relaxed-sync lost
 }
 
 @test "planted: a header names as durable what is only written" {
-        found name-unsynced damage
+        found name-unsynced relaxed-sync damage
 }
 
 @test "planted: a group's being there counts as proof that what is before it was synced" {
-        found trust-later damage
+        found trust-later relaxed-sync damage
 }
 
 @test "planted: nothing is zeroed behind a cut" {
-        found skip-zeroing damage running
+        found skip-zeroing crashes damage running
 }
 
 @test "planted: a length is used before its checksum" {
-        found trust-length damage
+        found trust-length torn-writes damage
 }
 
 @test "planted: the second copy of the hard state is not written" {
-        found one-hardstate hardstate
+        found one-hardstate crashes hardstate
 }
 
 @test "planted: a revocation counts as received once it is sent" {
-        found release-early owners
+        found release-early ordered-groups owners
 }
 
 @test "planted: a commit is accepted from a former owner" {
-        found stale-owner fenced
+        found stale-owner ordered-groups fenced
 }
 
 @test "planted: a checkpoint leaves producers out" {
-        found forget-producers twice agree kafka
+        found forget-producers restarts twice agree kafka
 }
 
 @test "planted: segments go before a checkpoint has all that they mean" {
-        found drop-early damage
+        found drop-early size-limit damage
 }
 
 @test "planted: what is gone is not said" {
-        found drop-silently damage
+        found drop-silently size-limit damage
 }
 
 @test "planted: a node votes twice in a term" {
-        found forget-vote leaders crash
+        found forget-vote elections leaders crash
 }
 
 @test "planted: the leader's disk alone commits" {
-        found commit-early committed
+        found commit-early elections committed
 }
 
 @test "planted: replicas of entries of older terms are counted" {
-        found count-old-term committed
+        found count-old-term elections committed
 }
 
 @test "planted: a follower answers before it has it on disk" {
-        found ack-unpersisted committed
+        found ack-unpersisted elections committed
 }
 
 @test "planted: a read is confirmed by the leader alone" {
-        found stale-read linearizable
+        found stale-read isolation linearizable
 }
 
 @test "planted: what a replica is sent is not synced" {
-        found torn-chunk damage
+        found torn-chunk catch-up damage
 }
 
 @test "planted: an append that comes again cuts what is committed" {
-        found truncate-committed crash
+        found truncate-committed network crash
 }
 
 @test "planted: silence begins a campaign without asking first" {
-        found skip-pre-vote calm live
+        found skip-pre-vote isolation calm live
 }
 
 @test "planted: what is cut from the log stays in memory" {
-        found forget-tail crash
+        found forget-tail elections crash
 }
 
 @test "planted: requests are taken before the term's no-op is applied" {
-        found early-leader running lost agree dense
+        found early-leader restarts running lost agree dense
 }
 
 @test "planted: a duplicate's answer waits for nothing" {
-        found duplicate-early early agree
+        found duplicate-early network early agree
 }
 
 @test "planted: who had a message decides what becomes of it" {
-        found stale-token stale again
+        found stale-token groups stale again
 }
 
 @test "planted: leases end before what members said is read" {
-        found expire-first kept
+        found expire-first pauses kept
 }
 
 @test "planted: a new leader takes what was sent for unsent" {
-        found forget-delivery leases stale
+        found forget-delivery groups leases stale
 }
 
 @test "planted: a dead letter, and that it is one, are two entries" {
-        found letter-apart ends forgotten
+        found letter-apart groups ends forgotten
 }
 
 @test "planted: a leader applies, and hands out, what is not committed" {
-        found hand-out-early agree logs complete applied crash
+        found hand-out-early elections agree logs complete applied crash
 }
 
 @test "planted: an append that was lost is not sent again" {
-        found lose-append live
+        found lose-append replacements live
+}
+
+@test "planted: cleanup=acked ignores the groups of other partitions" {
+        found forget-reader policies deleted
+}
+
+@test "planted: messages are deleted at half of their retention" {
+        found retain-half policies deleted
+}
+
+@test "planted: a tombstone supersedes nothing" {
+        found skip-tombstone compaction revived
+}
+
+@test "planted: a message supersedes itself" {
+        found compact-latest compaction latest
 }
 
 @test "planted: what a node remembers is not freed" {
-        ASAN_OPTIONS=detect_leaks=0 found keep-chronicle leak
+        ASAN_OPTIONS=detect_leaks=0 found keep-chronicle crashes leak
 }
 
 @test "planted: chance comes from the machine's clock, and --twice finds it, also where it is replayed" {
-        run -1 drmq-sim --first 1 --for 60s --twice --plant own-clock
+        run -1 drmq-sim --count 200 --focus elections --twice --plant own-clock
         [[ $output =~ FAILED\ checker\ replay:.*\;\ replay:\ (drmq-sim\ --seed\ .*)$ ]]
         # shellcheck disable=SC2086 # the replay line is a command
         run -1 ${BASH_REMATCH[1]}
@@ -208,6 +273,7 @@ found() {
 @test "what is not understood is refused" {
         run -2 drmq-sim --plant no-such-bug
         [[ $output == *"--plant: no-such-bug is not valid"* ]]
+        run -2 drmq-sim --focus no-such-focus
         run -2 drmq-sim --seed x
         run -2 drmq-sim --seeds 5-4
         run -2 drmq-sim --requests-per-second 0
