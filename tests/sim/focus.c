@@ -96,6 +96,15 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "balance",
+                .fault_usec = 25 * USEC_PER_SEC,
+                .n_servers = 5,
+                .parts = SIM_PART_OPERATOR | SIM_PART_ADMIN | SIM_PART_BALANCER,
+                .acts = CRASHES | CUTS | ACT(WIPE) | ACT(PAUSE) | ACT(SLOW_DISK) | ACT(DISK_FULL),
+                .pause_max_usec = 5 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "groups",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,
@@ -174,6 +183,8 @@ unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed) {
                 parts |= SIM_PART_KAFKA_GROUP;
         if (seed % 4 == 3 || seed % 8 == 6)
                 parts |= SIM_PART_UPDATER | SIM_PART_CLEANER;
+        if (seed % 7 < 3)
+                parts |= SIM_PART_BALANCER;
         if (seed % 3 != 1)
                 parts |= SIM_PART_CLEANER;
         if (seed % 4 == 2 || seed % 8 == 1)

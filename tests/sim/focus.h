@@ -23,6 +23,8 @@ enum sim_part {
         SIM_PART_KAFKA_GROUP = 1U << 9U,
         SIM_PART_CLEANER = 1U << 10U, /* log.clean_within is a few seconds */
         SIM_PART_SCRUBBER = 1U << 11U,
+        SIM_PART_BALANCER =
+                1U << 12U, /* more shards than fit on each node; cluster.replace_after is short */
 };
 
 struct sim_focus {

@@ -14,6 +14,8 @@
 #define CALL_USEC (8 * USEC_PER_SEC)
 #define SHARDS_ADDED_MAX 2u
 #define REPLICAS_MIN 3u
+#define SPREAD_SHARDS 4u
+#define SPREAD_PAUSE_USEC (300 * USEC_PER_MSEC)
 
 static const char *const change_names[_SIM_CHANGE_MAX] = {
         [SIM_CHANGE_TRANSFER] = "leadership transfers",
@@ -31,12 +33,16 @@ const char *sim_change_name(enum sim_change c) {
         return change_names[c];
 }
 
+static bool is_spreading(const struct sim_operator *o) {
+        return o->spreads && o->n_spread < SPREAD_SHARDS;
+}
+
 static void schedule(struct sim_operator *o) {
         struct io *io = sim_process_io(o->process);
+        const usec_t pause_max_usec = is_spreading(o) ? SPREAD_PAUSE_USEC : o->pause_max_usec;
 
-        if (io_timer_set(io,
-                         &o->timer,
-                         io_now(io) + random_between(&o->random, 1, o->pause_max_usec)) < 0)
+        if (io_timer_set(
+                    io, &o->timer, io_now(io) + random_between(&o->random, 1, pause_max_usec)) < 0)
                 abort();
 }
 
@@ -164,6 +170,7 @@ static void add_shard(struct sim_operator *o) {
         Drmq__Proto__ShardAddRequest m = DRMQ__PROTO__SHARD_ADD_REQUEST__INIT;
 
         o->node = 0;
+        m.replicas = o->spreads ? REPLICAS_MIN : 0;
         start_call(o,
                    SIM_CHANGE_SHARD,
                    FRAME_SHARD_ADD,
@@ -177,7 +184,8 @@ static void change_replicas(struct sim_operator *o) {
 
         o->node = 0;
         m.shard = random_between(&o->random, 1, 1 + o->n_shards);
-        m.replicas = (uint32_t) random_between(&o->random, REPLICAS_MIN, o->all->n_servers);
+        m.replicas = (uint32_t) random_between(
+                &o->random, REPLICAS_MIN, is_spreading(o) ? REPLICAS_MIN : o->all->n_servers);
         m.call = random_u64(&o->random) | 1;
         start_call(o,
                    SIM_CHANGE_REPLICAS,
@@ -199,6 +207,14 @@ static void change_setting(struct sim_operator *o) {
                    FRAME_CONFIG_CHANGE,
                    &m,
                    &drmq__proto__config_change_response__descriptor);
+}
+
+static void spread(struct sim_operator *o) {
+        if (o->n_spread == 0)
+                change_replicas(o);
+        else
+                add_shard(o);
+        o->n_spread++;
 }
 
 /* Whether who was removed is gone; or was removed before it came in, and asks to be let in for ever. */
@@ -242,6 +258,8 @@ static void on_timer(struct io_timer *t, void *userdata) {
                 change_node(o, SIM_CHANGE_UNDRAIN, o->drained);
         else if (o->is_stopping)
                 schedule(o);
+        else if (is_spreading(o))
+                spread(o);
         else if (random_chance(&o->random, 1, 2))
                 transfer(o);
         else if (o->n_shards < SHARDS_ADDED_MAX && random_chance(&o->random, 1, 6))

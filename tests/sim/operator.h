@@ -33,6 +33,7 @@ struct sim_operator {
         struct sim_server *servers;
         struct random random;
         usec_t pause_max_usec;
+        bool spreads; /* it first makes several shards with three replicas, for the balancer to move */
 
         struct sim_process *process;
         struct roster *roster;
@@ -43,6 +44,7 @@ struct sim_operator {
         unsigned drained;       /* node; 0: none */
         unsigned removed;       /* likewise: it was told to go, and is not asked back yet */
         unsigned n_shards;      /* added */
+        unsigned n_spread;      /* steps of that */
         bool is_stopping;       /* only what ends a change is done now */
         unsigned n_changes[_SIM_CHANGE_MAX]; /* that were said to be done */
 };

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -146,6 +147,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* The key map is so small that most compactions take several passes. */
                 s->config.compact_memory_bytes = 200;
                 s->config.scrub_interval_usec = has(run, SIM_PART_SCRUBBER) ? 8 * USEC_PER_SEC : 0;
+                if (has(run, SIM_PART_BALANCER))
+                        s->config.replace_after_usec = (1 + seed % 2) * USEC_PER_SEC;
                 /* The cleaner does all of its work within the run. */
                 if (has(run, SIM_PART_CLEANER)) {
                         s->config.clean_within_usec = (2 + seed % 7) * USEC_PER_SEC;
@@ -342,6 +345,7 @@ static void set_up_operator(struct run *run) {
                 .all = &run->clients,
                 .servers = run->servers,
                 .pause_max_usec = PICK(&run->random, 500000, 2000000, 10000000),
+                .spreads = has(run, SIM_PART_BALANCER) && run->n_servers > 3,
         };
         random_init(&run->operator.random, random_u64(&run->random));
 }
@@ -759,6 +763,25 @@ static const struct shard *leading_shard(const struct run *run, uint64_t number)
         return NULL;
 }
 
+/* Whether the balancer has nothing left to do, and the replica counts differ by at most one. A pinned
+ * leader cannot move, and may add one more. */
+static bool cluster_is_balanced(struct run *run) {
+        const struct shard *metadata = leading_shard(run, SHARD_METADATA);
+        size_t least = SIZE_MAX, most = 0, n_pinned = 0;
+        struct balancer_stats stats;
+
+        if (!metadata || !servers_are_ready(run))
+                return false;
+        MAP_FOREACH(&metadata->state->cluster.shards, i)
+                n_pinned += CONTAINER_OF(i, struct cluster_shard, by_number)->is_pinned;
+        for (unsigned i = 0; i < run->n_servers; i++) {
+                least = MIN(least, run->servers[i].broker->n_shards);
+                most = MAX(most, run->servers[i].broker->n_shards);
+        }
+        balancer_stats(run->servers[metadata->node_id - 1].broker->balancer, &stats);
+        return stats.n_planned + stats.n_running == 0 && most <= least + MAX(n_pinned, (size_t) 1);
+}
+
 /* Whether every group is done with all that is there; tells the checker, if there is one. */
 static bool look_at_groups(const struct run *run, bool is_told) {
         const struct shard *metadata = leading_shard(run, 0);
@@ -1106,6 +1129,9 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 return;
         sim_admin_kill(&run->admin);
         if (run->check && !run_until(run, purges_are_erased, "purged messages have left all disks"))
+                return;
+        if (run->operator.spreads && !run_until(
+                    run, cluster_is_balanced, "the cluster is balanced"))
                 return;
         if (!run_until(run, servers_are_settled, "all replicas have the same"))
                 return;

@@ -12,6 +12,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "drmqd/config-cluster.h"
+#include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/shard/cleaner.h"
@@ -208,6 +209,12 @@ void sim_server_set_peers(struct sim_server *s, unsigned n_servers) {
 
 /* Adds what the broker has done in the background since its start to the counts of the run. */
 static void count_background_work(const struct broker *b, struct sim_trace *t) {
+        struct balancer_stats moves;
+
+        balancer_stats(b->balancer, &moves);
+        t->counts[SIM_COUNT_EVENING_MOVES] += moves.n_started[BALANCE_COUNT];
+        t->counts[SIM_COUNT_LEADER_MOVES] += moves.n_started[BALANCE_LOAD];
+        t->counts[SIM_COUNT_REPLACEMENTS] += moves.n_started[BALANCE_REPLACE];
         if (b->scrubber)
                 t->counts[SIM_COUNT_SCRUB_REPAIRS] += scrubber_stats(b->scrubber).n_repaired;
         for (size_t i = 0; i < b->n_shards; i++) {

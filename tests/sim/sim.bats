@@ -73,6 +73,11 @@ exercised() {
                 'a bit flips in the log' 'power cut'
 }
 
+@test "the balancer moves replicas and replaces dead nodes under faults" {
+        exercised balance 'replicas moved to even out the nodes' 'leaders moved by the balancer' \
+                'replicas of dead nodes rebuilt' 'power cut'
+}
+
 @test "the Kafka front end runs under faults" {
         exercised kafka 'Kafka batches acknowledged' 'Kafka commits acknowledged' 'power cut'
 }

@@ -41,6 +41,9 @@ enum sim_count {
         SIM_COUNT_CATCH_UPS,
         SIM_COUNT_CHECKPOINTS,
         SIM_COUNT_REPLICAS_DROPPED, /* they had moved to other nodes */
+        SIM_COUNT_EVENING_MOVES,
+        SIM_COUNT_LEADER_MOVES,
+        SIM_COUNT_REPLACEMENTS,
         /* In consumer groups. */
         SIM_COUNT_REDELIVERIES,
         SIM_COUNT_DELAYED,   /* messages, when they were delivered */
