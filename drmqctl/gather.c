@@ -56,6 +56,11 @@ static int take_nodes(struct gathering *g, const struct drmq_cluster_info *info)
                         .address = mem_strdup(n->address),
                         .state = mem_strdup(n->state),
                         .is_up = n->is_up,
+                        .is_data_only =
+                                info->labels && streq(info->labels[g->n_nodes].roles, "data"),
+                        .is_metadata_only =
+                                info->labels && streq(info->labels[g->n_nodes].roles, "metadata"),
+                        .has_rack = info->labels && info->labels[g->n_nodes].rack[0],
                         .is_expected =
                                 !n->is_up && n->incarnation == 0 && streq(n->state, "active"),
                 };

@@ -16,6 +16,7 @@ struct gathered_node {
         uint64_t incarnation; /* the current one; 0 if the node is expected */
         char *address, *state;
         bool is_up;
+        bool is_data_only, is_metadata_only, has_rack;
         bool is_expected; /* nobody has come under its number yet, or its place is free again */
 };
 

@@ -203,17 +203,22 @@ static bool is_short_of_space(const struct gathering *g, uint64_t node_id) {
 
 /* The number of voters that are wanted, as far as there are nodes for them. */
 static unsigned voters_due(const struct gathering *g, const struct drmq_shard_view *view) {
-        unsigned n = 0;
+        unsigned n = 0, n_max = view->shard == 0 ? CLUSTER_METADATA_VOTERS_MAX : view->n_replicas;
 
         for (size_t i = 0; i < g->n_nodes; i++) {
                 const struct gathered_node *node = g->nodes + i;
 
+                if (view->shard == 0 && node->has_rack && !streq(node->state, "removed"))
+                        n_max = 3; /* more could put half of the voters in one rack */
+
                 if (view->shard == 0)
-                        n += streq(node->state, "active") && node->incarnation != 0;
+                        n += streq(node->state, "active") && node->incarnation != 0 &&
+                             !node->is_data_only;
                 else
-                        n += !streq(node->state, "removed") && !streq(node->state, "leaving");
+                        n += !streq(node->state, "removed") && !streq(node->state, "leaving") &&
+                             !node->is_metadata_only;
         }
-        return MIN(n, view->shard == 0 ? CLUSTER_METADATA_VOTERS_MAX : view->n_replicas);
+        return MIN(n, n_max);
 }
 
 struct shard_summary members_summarize(const struct gathering *g, const struct gathered_shard *s) {

@@ -18,6 +18,7 @@
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
@@ -27,6 +28,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/peer/gossip.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/refill.h"
@@ -80,6 +82,9 @@ void broker_config_init(struct broker_config *c) {
                 .idle_usec = IDLE_USEC_DEFAULT,
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
                 .heartbeat_usec = HEARTBEAT_USEC_DEFAULT,
+                .mesh_nodes = MESH_NODES_DEFAULT,
+                .gossip_interval_usec = GOSSIP_INTERVAL_USEC_DEFAULT,
+                .gossip_fanout = GOSSIP_FANOUT_DEFAULT,
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
                 .replace_after_usec = REPLACE_AFTER_USEC_DEFAULT,
                 .moves_per_node = MOVES_PER_NODE_DEFAULT,
@@ -587,6 +592,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         s->enforcer = enforcer_free(s->enforcer);
         s->coordinator = coordinator_free(s->coordinator);
         shard_free(s);
+        mesh_touch(b->mesh);
 }
 
 /* An older build made its shards one by one: a crash may have come in between. It knew no other nodes; those
@@ -827,6 +833,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
         broker_apply(b, config);
         ships_set_rate(b->ships, config->catch_up_bytes_per_second);
         scrubber_set_config(b->scrubber, config);
+        mesh_configure(b->mesh, config);
         balancer_set_config(b->balancer, config);
         broker_shard_config(b, config);
         for (size_t i = 0; i < b->n_shards; i++) {

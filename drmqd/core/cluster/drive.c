@@ -24,6 +24,8 @@
 #define VIEW_USEC (2 * USEC_PER_SEC)
 /* A learner that lacks no more than this votes soon. */
 #define CAUGHT_UP_ENTRIES 1000u
+/* A message about more members than this names only the voters. */
+#define LISTED_MEMBERS_MAX 16u
 
 /* As its leader has it. */
 struct view_member {
@@ -271,7 +273,7 @@ static void ask_for_views(struct drive *d) {
                 struct asked *a;
 
                 peers_status(b->peers, i, &st);
-                if (!st.has_bulk || st.is_removed)
+                if (!st.has_bulk || st.is_removed || st.is_optional)
                         continue;
                 a = new0(struct asked, 1);
                 if (!a)
@@ -604,20 +606,22 @@ trace_members(const struct drive *d, const struct shard *s, const char *id, cons
         int at = 0;
 
         for (unsigned i = 0; i < m->n && at >= 0 && (size_t) at < sizeof(text); i++)
-                at += snprintf(text + at,
-                               sizeof(text) - (size_t) at,
-                               "%s%" PRIu64 "%s",
-                               i > 0 ? ", " : "",
-                               m->members[i].node_id,
-                               member_note(d, m->members + i));
+                if (m->n <= LISTED_MEMBERS_MAX || m->members[i].flags != RAFT_LEARNER)
+                        at += snprintf(text + at,
+                                       sizeof(text) - (size_t) at,
+                                       "%s%" PRIu64 "%s",
+                                       at > 0 ? ", " : "",
+                                       m->members[i].node_id,
+                                       member_note(d, m->members + i));
         trace(s->tracer,
               LOG_NOTICE,
               id,
               FIELDS(FIELD_SHARD(s->number)),
-              "Shard %" PRIu64 " %s nodes %s",
+              "Shard %" PRIu64 " %s nodes %s%s",
               s->number,
               what,
-              text);
+              text,
+              m->n > LISTED_MEMBERS_MAX ? " and its learners" : "");
 }
 
 static void

@@ -146,7 +146,7 @@ static bool is_replaced(const struct cluster *c, const struct raft_member *m) {
 
 static unsigned voters_due(const struct cluster *c, uint64_t number) {
         const struct cluster_shard *placement = cluster_shard(c, number);
-        unsigned n = 0;
+        unsigned n = 0, n_max = CLUSTER_METADATA_VOTERS_MAX;
 
         if (number != SHARD_METADATA)
                 return placement ? placement->n_nodes : 0;
@@ -156,8 +156,10 @@ static unsigned voters_due(const struct cluster *c, uint64_t number) {
 
                 n += node->state == NODE_ACTIVE && node->incarnation != 0 &&
                      node_labels_have_role(&node->labels, NODE_ROLE_METADATA);
+                if (node->state != NODE_REMOVED && node->labels.rack[0])
+                        n_max = 3; /* more could put half of the voters in one rack */
         }
-        return MIN(n, CLUSTER_METADATA_VOTERS_MAX);
+        return MIN(n, n_max);
 }
 
 static bool

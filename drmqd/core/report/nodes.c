@@ -12,6 +12,8 @@
 
 /* All that a cluster can have, and some that nobody knows. */
 #define NODES_MAX (CLUSTER_NODES_MAX + 64u)
+/* A longer list is left out, as it is in the pings of a large cluster. */
+#define HEARS_MAX 32u
 
 /* A node as it is answered, and what it points to. */
 struct node_view {
@@ -115,6 +117,10 @@ static int nodes_from_self(const struct broker *b, struct nodes_view *v, uint64_
         m->has_hears = true;
         m->hears = hears;
         m->n_hears = peers_hears(b->peers, hears);
+        if (m->n_hears >= HEARS_MAX) {
+                m->has_hears = false;
+                m->n_hears = 0;
+        }
         *ret_hears = hears;
         return 0;
 }

@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Sparse links, gossip and slow heartbeats, in a cluster that counts as large from 9 nodes on. */
+
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "tests/lib/large-fixture.h"
+#include "tests/lib/test.h"
+
+#define N_NODES 12u
+#define N_SHARDS 3u
+
+static void begin(struct large_fixture *f, uint64_t seed) {
+        large_fixture_init(f, seed, N_NODES, /* mesh_nodes= */ 8);
+        large_fixture_add_shards(f, N_SHARDS);
+}
+
+static struct sim_server *last_learner(struct large_fixture *f) {
+        struct sim_server *s = f->servers + N_NODES - 1;
+
+        while (large_is_voter(s))
+                s--;
+        return s;
+}
+
+static unsigned count_control_links(const struct sim_server *s) {
+        unsigned n = 0;
+
+        for (size_t i = 0; i < peers_n(s->broker->peers); i++) {
+                struct peer_status st;
+
+                peers_status(s->broker->peers, i, &st);
+                ASSERT_TRUE(st.is_up && st.has_bulk);
+                n += st.up_usec > 0;
+        }
+        return n;
+}
+
+static uint64_t sum_terms(const struct large_fixture *f) {
+        uint64_t sum = 0;
+
+        for (unsigned i = 0; i < N_NODES; i++)
+                for (size_t k = 0; k < f->servers[i].broker->n_shards; k++)
+                        sum += raft_term(f->servers[i].broker->shards[k]->raft);
+        return sum;
+}
+
+TEST(an_idle_cluster_has_few_links_and_little_traffic) {
+        struct large_fixture f;
+        uint64_t bytes, terms;
+        struct sim_server *s;
+
+        begin(&f, 1);
+        large_fixture_run(&f, 30 * USEC_PER_SEC);
+        s = last_learner(&f);
+        bytes = large_traffic(s);
+        terms = sum_terms(&f);
+        large_fixture_run(&f, 10 * USEC_PER_SEC);
+
+        ASSERT_EQ(count_control_links(f.servers), N_NODES - 1);
+        ASSERT_LE(count_control_links(s), CLUSTER_METADATA_VOTERS_MAX + 2);
+        /* The usual heartbeats of shard 0 alone would be 1,400 bytes per second more. */
+        ASSERT_LT((large_traffic(s) - bytes) / 10, 2200u);
+        ASSERT_EQ(sum_terms(&f), terms);
+        large_fixture_done(&f);
+}
+
+TEST(all_learn_of_a_silent_failure_and_of_the_return) {
+        struct large_fixture f;
+        struct sim_server *s;
+
+        begin(&f, 2);
+        s = last_learner(&f);
+        large_fixture_move(s, LARGE_MACHINE + 1);
+        large_fixture_run(&f, 15 * USEC_PER_SEC);
+        ASSERT_EQ(large_fixture_count_believers(&f, s, large_node_id(s)), N_NODES - 1);
+        ASSERT_LE(large_fixture_cut_off(&f, s), 5 * USEC_PER_SEC);
+        for (uint64_t id = 1; id <= N_NODES; id++)
+                ASSERT_EQ(peers_is_up(s->broker->peers, id), id == large_node_id(s));
+        large_fixture_heal(&f, s);
+        large_fixture_run(&f, 10 * USEC_PER_SEC);
+        ASSERT_GT(count_control_links(s), 0u);
+        large_fixture_done(&f);
+}
+
+TEST(one_broken_link_does_not_make_a_node_down) {
+        struct large_fixture f;
+        struct sim_server *s;
+
+        begin(&f, 3);
+        s = last_learner(&f);
+        large_fixture_move(s, 2);
+        large_fixture_move(f.servers, 3);
+        large_fixture_wait_healthy(&f);
+        sim_net_cut(sim_world_net(f.world), 2, 3, /* is_silent= */ true);
+        sim_net_cut(sim_world_net(f.world), 3, 2, /* is_silent= */ true);
+        for (unsigned i = 0; i < 100; i++) {
+                large_fixture_run(&f, 100 * USEC_PER_MSEC);
+                ASSERT_EQ(large_fixture_count_believers(&f, s, large_node_id(s)), N_NODES - 1);
+        }
+        large_fixture_done(&f);
+}
+
+TEST(an_idle_shard_takes_writes_and_replaces_a_leader_that_hangs) {
+        struct sim_server *leader = NULL;
+        struct large_fixture f;
+        struct broker_client c;
+        uint64_t id, shard;
+        bool is_replaced = false;
+
+        begin(&f, 4);
+        large_fixture_connect(&f, SHARD_METADATA, &c);
+        id = broker_client_topic(&c, "t", 1);
+        broker_client_end(&c);
+        large_fixture_run(&f, 20 * USEC_PER_SEC);
+        shard = broker_shard_number(f.servers[0].broker, id);
+        large_fixture_connect(&f, shard, &c);
+        ASSERT_EQ(broker_client_produce(&c, id, 5, 10), 0u);
+        broker_client_end(&c);
+        large_fixture_run(&f, 5 * USEC_PER_SEC);
+
+        for (struct sim_server *s = f.servers; !leader; s++)
+                if (broker_find_shard(s->broker, shard) &&
+                    shard_is_writable(broker_find_shard(s->broker, shard)))
+                        leader = s;
+        sim_server_pause(leader, USEC_PER_MINUTE);
+        large_fixture_run(&f, 4 * USEC_PER_SEC);
+        for (struct sim_server *s = f.servers; s < f.servers + N_NODES; s++)
+                is_replaced =
+                        is_replaced || (s != leader && broker_find_shard(s->broker, shard) &&
+                                        shard_is_writable(broker_find_shard(s->broker, shard)));
+        ASSERT_TRUE(is_replaced);
+
+        sim_server_end(leader, /* power_cut= */ true, USEC_INFINITY);
+        large_fixture_connect(&f, shard, &c);
+        ASSERT_EQ(broker_client_read(&c, id, 0), 5u);
+        broker_client_end(&c);
+        large_fixture_done(&f);
+}
