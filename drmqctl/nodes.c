@@ -62,7 +62,7 @@ static int add_row(struct output *o, const struct drmq_cluster_info *info, size_
                 output_none(o);
         else
                 output_number(o, n->heard_usec);
-        if (is_self || !n->is_up)
+        if (is_self || !n->is_up || n->link_usec == 0) /* it may be up according to gossip */
                 output_none(o);
         else
                 output_number(o, n->link_usec);

@@ -105,6 +105,15 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "gossip",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 7,
+                .parts = SIM_PART_OPERATOR | SIM_PART_ADMIN | SIM_PART_BALANCER | SIM_PART_GOSSIP,
+                .acts = CRASHES | CUTS | ACT(WIPE) | ACT(PAUSE) | ACT(BREAK),
+                .pause_max_usec = 5 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "groups",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,

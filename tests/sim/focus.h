@@ -25,6 +25,7 @@ enum sim_part {
         SIM_PART_SCRUBBER = 1U << 11U,
         SIM_PART_BALANCER =
                 1U << 12U, /* more shards than fit on each node; cluster.replace_after is short */
+        SIM_PART_GOSSIP = 1U << 13U, /* a cluster counts as large from five nodes on */
 };
 
 struct sim_focus {

@@ -141,6 +141,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every third seed, every other node has 4096-byte sectors. */
                 if (seed % 3 == 0 && i % 2 == 0)
                         sim_disk_set_large_sectors(s->disk, /* destroys= */ true);
+                if (has(run, SIM_PART_GOSSIP))
+                        s->config.mesh_nodes = 4;
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
