@@ -9,6 +9,7 @@
 #include "base/format.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "state/cluster.h"
 
 #define WARNING_USEC (10 * USEC_PER_SEC)
 #define EXPIRY_WARNING_DAYS 14
@@ -129,11 +130,16 @@ static bool is_reachable(const char *address) {
                !address_is_any(&a);
 }
 
-static const char *check_files(const struct config *c, const struct files *f) {
+static const char *check_files(const struct config *c, const struct files *f, bool has_secret) {
         if (!f->certificate && first_tls_address(c))
                 return "node.listen has a tls:// address, but tls.certificate_file is not set";
         if (!f->certificate && f->node_ca)
                 return "tls.node_ca_file is set, but tls.certificate_file is not";
+        if (f->node_ca && !has_secret)
+                return "tls.node_ca_file needs a cluster secret too (cluster.secret_file)";
+        if (f->node_ca && c->broker.feature_level > 0 &&
+            c->broker.feature_level < FEATURE_LEVEL_ENCRYPTION)
+                return "tls.node_ca_file needs feature level 7 (cluster.feature_level)";
         if (!f->certificate && f->key)
                 return "tls.key_file is set, but tls.certificate_file is not";
         if (c->tls.requires_certificate && !f->client_ca)
@@ -145,7 +151,10 @@ static const char *check_files(const struct config *c, const struct files *f) {
         return NULL;
 }
 
-int certificates_open(struct certificates *t, const struct config *c, const char *credentials) {
+int certificates_open(struct certificates *t,
+                      const struct config *c,
+                      const char *credentials,
+                      bool has_secret) {
         _cleanup_(files_done) struct files f = {};
         const char *problem;
         int r;
@@ -155,7 +164,7 @@ int certificates_open(struct certificates *t, const struct config *c, const char
             !find_file(c->tls.client_ca_file, credentials, "tls-client-ca", &f.client_ca) ||
             !find_file(c->tls.node_ca_file, credentials, "tls-node-ca", &f.node_ca))
                 return no_memory();
-        problem = check_files(c, &f);
+        problem = check_files(c, &f, has_secret);
         if (problem)
                 return start_failed(problem);
 

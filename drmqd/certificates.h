@@ -21,7 +21,10 @@ struct certificates {
 /* Loads the files that the configuration names, or else the credentials of those names in the
  * directory @credentials, which may be NULL. Call certificates_done() whatever the result.
  * Returns an exit status: EX_OK, EX_CONFIG or EX_OSERR. */
-int certificates_open(struct certificates *t, const struct config *c, const char *credentials);
+int certificates_open(struct certificates *t,
+                      const struct config *c,
+                      const char *credentials,
+                      bool has_secret);
 void certificates_done(struct certificates *t);
 
 /* Adds the listener "tls" for each TLS port that node.advertise_on does not name. @l borrows from @t.

@@ -164,6 +164,8 @@ const struct config_key config_keys[] = {
           "the CAs that sign client certificates", {} },
         { "tls.require_client_certificate", CONFIG_BOOL, MEMBER(tls.requires_certificate), 0, 1, "no", false,
           "reject TLS clients that have no certificate", {} },
+        { "tls.node_ca_file", CONFIG_FILENAME, MEMBER(tls.node_ca_file), 0, 0, "none", false,
+          "the CAs that sign the certificates of the other nodes", {} },
 
         { ANONYMOUS_KEY, CONFIG_CHOICE, MEMBER(broker.anonymous), 0, 0, "admin", true,
           "what a client may do without a login",

@@ -547,6 +547,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.secret = s->secret.bytes;
         b.secret_bytes = s->secret.n;
         b.must_have_secret = s->is_open;
+        b.verifies_nodes = tls_context_config(s->certificates.nodes)->ca_file != NULL;
         s->tracer = (struct tracer){
                 .emit = on_trace,
                 .on_progress = on_progress,
@@ -633,7 +634,10 @@ static int shell_start(struct shell *s) {
 
         r = secret_read(s->config, getenv("CREDENTIALS_DIRECTORY"), &s->secret);
         if (r == EX_OK)
-                r = certificates_open(&s->certificates, s->config, getenv("CREDENTIALS_DIRECTORY"));
+                r = certificates_open(&s->certificates,
+                                      s->config,
+                                      getenv("CREDENTIALS_DIRECTORY"),
+                                      s->secret.n > 0);
         if (r != EX_OK)
                 return r;
 
@@ -720,7 +724,8 @@ int shell_check(const struct config *c) {
         if (r == EX_OK)
                 r = auth_files_read(&files, c, &unused);
         if (r == EX_OK)
-                r = certificates_open(&certificates, c, getenv("CREDENTIALS_DIRECTORY"));
+                r = certificates_open(
+                        &certificates, c, getenv("CREDENTIALS_DIRECTORY"), secret.n > 0);
         for (; r == EX_OK && n < c->n_listen; n++) {
                 names[n] = texts[n] = format_address(c->listen + n);
                 if (!names[n])

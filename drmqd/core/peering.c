@@ -239,6 +239,10 @@ static void on_room(void *userdata, uint64_t node_id, uint64_t incarnation, uint
 
 /* Shard 0 may say so later than the log of a shard: it may be that very node that is needed to go
  * on. */
+static uint64_t feature_level(void *userdata) {
+        return broker_metadata_state(userdata)->cluster.feature_level;
+}
+
 static bool is_member(void *userdata, uint64_t node_id, uint64_t incarnation) {
         const struct broker *b = userdata;
 
@@ -283,6 +287,7 @@ static const struct peers_events peers_events = {
         .on_room = on_room,
         .on_refused = on_refused,
         .is_member = is_member,
+        .feature_level = feature_level,
         .needs_link = needs_link,
         .is_reported_up = is_reported_up,
         .on_event_done = on_event_done,
@@ -377,6 +382,7 @@ int peering_open(struct broker *b, const struct broker_config *config, char **re
                 .secret = config->secret,
                 .secret_bytes = config->secret_bytes,
                 .must_have_secret = config->must_have_secret,
+                .verifies_nodes = config->verifies_nodes,
                 .whole_bytes = config->peer_whole_bytes,
                 .feature_level_min = FEATURE_LEVEL_MIN,
                 .feature_level_max = config->feature_level > 0 ? (uint32_t) config->feature_level

@@ -59,6 +59,8 @@
 #define FEATURE_LEVEL_SCRUB 6u
 /* Node labels and shard classes are logged (state/placement.h). */
 #define FEATURE_LEVEL_PLACEMENT 7u
+/* Links between nodes that have a secret must be encrypted. */
+#define FEATURE_LEVEL_ENCRYPTION 7u
 /* The balancer runs, and its pause and pins are logged (state/balancing.h). */
 #define FEATURE_LEVEL_BALANCER 7u
 #define SETTING_KEY_MAX 100u

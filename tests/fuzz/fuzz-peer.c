@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/peer/peer-internal.h"
+#include "state/cluster.h"
 #include "tests/sim/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
@@ -132,7 +133,8 @@ static void on_accept(void *userdata, struct io_stream *s) {
 }
 
 /* Node 3 dials node 2, on both lanes, which says these bytes. */
-static void fuzz_connection(const uint8_t *data, size_t n) {
+static void fuzz_connection(const uint8_t *data, size_t n, bool has_secret) {
+        static const char secret[] = "a secret of the cluster";
         const struct peer_node named = { .node_id = 2, .address = "n2:1" };
         struct speakers speakers = { .lanes = { { .p = data, .n = n }, { .p = data, .n = n } } };
         struct peers_config config = {
@@ -155,6 +157,11 @@ static void fuzz_connection(const uint8_t *data, size_t n) {
                 abort();
         sim_world_net(w)->config.break_per_million = 0;
         sim_port_listen(sim_process_port(theirs), "n2:1", on_accept, &speakers);
+        if (has_secret) {
+                config.secret = secret;
+                config.secret_bytes = strlen(secret);
+                config.feature_level_max = FEATURE_LEVEL_ENCRYPTION;
+        }
         config.io = sim_process_io(mine);
         if (peers_new(&config, &events, &node, &node.peers) < 0 ||
             peers_set(node.peers, &named, 1) < 0)
@@ -162,6 +169,7 @@ static void fuzz_connection(const uint8_t *data, size_t n) {
         peers_settle(node.peers);
         sim_world_run_until(w, RUN_USEC);
         assert(mem_bytes() < (UINT64_C(64) << 20));
+        assert(!has_secret || node.n_up == 0);
 
         sim_process_kill(mine, /* is_silent= */ false);
         sim_process_kill(theirs, /* is_silent= */ false);
@@ -173,7 +181,7 @@ static void fuzz_connection(const uint8_t *data, size_t n) {
         sim_world_free(w);
 }
 
-static int say_hello(struct frame_queue *q, enum peer_lane lane, bool is_unborn) {
+static int say_hello(struct frame_queue *q, enum peer_lane lane, bool is_unborn, bool encrypts) {
         struct peer_hello h = {
                 .node_id = 2,
                 .incarnation = 7,
@@ -182,6 +190,7 @@ static int say_hello(struct frame_queue *q, enum peer_lane lane, bool is_unborn)
                 .feature_level_max = 1,
                 .address = "n2:1",
                 .version = "1",
+                .encrypts = encrypts,
         };
         struct byte_writer w;
         int r;
@@ -216,7 +225,7 @@ static void fuzz_frames(const uint8_t *data, size_t n) {
         greeting_encode_client(greeting);
         (void) greeting_answer(greeting, reply);
         if (frame_queue_bytes(&q, reply, sizeof(reply)) < 0 ||
-            say_hello(&q, first & 1 ? PEER_BULK : PEER_CONTROL, first & 2) < 0)
+            say_hello(&q, first & 1 ? PEER_BULK : PEER_CONTROL, first & 2, first & 8) < 0)
                 abort();
         while (byte_reader_left(&in) >= 6) {
                 const uint8_t *p = byte_reader_take(&in, 6), *bytes;
@@ -243,7 +252,7 @@ static void fuzz_frames(const uint8_t *data, size_t n) {
                         byte_writer_bytes(&all, iov[i].iov_base, iov[i].iov_len);
                         frame_queue_consume(&q, iov[i].iov_len);
                 }
-        fuzz_connection(all.data, all.size);
+        fuzz_connection(all.data, all.size, /* has_secret= */ first & 4);
         byte_writer_done(&all);
         frame_queue_done(&q);
 }
@@ -255,6 +264,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         if (data[0] & 1)
                 fuzz_frames(data + 1, n - 1);
         else
-                fuzz_connection(data + 1, n - 1);
+                fuzz_connection(data + 1, n - 1, /* has_secret= */ data[0] & 4);
         return 0;
 }

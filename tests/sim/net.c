@@ -85,6 +85,7 @@ struct sim_stream {
         bool got_crumb;     /* the last read did, and not all that was there */
         bool has_finished;  /* it writes no more */
         bool peer_finished; /* the end is that of a peer who still reads */
+        uint8_t binding[IO_BINDING_BYTES];
 };
 
 static struct sim_stream *stream_of(struct io_stream *s) {
@@ -257,6 +258,16 @@ void sim_stream_finish(struct io_stream *stream) {
         peer->end_usec = MAX(s->port->net->now_usec + latency(peer), last ? last->arrival_usec : 0);
         peer->end_error = 0;
         reschedule(peer);
+}
+
+int sim_stream_encrypt(struct io_stream *stream) {
+        struct sim_stream *s = stream_of(stream);
+        const uint64_t number = s->peer ? MIN(s->number, s->peer->number) : s->number;
+
+        memcpy(s->binding, &number, sizeof(number));
+        stream->binding = s->binding;
+        stream->is_encrypted = true;
+        return 0;
 }
 
 void sim_stream_close(struct io_stream *stream) {

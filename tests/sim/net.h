@@ -143,4 +143,6 @@ ssize_t sim_stream_read(struct io_stream *s, void *p, size_t n);
 ssize_t sim_stream_writev(struct io_stream *s, const struct iovec *iov, size_t n_iov);
 void sim_stream_want(struct io_stream *s, unsigned events);
 void sim_stream_finish(struct io_stream *s);
+/* Stands in for TLS: the bytes stay as they are, and the binding identifies the connection. */
+int sim_stream_encrypt(struct io_stream *s);
 void sim_stream_close(struct io_stream *s);

@@ -250,6 +250,7 @@ static struct io_ops make_ops(void) {
         ops.writev = sim_stream_writev;
         ops.want = sim_stream_want;
         ops.finish = sim_stream_finish;
+        ops.encrypt = sim_stream_encrypt;
         ops.close_stream = sim_stream_close;
         return ops;
 }

@@ -36,7 +36,9 @@ has_consumed() { # N
 }
 
 @test "a rolling upgrade under load fails no send and loses no message" {
-        old cluster_start 3
+        # With a secret, the versions use the old handshake with each other, and upgraded nodes encrypt their links.
+        (umask 077 && echo 'the secret of this cluster' >secret)
+        old cluster_start 3 --set "cluster.secret_file=$PWD/secret"
         old drmqctl topics create numbers
         old cluster_load_start numbers --rate 5000
         "$DRMQ_RELEASE/build/bin/drmq-recv" numbers -g workers >consumed 3>&- &
@@ -59,4 +61,12 @@ has_consumed() { # N
         cluster_load_stop
         cluster_check_numbers numbers "$(cluster_acked)"
         cluster_until 60 has_consumed "$(cluster_acked)"
+
+        for node in 1 2; do grep "Node $node .* is connected over an encrypted link" "$cluster/3/log"; done
+        cluster_until 20 grep -q 'All nodes support feature level 7' "$cluster"/[123]/log
+        drmqctl topics create later
+        cluster_until 20 drmqctl -b "$(cluster_address 1)" topics describe later
+        cluster_add_node 4
+        old cluster_node_start 4 --join "$(cluster_address 1)" --set "cluster.secret_file=$PWD/secret"
+        cluster_until 20 grep 'Node 4 .* cannot encrypt its links' "$cluster/1/log"
 }

@@ -12,6 +12,7 @@
 #include "proto/message.h"
 
 #define LABEL "DRMQ peer 1 "
+#define BOUND_LABEL "DRMQ peer 2 "
 #define CLUSTER_TEXT_MAX (8 + 2 * PEER_CLUSTER_ID_BYTES + 1)
 
 int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
@@ -31,6 +32,7 @@ int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
         m.version = (char *) h->version;
         m.rack = (char *) h->labels.rack;
         m.only_role = h->labels.only_role;
+        m.encrypts = h->encrypts;
         if (h->has_proof)
                 m.proof = (ProtobufCBinaryData){ sizeof(h->proof), (uint8_t *) h->proof };
         if (h->has_trimmed_proof)
@@ -80,6 +82,7 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                 h.lane = (enum peer_lane) m->lane;
                 h.feature_level_min = m->feature_level_min;
                 h.feature_level_max = m->feature_level_max;
+                h.encrypts = m->encrypts;
                 h.has_proof = m->proof.len > 0;
                 if (h.has_proof)
                         memcpy(h.proof, m->proof.data, sizeof(h.proof));
@@ -123,6 +126,35 @@ int peer_proof_make(const void *secret,
         byte_writer_bytes(&w, accepting->nonce, sizeof(accepting->nonce));
         put_hello(&w, dialing);
         put_hello(&w, accepting);
+        r = byte_writer_result(&w);
+        if (r >= 0)
+                r = auth_hmac_sha256(secret, secret_bytes, w.data, w.size, ret);
+        byte_writer_done(&w);
+        return r;
+}
+
+int peer_hello_digest(const void *header, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]) {
+        static const char key[] = BOUND_LABEL "hello";
+
+        return auth_hmac_sha256(key, strlen(key), header, n, ret);
+}
+
+int peer_bound_proof_make(const void *secret,
+                          size_t secret_bytes,
+                          enum peer_side side,
+                          const uint8_t binding[static IO_BINDING_BYTES],
+                          const uint8_t dialing_digest[static AUTH_PROOF_BYTES],
+                          const uint8_t accepting_digest[static AUTH_PROOF_BYTES],
+                          uint8_t ret[static AUTH_PROOF_BYTES]) {
+        const char *role = side == PEER_ACCEPTS ? BOUND_LABEL "accepts" : BOUND_LABEL "dials";
+        struct byte_writer w;
+        int r;
+
+        byte_writer_init(&w, 0);
+        byte_writer_bytes(&w, role, strlen(role));
+        byte_writer_bytes(&w, binding, IO_BINDING_BYTES);
+        byte_writer_bytes(&w, dialing_digest, AUTH_PROOF_BYTES);
+        byte_writer_bytes(&w, accepting_digest, AUTH_PROOF_BYTES);
         r = byte_writer_result(&w);
         if (r >= 0)
                 r = auth_hmac_sha256(secret, secret_bytes, w.data, w.size, ret);

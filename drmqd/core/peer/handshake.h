@@ -16,11 +16,16 @@
  * So a proof is of use for this connection, this role and these two alone: one that was heard before
  * has another nonce, and one's own, sent back, has the other role. What is proved is who speaks when
  * the connection begins; what follows is neither encrypted nor signed.
+ *
+ * That is the old handshake. An encrypted link has a bound proof instead, which is taken over
+ * "DRMQ peer 2 ", the role, the binding of the TLS session, and the digests of both hellos as they were
+ * sent. Someone in the middle has two sessions with different bindings, and so cannot relay it.
  */
 
 #include "auth/auth.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "io/io.h"
 #include "proto/error.h"
 #include "state/placement.h"
 
@@ -54,6 +59,7 @@ struct peer_hello {
         char address[PEER_ADDRESS_MAX + 1];
         struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
+        bool encrypts;
         bool has_proof;
         uint8_t proof[AUTH_PROOF_BYTES];
         bool has_trimmed_proof; /* made with the trimmed secret (link.h) */
@@ -72,6 +78,16 @@ int peer_proof_make(const void *secret,
                     const struct peer_hello *dialing,
                     const struct peer_hello *accepting,
                     uint8_t ret[static AUTH_PROOF_BYTES]);
+
+/* Return: 0; -ENOMEM. */
+int peer_hello_digest(const void *header, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]);
+int peer_bound_proof_make(const void *secret,
+                          size_t secret_bytes,
+                          enum peer_side side,
+                          const uint8_t binding[static IO_BINDING_BYTES],
+                          const uint8_t dialing_digest[static AUTH_PROOF_BYTES],
+                          const uint8_t accepting_digest[static AUTH_PROOF_BYTES],
+                          uint8_t ret[static AUTH_PROOF_BYTES]);
 
 /* What we know of the other one beside its hello. */
 struct peer_knowledge {

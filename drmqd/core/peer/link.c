@@ -63,6 +63,34 @@ static void _printf_(3, 4) link_fail(struct link *l, int error, const char *form
         link_end(l, error, why);
 }
 
+void link_reject(struct link *l, const char *why) {
+        link_fail(l,
+                  -EACCES,
+                  "Node %" PRIu64 " at %s was rejected by node %" PRIu64 " at %s: %s",
+                  l->theirs.node_id,
+                  l->theirs.address,
+                  l->mine.node_id,
+                  l->mine.address,
+                  why);
+        peers_on_unproved(l);
+}
+
+/* The stream has broken. The daemon logs the TLS failures of accepted streams itself. */
+static void link_lost(struct link *l, int error, const char *why) {
+        if (error != IO_TLS_FAILED || !l->stream->error_text || l->stage == LINK_ENDED) {
+                link_end(l, error, why);
+                return;
+        }
+        link_fail(l,
+                  error,
+                  "TLS with node %" PRIu64 " at %s failed: %s",
+                  l->theirs.node_id,
+                  l->theirs.address,
+                  l->stream->error_text);
+        if (l->is_dialed)
+                peers_on_unproved(l);
+}
+
 void link_touch(struct link *l) {
         if (list_is_empty(&l->dirty))
                 list_append(&l->peers->dirty, &l->dirty);
@@ -100,7 +128,7 @@ void link_count_request(struct link *l, int difference) {
 
 /* ---- Going out ---- */
 
-static int link_push(
+int link_push(
         struct link *l, uint16_t type, uint16_t flags, uint64_t correlation, const void *message) {
         struct byte_writer w;
         int r;
@@ -344,7 +372,7 @@ static void link_write(struct link *l) {
                         return;
                 }
                 if (n <= 0) {
-                        link_fail(l, n < 0 ? (int) n : -ECONNRESET, "the connection was lost");
+                        link_lost(l, n < 0 ? (int) n : -ECONNRESET, "the connection was lost");
                         return;
                 }
                 frame_queue_consume(&l->out, (size_t) n);
@@ -391,9 +419,10 @@ static int link_check_proof(struct link *l, const uint8_t *proof) {
         const char *why = NULL;
 
         if (!l->peers->secret)
-                why = proof ? "it has a cluster secret, but this node has none "
-                              "(cluster.secret_file)"
-                            : NULL;
+                why = proof || l->theirs.encrypts
+                              ? "it has a cluster secret, but this node has none "
+                                "(cluster.secret_file)"
+                              : NULL;
         else if (!proof)
                 why = "it has no cluster secret, but this node requires one (cluster.secret_file)";
         else if (r == -ENOMEM)
@@ -403,15 +432,7 @@ static int link_check_proof(struct link *l, const uint8_t *proof) {
         if (!why)
                 return 0;
 
-        link_fail(l,
-                  -EACCES,
-                  "Node %" PRIu64 " at %s was rejected by node %" PRIu64 " at %s: %s",
-                  l->theirs.node_id,
-                  l->theirs.address,
-                  l->mine.node_id,
-                  l->mine.address,
-                  why);
-        peers_on_unproved(l);
+        link_reject(l, why);
         return -EACCES;
 }
 
@@ -429,7 +450,7 @@ static int link_send_proof(struct link *l, enum drmq_error code, const char *tex
                 e.node_id = l->peers->node_id;
                 m.error = &e;
         }
-        if (l->is_dialed && l->peers->secret) {
+        if (l->is_dialed && l->peers->secret && !l->is_proved) {
                 r = link_proof(l, PEER_DIALS, l->is_trimmed, proof);
                 if (r < 0)
                         return r;
@@ -486,6 +507,23 @@ static int link_judge(struct link *l) {
         return 1;
 }
 
+int link_send_verdict(struct link *l) {
+        const int r = link_judge(l);
+
+        if (r != 0)
+                return MIN(r, 0);
+        l->stage = LINK_PROVING;
+        return link_send_proof(l, DRMQ_ERROR_NONE, NULL);
+}
+
+static int link_take_hello(struct link *l, struct slice header) {
+        const int r = peer_hello_unpack(header, &l->theirs);
+
+        return r < 0 || !l->theirs.encrypts
+                       ? r
+                       : peer_hello_digest(header.data, header.size, l->their_digest);
+}
+
 /* They refuse us. */
 static void link_take_refusal(struct link *l, const Drmq__Proto__Error *e) {
         const char *text = e->text[0] != '\0' ? e->text : drmq_error_text(e->code);
@@ -498,6 +536,7 @@ static void link_take_refusal(struct link *l, const Drmq__Proto__Error *e) {
 
 /* We dialed, and this answers our hello. */
 static int link_take_hello_answer(struct link *l, const struct frame *f) {
+        const char *why;
         int r;
 
         if (f->type == FRAME_ERROR) {
@@ -512,25 +551,40 @@ static int link_take_hello_answer(struct link *l, const struct frame *f) {
                           "%s",
                           m->error ? m->error->text
                                    : "it does not accept connections from other nodes");
+                (void) snprintf(l->theirs.address,
+                                sizeof(l->theirs.address),
+                                "%s",
+                                l->peer->address_text ?: "");
+                peers_on_unproved(l);
                 message_free(m);
                 return 0;
         }
         if (f->type != FRAME_PEER_HELLO)
                 return -EPROTO;
 
-        r = peer_hello_unpack(f->header, &l->theirs);
+        r = link_take_hello(l, f->header);
         if (r < 0)
                 return r;
         if (l->theirs.lane != l->lane)
                 return -EPROTO;
+        if (l->mine.encrypts && l->theirs.encrypts && !l->is_probe) {
+                l->stage = LINK_ENCRYPTING;
+                return 0;
+        }
+        if (l->is_probe && l->theirs.encrypts) {
+                link_end(l, -ECANCELED, "it has not connected yet");
+                return 0;
+        }
         if (link_check_proof(l, l->theirs.has_proof ? l->theirs.proof : NULL) < 0)
                 return 0;
-        r = link_judge(l);
-        if (r != 0)
-                return MIN(r, 0);
-
-        l->stage = LINK_PROVING;
-        return link_send_proof(l, DRMQ_ERROR_NONE, NULL);
+        why = link_check_old(l);
+        if (why)
+                link_reject(l, why);
+        else if (l->is_probe)
+                link_end(l, -ECANCELED, "it has not connected yet");
+        else
+                return link_send_verdict(l);
+        return 0;
 }
 
 /* Their proof where they dialed, else their welcome. */
@@ -544,7 +598,7 @@ static int link_take_proof(struct link *l, const struct frame *f) {
         if (r < 0)
                 return r;
 
-        if (!l->is_dialed) {
+        if (!l->is_dialed && !l->is_proved) {
                 r = m->proof.len != 0 && m->proof.len != AUTH_PROOF_BYTES              ? -EBADMSG
                     : link_check_proof(l, m->proof.len > 0 ? m->proof.data : NULL) < 0 ? 1
                                                                                        : 0;
@@ -783,6 +837,9 @@ static int link_next(struct link *l) {
                 return 1;
         }
 
+        if (l->stage == LINK_ENCRYPTING)
+                return link_encrypt(l);
+
         r = frame_reader_next(&l->in, &f);
         if (r <= 0)
                 return r;
@@ -791,6 +848,8 @@ static int link_next(struct link *l) {
                 r = l->lane == PEER_CONTROL ? link_take_control(l, &f) : link_take_bulk(l, &f);
         else if (l->is_dialed != ((f.flags & FRAME_ANSWER) != 0))
                 r = -EPROTO;
+        else if (l->stage == LINK_CONFIRMING)
+                r = link_take_bound_proof(l, &f);
         else
                 r = l->stage == LINK_PROVING ? link_take_proof(l, &f)
                                              : link_take_hello_answer(l, &f);
@@ -835,9 +894,8 @@ static void link_read(struct link *l) {
                         if (n == 0)
                                 link_fail(l, -ECONNRESET, "it closed the connection");
                         else
-                                link_fail(l,
+                                link_lost(l,
                                           (int) n,
-                                          "%s",
                                           n == -ENXIO ? "unknown host name"
                                                       : strerrordesc_np((int) -n));
                         return;
@@ -895,6 +953,8 @@ void link_settle(struct link *l) {
 
         link_take(l); /* a limit may have been what stopped these */
         link_write(l);
+        if (l->stage == LINK_ENCRYPTING && !l->has_started_tls)
+                link_take(l); /* TLS starts as soon as our hello has left */
         if (l->stage == LINK_ENDED) {
                 peers_on_down(l);
                 link_free(l); /* I1 */
@@ -949,6 +1009,7 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         memcpy(l->mine.address, p->address, sizeof(p->address));
         memcpy(l->mine.version, p->version, sizeof(p->version));
         l->mine.labels = p->labels;
+        l->mine.encrypts = p->secret && p->feature_level_max >= FEATURE_LEVEL_ENCRYPTION;
         io_random(p->io, l->mine.nonce, sizeof(l->mine.nonce));
         return l;
 }
@@ -968,6 +1029,8 @@ static int link_push_hello(struct link *l, uint16_t flags, uint64_t correlation)
 
         byte_writer_init(&w, PEER_HELLO_FRAME_BYTES_MAX - FRAME_PRELUDE_BYTES);
         r = peer_hello_pack(&l->mine, &w);
+        if (r >= 0 && l->mine.encrypts)
+                r = peer_hello_digest(w.data, w.size, l->my_digest);
         if (r >= 0)
                 r = frame_queue_push(&l->out,
                                      FRAME_PEER_HELLO,
@@ -983,7 +1046,47 @@ static int link_push_hello(struct link *l, uint16_t flags, uint64_t correlation)
         return r;
 }
 
+/* Rejects them with an error in place of our hello, which old nodes understand too. */
+static int link_reject_hello(struct link *l, uint64_t correlation, const char *why) {
+        Drmq__Proto__ErrorResponse m = DRMQ__PROTO__ERROR_RESPONSE__INIT;
+        Drmq__Proto__Error e = DRMQ__PROTO__ERROR__INIT;
+
+        link_reject(l, why);
+        e.code = DRMQ_ERROR_NOT_PERMITTED;
+        e.text = l->why;
+        e.node_id = l->peers->node_id;
+        m.error = &e;
+        return link_push(l, FRAME_ERROR, FRAME_ANSWER, correlation, &m);
+}
+
+/* They dialed: chooses the handshake, and responds to their hello. */
+static int link_answer_hello(struct link *l, uint64_t correlation) {
+        const struct peers *p = l->peers;
+        const char *why;
+        int r;
+
+        l->lane = l->mine.lane = l->theirs.lane;
+        if (l->mine.encrypts && l->theirs.encrypts) {
+                l->stage = LINK_ENCRYPTING;
+                return link_push_hello(l, FRAME_ANSWER, correlation);
+        }
+        why = link_check_old(l);
+        if (why)
+                return link_reject_hello(l, correlation, why);
+
+        l->stage = LINK_PROVING;
+        l->mine.encrypts = false;
+        l->mine.has_proof = p->secret != NULL;
+        r = p->secret ? link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ false, l->mine.proof) : 0;
+        if (r >= 0 && p->trimmed_bytes != p->secret_bytes) {
+                l->mine.has_trimmed_proof = true;
+                r = link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ true, l->mine.trimmed_proof);
+        }
+        return r < 0 ? r : link_push_hello(l, FRAME_ANSWER, correlation);
+}
+
 static struct link *link_discard(struct link *l) {
+        list_remove(&l->dirty);
         io_timer_cancel(l->peers->io, &l->timer);
         frame_reader_done(&l->in);
         frame_queue_done(&l->out);
@@ -1038,24 +1141,13 @@ int link_accept(struct peers *p,
         if (!l)
                 return -ENOMEM;
 
-        r = peer_hello_unpack(hello->header, &l->theirs);
-        if (r >= 0) {
-                l->stage = LINK_PROVING;
-                l->lane = l->mine.lane = l->theirs.lane;
-                l->mine.has_proof = p->secret != NULL;
-                r = p->secret ? link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ false, l->mine.proof)
-                              : 0;
-        }
-        if (r >= 0 && p->trimmed_bytes != p->secret_bytes) {
-                l->mine.has_trimmed_proof = true;
-                r = link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ true, l->mine.trimmed_proof);
-        }
+        r = link_take_hello(l, hello->header);
         if (r >= 0)
                 r = io_timer_set(p->io, &l->timer, usec_add(io_now(p->io), LINK_HANDSHAKE_USEC));
         if (r >= 0) {
                 while (out->n_bytes > 0)
                         frame_queue_move(&l->out, out);
-                r = link_push_hello(l, FRAME_ANSWER, hello->correlation);
+                r = link_answer_hello(l, hello->correlation);
         }
         if (r < 0) {
                 link_discard(l);
@@ -1084,7 +1176,6 @@ struct link *link_free(struct link *l) {
         if (!list_is_empty(&l->requests))
                 p->events->on_requests_gone(p->userdata, &l->requests);
         assert(list_is_empty(&l->requests));
-        list_remove(&l->dirty);
         list_remove(&l->link);
         io_stream_close(l->stream);
         return link_discard(l);

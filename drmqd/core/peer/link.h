@@ -17,6 +17,13 @@
  * proved that it knows it; refusals name both sides. Without a secret on either side there are no
  * proofs. All of it is due within LINK_HANDSHAKE_USEC.
  *
+ * Two nodes that have a secret and offer FEATURE_LEVEL_ENCRYPTION put no proof into that exchange.
+ * They insert this after the hellos, and everything from there on is encrypted (link-encrypt.c):
+ *
+ *     TLS 1.3 handshake                       <->
+ *     PEER_PROOF: bound proof                 ->
+ *                                             <-       PEER_PROOF: bound proof, if theirs was right
+ *
  * Two secret files may hold the same text with different line ends. Older nodes key their proofs
  * with the untrimmed secret, so that remains the first choice. If auth_secret_trim() changes its
  * secret, the accepting node adds a proof made with the trimmed one. The dialing node responds with

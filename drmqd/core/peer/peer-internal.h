@@ -9,6 +9,8 @@
 enum link_stage {
         LINK_CONNECTING, /* we dial; nothing has come yet */
         LINK_GREETING,   /* it stands; their hello is awaited */
+        LINK_ENCRYPTING, /* the hellos are exchanged; TLS is being set up */
+        LINK_CONFIRMING, /* their bound proof is awaited */
         LINK_PROVING,    /* our proof is on its way (we dialed), or theirs is awaited */
         LINK_STANDS,
         LINK_ENDED, /* freed by peers_settle() */
@@ -33,6 +35,10 @@ struct link {
         usec_t room_usec; /* when peers_has_room() said yes last */
         uint64_t group;   /* whose entries were sent last */
         struct peer_hello mine, theirs;
+        uint8_t my_digest[AUTH_PROOF_BYTES], their_digest[AUTH_PROOF_BYTES]; /* of the hellos */
+        bool has_started_tls;
+        bool is_proved;        /* by a bound proof */
+        bool is_probe;         /* it only finds out whether they are an old node */
         struct io_timer timer; /* until it stands */
         struct frame_reader in;
         struct frame_queue out;   /* for the stream, in this order */
@@ -106,6 +112,8 @@ struct peers {
         size_t secret_bytes;
         size_t trimmed_offset, trimmed_bytes; /* within secret: auth_secret_trim() */
         bool must_have_secret;
+        bool verifies_nodes;
+        bool has_met_old_node; /* one that we dialed has proved itself with the old handshake */
         uint32_t whole_bytes;
         uint32_t feature_level_min, feature_level_max;
 
@@ -153,7 +161,26 @@ static inline size_t link_queued_bytes(const struct link *l) {
         return l->out.n_bytes + l->later.n_bytes + l->n_rows * sizeof(struct raft_row);
 }
 
+/* Queues a frame of the handshake. Return: 0; -ENOMEM. */
+int link_push(
+        struct link *l, uint16_t type, uint16_t flags, uint64_t correlation, const void *message);
+/* Ends a link whose other node has not proved itself, and logs @why. */
+void link_reject(struct link *l, const char *why);
+/* We dialed, and they have proved themselves: accepts or rejects them. Return: 0; -ENOMEM. */
+int link_send_verdict(struct link *l);
+
+/* link-encrypt.c. A negative result ends the link. */
+
+/* Their hello does not offer encryption; if we dialed, their proof has been verified. Returns why the
+ * old handshake may not be used with them, or NULL. */
+const char *link_check_old(struct link *l);
+/* Advances LINK_ENCRYPTING. Return: 1 the stage has ended; 0 it waits. */
+int link_encrypt(struct link *l);
+int link_take_bound_proof(struct link *l, const struct frame *f);
+
 /* peer.c, for link.c */
+
+struct peer *peers_find(const struct peers *p, uint64_t node_id);
 
 /* The handshake is behind it: it takes its place. */
 int peers_on_up(struct link *l);

@@ -34,7 +34,7 @@
 
 /* ---- Peers ---- */
 
-static struct peer *peers_find(const struct peers *p, uint64_t node_id) {
+struct peer *peers_find(const struct peers *p, uint64_t node_id) {
         LIST_FOREACH((struct list *) &p->peers, peer, struct peer, link)
                 if (peer->node_id == node_id)
                         return peer;
@@ -476,9 +476,10 @@ static void peers_announce(struct link *l, int error, const char *why) {
                       LOG_NOTICE,
                       DRMQ_MESSAGE_PEER_UP,
                       FIELDS(FIELD_PEER(l->theirs.address)),
-                      "Node %" PRIu64 " at %s is connected",
+                      "Node %" PRIu64 " at %s is connected%s",
                       l->theirs.node_id,
-                      l->theirs.address);
+                      l->theirs.address,
+                      l->stream->is_encrypted ? " over an encrypted link" : "");
         else if (l->lane == PEER_CONTROL && !e.is_optional)
                 trace(p->tracer,
                       LOG_NOTICE,
@@ -943,6 +944,7 @@ int peers_new(const struct peers_config *config,
         (void) snprintf(p->version, sizeof(p->version), "%s", config->version);
         p->labels = config->labels;
         p->must_have_secret = config->must_have_secret;
+        p->verifies_nodes = config->verifies_nodes;
         p->whole_bytes = config->whole_bytes;
         p->feature_level_min = config->feature_level_min;
         p->feature_level_max = config->feature_level_max;

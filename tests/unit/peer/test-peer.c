@@ -17,6 +17,7 @@
 
 #define WAIT_USEC (30 * USEC_PER_SEC)
 #define N_NODES_MAX 3u
+#define ENCRYPTING_LEVEL 7u
 
 static const uint8_t cluster_1[PEER_CLUSTER_ID_BYTES] = { 1, 1 };
 static const uint8_t cluster_2[PEER_CLUSTER_ID_BYTES] = { 2, 2 };
@@ -57,8 +58,9 @@ struct node {
         enum drmq_error refused;
         char refused_text[PEER_REFUSAL_MAX];
         uint64_t member_incarnation; /* that a log names */
-        bool holds;                  /* requests are not answered */
-        size_t answer_bytes;         /* behind each answer */
+        uint64_t logged_level;
+        bool holds;          /* requests are not answered */
+        size_t answer_bytes; /* behind each answer */
 };
 
 struct cluster {
@@ -189,6 +191,10 @@ static bool is_member(void *userdata, uint64_t node_id, uint64_t incarnation) {
         return node->member_incarnation != 0 && incarnation == node->member_incarnation;
 }
 
+static uint64_t feature_level(void *userdata) {
+        return ((struct node *) userdata)->logged_level;
+}
+
 static void on_event_done(void *userdata) {
         struct node *node = userdata;
 
@@ -204,6 +210,7 @@ static const struct peers_events events = {
         .on_room = on_room,
         .on_refused = on_refused,
         .is_member = is_member,
+        .feature_level = feature_level,
         .on_event_done = on_event_done,
 };
 
@@ -1259,6 +1266,8 @@ TEST(links_in_crumbs_that_break_anywhere_come_back) {
                 for (unsigned i = 0; i < 2; i++) {
                         c.nodes[i].config.secret = secret;
                         c.nodes[i].config.secret_bytes = sizeof(secret);
+                        if (seed % 2 == 0)
+                                c.nodes[i].config.feature_level_max = ENCRYPTING_LEVEL;
                 }
                 begin_two(&c);
                 m = row(c.nodes, c.nodes + 1, RAFT_HEARTBEAT);
@@ -1287,7 +1296,7 @@ struct stranger {
         bool is_greeted, has_ended;
         bool has_hello, is_welcome;
         struct peer_hello theirs;
-        unsigned n_frames;
+        unsigned n_frames, n_proofs;
 };
 
 static void stranger_on_stream(struct io_stream *stream, unsigned happened, void *userdata) {
@@ -1319,6 +1328,7 @@ static void stranger_on_stream(struct io_stream *stream, unsigned happened, void
                 }
                 if (f.type == FRAME_PEER_PROOF && f.header.size == 0)
                         s->is_welcome = true;
+                s->n_proofs += f.type == FRAME_PEER_PROOF && f.header.size > 0;
                 frame_done(&f);
         }
 }
@@ -1463,6 +1473,141 @@ TEST(a_proof_is_good_once_and_for_its_side_only) {
                 stranger_end(&s);
         }
         ASSERT_EQ(c.nodes[0].n_up[PEER_CONTROL], 1);
+        cluster_done(&c);
+}
+
+static void offer_encryption(struct node *n, const char *text) {
+        n->config.secret = text;
+        n->config.secret_bytes = strlen(text);
+        n->config.feature_level_max = ENCRYPTING_LEVEL;
+}
+
+TEST(which_handshake_two_nodes_use) {
+        static const char padded[] = " a secret of the cluster\r",
+                          other[] = "another secret of a cluster";
+        static const struct {
+                const char *secrets[2]; /* of the accepting and of the dialing node */
+                bool is_old[2];
+                uint64_t logged_level;
+                bool verifies_nodes;
+                const char *refusal; /* that the dialing node reports */
+        } cases[] = {
+                { .secrets = { secret, padded } },
+                { .secrets = { padded, secret }, .logged_level = 7, .verifies_nodes = true },
+                { .secrets = { secret, other }, .refusal = "secret differs" },
+                { .secrets = { secret, NULL }, .refusal = "it has no cluster secret" },
+                { .secrets = { NULL, secret }, .refusal = "it has no cluster secret" },
+                { .secrets = { secret, secret }, .is_old[0] = true },
+                { .secrets = { secret, secret }, .is_old[1] = true, .logged_level = 6 },
+                { .secrets = { secret, secret }, .is_old[1] = true }, /* after a probe */
+                { .secrets = { secret, other },
+                  .is_old[1] = true,
+                  .refusal = "does not know of an old member" },
+                { .secrets = { secret, secret },
+                  .is_old[1] = true,
+                  .logged_level = 7,
+                  .refusal = "feature level requires" },
+                { .secrets = { secret, secret },
+                  .is_old[0] = true,
+                  .verifies_nodes = true,
+                  .refusal = "requires a certificate" },
+                { .secrets = { secret, secret },
+                  .is_old[1] = true,
+                  .logged_level = 6,
+                  .verifies_nodes = true,
+                  .refusal = "requires a certificate" },
+        };
+
+        for (size_t k = 0; k < ELEMENTSOF(cases); k++) {
+                struct cluster c;
+
+                cluster_init(&c, 200 + k);
+                for (unsigned i = 0; i < 2; i++) {
+                        struct node *n = c.nodes + i;
+
+                        if (cases[k].secrets[i])
+                                offer_encryption(n, cases[k].secrets[i]);
+                        n->config.feature_level_max = ENCRYPTING_LEVEL - cases[k].is_old[i];
+                        n->config.verifies_nodes = cases[k].verifies_nodes;
+                        n->logged_level = cases[k].logged_level;
+                }
+                if (cases[k].refusal) {
+                        run_refused(&c);
+                        has_said(c.nodes + 1, cases[k].refusal);
+                } else {
+                        begin_two(&c);
+                        WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
+                        ASSERT_EQ(peers_find(c.nodes[0].peers, 2)
+                                          ->links[PEER_CONTROL]
+                                          ->stream->is_encrypted,
+                                  !cases[k].is_old[0] && !cases[k].is_old[1]);
+                }
+                cluster_done(&c);
+        }
+}
+
+static void digest_of(const struct peer_hello *h, uint8_t *ret) {
+        struct byte_writer w;
+
+        byte_writer_init(&w, 0);
+        ASSERT_OK(peer_hello_pack(h, &w));
+        ASSERT_OK(peer_hello_digest(w.data, w.size, ret));
+        byte_writer_done(&w);
+}
+
+TEST(only_a_proof_for_this_session_and_these_hellos_gets_one_back) {
+        enum { RIGHT, OTHER_SESSION, OTHER_HELLO, OTHER_ROLE, OLD_PROOF, N_CASES };
+        struct cluster c;
+
+        cluster_init(&c, 220);
+        offer_encryption(c.nodes, secret);
+        node_start(c.nodes);
+        for (unsigned i = 0; i < N_CASES; i++) {
+                struct peer_hello mine = { .node_id = 2,
+                                           .feature_level_min = 1,
+                                           .feature_level_max = ENCRYPTING_LEVEL,
+                                           .encrypts = true,
+                                           .lane = PEER_BULK };
+                uint8_t binding[IO_BINDING_BYTES], digests[2][AUTH_PROOF_BYTES],
+                        proof[AUTH_PROOF_BYTES];
+                struct byte_writer w;
+                struct stranger s;
+
+                stranger_dial(&s, &c);
+                byte_writer_init(&w, 0);
+                ASSERT_OK(peer_hello_pack(&mine, &w));
+                stranger_send(&s, FRAME_PEER_HELLO, 0, w.data, w.size, NULL, 0);
+                byte_writer_done(&w);
+                WAIT_FOR(&c, s.has_hello);
+                ASSERT_TRUE(s.theirs.encrypts && !s.theirs.has_proof &&
+                            !s.theirs.has_trimmed_proof);
+
+                ASSERT_OK(io_stream_encrypt(s.stream));
+                memcpy(binding, s.stream->binding, sizeof(binding));
+                binding[0] ^= i == OTHER_SESSION;
+                mine.labels.only_role ^= i == OTHER_HELLO;
+                digest_of(&mine, digests[0]);
+                digest_of(&s.theirs, digests[1]);
+                ASSERT_OK(i == OLD_PROOF ? peer_proof_make(secret,
+                                                           strlen(secret),
+                                                           PEER_DIALS,
+                                                           &mine,
+                                                           &s.theirs,
+                                                           proof)
+                                         : peer_bound_proof_make(secret,
+                                                                 strlen(secret),
+                                                                 i == OTHER_ROLE ? PEER_ACCEPTS
+                                                                                 : PEER_DIALS,
+                                                                 binding,
+                                                                 digests[0],
+                                                                 digests[1],
+                                                                 proof));
+                stranger_prove(&s, proof);
+                WAIT_FOR(&c, s.n_frames == 2);
+                ASSERT_EQ(s.n_proofs, i == RIGHT);
+                WAIT_FOR(&c, s.has_ended);
+                stranger_end(&s);
+        }
         cluster_done(&c);
 }
 
