@@ -379,7 +379,7 @@ check-storage: deps-more all
 	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
 
 .PHONY: check-cluster
-check-cluster: deps-more all
+check-cluster: deps-more deps-kafka all
 	$(call run_tests,$(sort $(wildcard tests/cluster/*.bats)))
 
 .PHONY: check-security

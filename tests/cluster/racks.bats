@@ -30,6 +30,7 @@ setup_file() {
 
 teardown_file() {
         stop_gateway
+        [ ! -e "$(drmqd_dir restored)/pid" ] || stop_drmqd restored
         cluster_teardown
 }
 
@@ -176,9 +177,17 @@ kafka_reader() { timeout 60 kcat -b "$DRMQ_BROKERS" -C -q -t "$1" -c 1 -X "clien
         [[ $output == *'restored empty'* ]]
         run -0 drmq-snapshot restore {1,2,3,4,5}.tar.zst --data-dir all
         [[ $output != *'restored empty'* ]]
-        drmqctl log verify all
-        [ "$(drmq-recv lonely -e --dir all | sort | tr -d '\n')" = 01234 ]
-        [ "$(drmq-recv plain -e --dir all | wc -l)" -ge 2 ]
+
+        mkdir "$(drmqd_dir restored)"
+        mv all "$(drmqd_dir restored)/data"
+        start_drmqd_as restored
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/restored/socket
+        [ "$(drmq-recv lonely -e | sort | tr -d '\n')" = 01234 ]
+        # Shard 1 is on three nodes, so its last archive has at least two of these.
+        [ "$(drmq-recv plain -e | wc -l)" -ge 2 ]
+        drmq-send orders restored
+        drmqctl topics alter orders --partitions 6
+        described orders '.partitions[5].shard | IN(2, 3, 4, 5, 6)'
 }
 
 @test "a rack-aware topic stays writable when a whole rack is lost" {

@@ -100,6 +100,15 @@ status_of() {
         curl -fsS --unix-socket "$(drmqd_dir new)/socket" http://node/metrics | grep -q '^drmq_'
 }
 
+@test "a replica count is rejected for the released daemon, which would ignore it" {
+        use_node old
+        run ! drmqctl topics create replicated --replicas 1
+        [[ $output == *'feature level 7'* ]]
+        run ! drmqctl topics describe replicated
+        drmqctl topics describe wide --json | jq -e 'all(.partitions[]; .replicas == [1] and .in_sync == [1])'
+        use_node new
+}
+
 # The tests from here on change the data, so they come after the comparisons.
 
 @test "the released tools work against the current daemon" {
