@@ -536,7 +536,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.data_dir = c->data_dir;
         b.node_name = c->node_name;
         b.advertise = c->advertise;
-        b.rack = c->rack;
+        b.rack = c->rack && !streq(c->rack, "none") ? c->rack : NULL;
         b.version = DRMQ_VERSION;
         b.pid = (uint64_t) getpid();
         b.started_usec = started_usec;

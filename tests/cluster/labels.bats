@@ -23,6 +23,6 @@ has_logged() { drmqctl log dump "$(cluster_data 1)" --shard 0 --json | jq -r '.w
         cluster_until 20 has_logged 'node 4 has rack b and roles data'
 
         cluster_kill 2 TERM
-        cluster_node_start 2 --peers "$(cluster_peers_of 2)"
+        cluster_node_start 2 --peers "$(cluster_peers_of 2)" --set node.rack=none
         cluster_until 20 has_logged 'node 2 has rack - and roles metadata,data'
 }

@@ -30,7 +30,7 @@ produce() { # FIRST LAST
         start_gateway --timeout 30s
         http POST /topics/orders -d '{"num_partitions":1,"replication_factor":4}'
         problem 422 'has 3'
-        http POST /topics/orders -d '{"num_partitions":1,"replication_factor":3}'
+        http POST /topics/orders -d '{"num_partitions":1}'
         replies 201 '.replication_factor == 3'
         wait_until gets /cluster/status '.status == "healthy" and (.nodes | length) == 3'
         # The pool's clients are connected to different nodes, and only the leader knows who is in sync.

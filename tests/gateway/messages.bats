@@ -53,7 +53,7 @@ read_in_background() { # FILE PATH [CURL OPTION]...
                 problem "$status" "$pattern"
         done <<'END'
 422 replication {"replication_factor":2}
-422 racks {"rack_awareness":true}
+422 racks {"replication_factor":1,"rack_awareness":true}
 400 num_partitions {"num_partitions":0}
 400 num_partitions {"num_partitions":"3"}
 400 Unknown {"partitions":3}
