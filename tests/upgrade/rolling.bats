@@ -1,5 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2154 # lib/cluster sets it
 #
 # A three-node cluster of the release is upgraded one node at a time, while released tools send and consume.
 
@@ -69,4 +70,13 @@ has_consumed() { # N
         cluster_add_node 4
         old cluster_node_start 4 --join "$(cluster_address 1)" --set "cluster.secret_file=$PWD/secret"
         cluster_until 20 grep 'Node 4 .* cannot encrypt its links' "$cluster/1/log"
+}
+
+@test "a new node without an ID counts as node 1 in a cluster of the release, as it did there" {
+        old cluster_start 3
+        cluster_kill 1
+        cluster_wipe 1
+        cluster_node_start 1 --join "$(cluster_brokers 2 3)" --node-id auto
+        cluster_wait_healthy
+        grep -q 'Node 1 joined an existing cluster' "$cluster/1/log"
 }

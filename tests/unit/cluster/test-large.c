@@ -3,6 +3,7 @@
 /* Sparse links, gossip and slow heartbeats, in a cluster that counts as large from 9 nodes on. */
 
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "tests/lib/large-fixture.h"
 #include "tests/lib/test.h"
@@ -135,5 +136,45 @@ TEST(an_idle_shard_takes_writes_and_replaces_a_leader_that_hangs) {
         large_fixture_connect(&f, shard, &c);
         ASSERT_EQ(broker_client_read(&c, id, 0), 5u);
         broker_client_end(&c);
+        large_fixture_done(&f);
+}
+
+/* Two nodes that hold no data shard, and so have no CONTROL link to each other; the lower ID first. */
+static void find_strangers(struct large_fixture *f, struct sim_server *ret[static 2]) {
+        unsigned n = 0;
+
+        for (struct sim_server *s = f->servers; s < f->servers + N_NODES && n < 2; s++)
+                if (!large_is_voter(s) && s->broker->n_shards == 1)
+                        ret[n++] = s;
+        ASSERT_EQ(n, 2u);
+        if (large_node_id(ret[0]) > large_node_id(ret[1])) {
+                struct sim_server *higher = ret[0];
+
+                ret[0] = ret[1];
+                ret[1] = higher;
+        }
+}
+
+TEST(strangers_learn_listeners_and_reconnect_after_a_silent_restart) {
+        static const struct broker_listener listeners[] = { { "outside", 1, "a.example:1" },
+                                                            { "outside", 1, "b.example:1" } };
+        struct sim_server *s[2];
+        struct large_fixture f;
+
+        large_fixture_init(&f, 5, N_NODES, /* mesh_nodes= */ 8);
+        large_fixture_run(&f, 20 * USEC_PER_SEC);
+        find_strangers(&f, s);
+        for (unsigned i = 0; i < 2; i++) {
+                s[i]->config.listeners = listeners + i;
+                s[i]->config.n_listeners = 1;
+                sim_server_end(s[i], /* power_cut= */ true, USEC_INFINITY);
+                sim_server_start(s[i]);
+                large_fixture_run(&f, 5 * USEC_PER_SEC);
+        }
+        for (unsigned i = 0; i < 2; i++) {
+                ASSERT_LT(count_control_links(s[i]), N_NODES - 1);
+                ASSERT_STREQ(broker_client_address(s[i]->broker, 1, large_node_id(s[!i])),
+                             listeners[!i].address);
+        }
         large_fixture_done(&f);
 }
