@@ -6,7 +6,7 @@ _drmq_recv() {
         local cur prev args
 
         _drmq_begin "-g --group --exec -P --parallel --to --take --lease --tries --backoff --from --partition --read-from --rack -n --count --idle -f --format --commit-interval --dir -b \
-                --brokers --ca --cert --cert-key --timeout --stop-timeout --config"
+                --brokers --ca --cert --cert-key --user --password-file --token-file --timeout --stop-timeout --config"
 
         case $prev in
         -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | --rack | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --stop-timeout)
@@ -32,7 +32,10 @@ _drmq_recv() {
                 _drmq_folders
                 return
                 ;;
-        --ca | --cert | --cert-key)
+        --user)
+                return
+                ;;
+        --ca | --cert | --cert-key | --password-file | --token-file)
                 _drmq_files
                 return
                 ;;
@@ -47,6 +50,7 @@ _drmq_recv() {
                         --single --from= --partition= --read-from= --rack= -e --exit-at-end -n --count= --idle= \
                         --fail-if-empty -0 --null -f --format= --json --framed --commit-interval= --dir= \
                         --stop-timeout= --config= --uncommitted --progress -b --brokers= \
+                        --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi

@@ -39,6 +39,9 @@ _arguments -s -S \
         '--ca=[verify TLS brokers with these CAs]:file:_files' \
         '--cert=[present this client certificate]:file:_files' \
         '--cert-key=[the private key of --cert]:file:_files' \
+        '--user=[log in as this user]:name: ' \
+        '--password-file=[read the password of --user from FILE]:file:_files' \
+        '--token-file=[log in with the token in FILE]:file:_files' \
         '--timeout=[fail if a request gets no response within TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \

@@ -6,7 +6,7 @@ _drmq_send() {
         local cur prev args
 
         _drmq_begin "-D --delimiter -k --key -K --key-separator -H --header --partition --partitioner -z \
-                --compress --acks --linger --batch --rate --delay --at --ttl -b --brokers --ca --cert --cert-key --timeout"
+                --compress --acks --linger --batch --rate --delay --at --ttl -b --brokers --ca --cert --cert-key --user --password-file --token-file --timeout"
 
         case $prev in
         -D | --delimiter | -k | --key | -K | --key-separator | -H | --header | --partition | --linger | \
@@ -25,7 +25,10 @@ _drmq_send() {
                 _drmq_offer all leader none
                 return
                 ;;
-        --ca | --cert | --cert-key)
+        --user)
+                return
+                ;;
+        --ca | --cert | --cert-key | --password-file | --token-file)
                 _drmq_files
                 return
                 ;;
@@ -40,6 +43,7 @@ _drmq_send() {
                         -k --key= -K --key-separator= \
                         -H --header= --partition= --partitioner= -z --compress= --acks= --linger= --batch= \
                         --rate= --delay= --at= --ttl= --tombstone --atomic --offsets --progress -b --brokers= \
+                        --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= \
                         -h --help --version
                 return

@@ -5,7 +5,7 @@
 _drmq_snapshot() {
         local cur prev args
 
-        _drmq_begin "--to --dir --name --level --keep --data-dir -b --brokers --ca --cert --cert-key --timeout"
+        _drmq_begin "--to --dir --name --level --keep --data-dir -b --brokers --ca --cert --cert-key --user --password-file --token-file --timeout"
 
         case $prev in
         --to)
@@ -19,7 +19,10 @@ _drmq_snapshot() {
         --name | --level | --keep | --timeout)
                 return
                 ;;
-        --ca | --cert | --cert-key)
+        --user)
+                return
+                ;;
+        --ca | --cert | --cert-key | --password-file | --token-file)
                 _drmq_files
                 return
                 ;;
@@ -32,6 +35,7 @@ _drmq_snapshot() {
         if [[ $cur == -* ]]; then
                 _drmq_offer --to= --dir= --name= --level= --keep= --data-dir= --progress --json --table \
                         -b --brokers= \
+                        --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi

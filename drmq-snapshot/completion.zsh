@@ -21,6 +21,9 @@ _arguments -C -s -S \
         '--ca=[verify TLS brokers with these CAs]:file:_files' \
         '--cert=[present this client certificate]:file:_files' \
         '--cert-key=[the private key of --cert]:file:_files' \
+        '--user=[log in as this user]:name: ' \
+        '--password-file=[read the password of --user from FILE]:file:_files' \
+        '--token-file=[log in with the token in FILE]:file:_files' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \

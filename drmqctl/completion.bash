@@ -5,7 +5,7 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --ca --cert --cert-key --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --timeout"
 
         case $prev in
         --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
@@ -43,7 +43,10 @@ _drmqctl() {
                 _drmq_folders
                 return
                 ;;
-        --ca | --cert | --cert-key)
+        --user | --topic | --group | --expires | --label)
+                return
+                ;;
+        --ca | --cert | --cert-key | --password-file | --token-file)
                 _drmq_files
                 return
                 ;;
@@ -57,13 +60,14 @@ _drmqctl() {
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
+                        --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --expires= --label= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics clean scrub top shell topics offsets groups dlq log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics clean scrub top shell topics offsets groups dlq whoami users acl tokens log config help
                 ;;
         balance)
                 _drmq_offer pause resume
@@ -88,6 +92,15 @@ _drmqctl() {
                 ;;
         groups)
                 _drmq_offer list describe why reset ack nack commit pause resume delete
+                ;;
+        users)
+                _drmq_offer list add passwd role remove
+                ;;
+        acl)
+                _drmq_offer list allow revoke
+                ;;
+        tokens)
+                _drmq_offer list create revoke
                 ;;
         dlq)
                 _drmq_offer list show redrive purge

@@ -40,6 +40,16 @@ _arguments -C -s -S \
         '--ca=[verify TLS brokers with these CAs]:file:_files' \
         '--cert=[present this client certificate]:file:_files' \
         '--cert-key=[the private key of --cert]:file:_files' \
+        '--user=[log in as this user]:name: ' \
+        '--password-file=[read the password of --user from FILE]:file:_files' \
+        '--token-file=[log in with the token in FILE]:file:_files' \
+        '--admin[users add\: make the user an administrator]' \
+        '--monitor[users add\: let the user see all names and metrics]' \
+        '--no-password[users add, passwd\: the user has no password]' \
+        '*--topic=[acl allow, revoke\: topics; repeatable]:pattern: ' \
+        '*--group=[acl allow, revoke\: groups; repeatable]:pattern: ' \
+        '--expires=[tokens create\: expire after TIME (default never)]:time: ' \
+        '--label=[tokens create\: a note for tokens list]:text: ' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \
@@ -70,6 +80,10 @@ first)
                 'offsets:show the offset of each partition of a topic'
                 'groups:list, describe, why, reset, ack, nack, commit, pause, resume, delete'
                 'dlq:list, show, redrive, purge'
+                'whoami:show the user and the role that the node sees'
+                'users:list, add, passwd, role, remove'
+                'acl:list, allow, revoke'
+                'tokens:list, create, revoke'
                 'log:dump, verify, salvage, accept-loss'
                 'config:show, set, unset'
                 'help:show the options of a verb, with an example'
@@ -164,6 +178,38 @@ rest)
                         elif ((CURRENT == 4)); then
                                 _drmq_topics
                         fi
+                fi
+                ;;
+        users)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list users'
+                                'add:add a user'
+                                'passwd:change the password of a user'
+                                'role:make a user an admin, a monitor or a plain user'
+                                'remove:remove a user and close its connections'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        acl)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list permission rules'
+                                'allow:grant rights on topics or groups'
+                                'revoke:take rights away'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        tokens)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list bearer tokens'
+                                'create:print a new bearer token with the rights of a user'
+                                'revoke:revoke a token and close its connections'
+                        )
+                        _describe verb verbs
                 fi
                 ;;
         dlq)
