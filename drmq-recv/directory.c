@@ -114,7 +114,13 @@ static int load_state(struct directory *d, struct log *l) {
                 r = state_new(&l->state);
         if (r < 0)
                 return r;
-        return offline_state_load(d->io, l->dir, l->number, l->state_log, offline_log_commit_index(l->state_log), l->state, &l->n_state_lost);
+        return offline_state_load(d->io,
+                                  l->dir,
+                                  l->number,
+                                  l->state_log,
+                                  offline_log_commit_index(l->state_log),
+                                  l->state,
+                                  &l->n_state_lost);
 }
 
 /* Brings the state up to what is committed. Return: 0; negative errno, logged. */
@@ -125,7 +131,8 @@ static int update_state(struct directory *d, struct log *l) {
         if (l->state)
                 r = offline_log_refresh(l->state_log);
         if (l->state && r >= 0)
-                r = offline_state_apply(l->state_log, offline_log_commit_index(l->state_log), l->state, &n_lost);
+                r = offline_state_apply(
+                        l->state_log, offline_log_commit_index(l->state_log), l->state, &n_lost);
         /* If entries have left the log meanwhile, a newer checkpoint covers them. */
         if (r >= 0 && (!l->state || n_lost > 0))
                 r = load_state(d, l);
@@ -184,7 +191,8 @@ static void source_tell_lost(struct directory *d, struct source *s, uint64_t nex
 
 /* Reports the offsets from s->next_offset up to @end as lost, unless they are deleted. */
 static void tell_gap(struct directory *d, const struct log *l, struct source *s, uint64_t end) {
-        const uint64_t first = s->next_offset == UNKNOWN ? UNKNOWN : next_live(l, s, s->next_offset);
+        const uint64_t first =
+                s->next_offset == UNKNOWN ? UNKNOWN : next_live(l, s, s->next_offset);
 
         if (first >= end)
                 return;
@@ -301,7 +309,8 @@ static int print_batch(struct directory *d,
                 return log_oom();
         if (r >= 0) {
                 while ((r = batch_iterator_next(&it, &record)) > 0) {
-                        if ((uint64_t) record.offset < s->from_offset || next_live(l, s, (uint64_t) record.offset) != (uint64_t) record.offset)
+                        if ((uint64_t) record.offset < s->from_offset ||
+                            next_live(l, s, (uint64_t) record.offset) != (uint64_t) record.offset)
                                 continue;
                         if (d->n == d->config->output->n_max)
                                 break;
@@ -350,7 +359,8 @@ static int take_slice(struct directory *d,
                 return 1;
         if (s->from_time && e->append_time_ms < d->config->from_value)
                 return 1;
-        if (has_expired(d, l, slice->expires_at_ms) || next_live(l, s, slice->base_offset) >= s->next_offset)
+        if (has_expired(d, l, slice->expires_at_ms) ||
+            next_live(l, s, slice->base_offset) >= s->next_offset)
                 return 1;
         return print_batch(d, l, s, &v, e->index > offline_log_commit_index(l->log));
 }
@@ -358,9 +368,13 @@ static int take_slice(struct directory *d,
 /* Return: 1 go on; negative errno, logged unless -EPIPE. */
 static int check_output(struct directory *d) {
         if (d->output.error < 0)
-                return d->output.error == -EPIPE ? -EPIPE : log_error_errno(d->output.error, "Cannot write to stdout: %m");
+                return d->output.error == -EPIPE
+                               ? -EPIPE
+                               : log_error_errno(d->output.error, "Cannot write to stdout: %m");
         if (d->progress.is_on)
-                progress_update(&d->progress, &(struct progress_state){ .n = d->n, .n_bytes = d->n_bytes, .done = d->n });
+                progress_update(
+                        &d->progress,
+                        &(struct progress_state){ .n = d->n, .n_bytes = d->n_bytes, .done = d->n });
         return 1;
 }
 
@@ -376,12 +390,20 @@ static bool wants_row(void *userdata, const struct pack_row *row) {
         const struct directory *d = g->directory;
         struct source *s = find_source(d, g->log, row->partition_id);
 
-        return s && next_live(g->log, s, MAX(row->base_offset, s->from_offset)) < row->next_offset &&
+        return s &&
+               next_live(g->log, s, MAX(row->base_offset, s->from_offset)) < row->next_offset &&
                !has_expired(d, g->log, row->expires_at_ms) &&
-               (!s->from_time || row->append_time_ms == 0 || row->append_time_ms >= d->config->from_value);
+               (!s->from_time || row->append_time_ms == 0 ||
+                row->append_time_ms >= d->config->from_value);
 }
 
-static void tell_stored_loss(struct directory *d, const struct log *l, struct source *s, const char *path, uint64_t pos, uint64_t first, uint64_t end) {
+static void tell_stored_loss(struct directory *d,
+                             const struct log *l,
+                             struct source *s,
+                             const char *path,
+                             uint64_t pos,
+                             uint64_t first,
+                             uint64_t end) {
         s->bad_path = mem_free(s->bad_path);
         source_note_bad(s, path, pos);
         s->next_offset = MAX(first, s->from_offset);
@@ -390,13 +412,20 @@ static void tell_stored_loss(struct directory *d, const struct log *l, struct so
         s->next_offset = end;
 }
 
-static bool is_wanted_pack(const struct directory *d, const struct log *l, const struct source *s, const struct pack *p) {
+static bool is_wanted_pack(const struct directory *d,
+                           const struct log *l,
+                           const struct source *s,
+                           const struct pack *p) {
         return p && p->info.last_index >= l->stored_index &&
                (!s->from_time || p->info.last_time_ms >= d->config->from_value);
 }
 
 /* Moves on to @offset. What the store lacks before it was removed, unless a pack is unreadable. */
-static void pass_to(struct directory *d, const struct log *l, struct source *s, const struct store *store, uint64_t offset) {
+static void pass_to(struct directory *d,
+                    const struct log *l,
+                    struct source *s,
+                    const struct store *store,
+                    uint64_t offset) {
         uint64_t from = s->next_offset == UNKNOWN ? 0 : s->next_offset;
         struct store_loss loss;
 
@@ -407,14 +436,23 @@ static void pass_to(struct directory *d, const struct log *l, struct source *s, 
 }
 
 /* As print_batch(). */
-static int take_item(struct directory *d, struct log *l, const struct store *store, const struct store_item *item) {
+static int take_item(struct directory *d,
+                     struct log *l,
+                     const struct store *store,
+                     const struct store_item *item) {
         struct source *s = find_source(d, l, item->row.partition_id);
         struct entry_slice slice;
         struct entry e;
 
         pass_to(d, l, s, store, item->row.base_offset);
         if (!item->batch) {
-                tell_stored_loss(d, l, s, item->path, item->row.pos, item->row.base_offset, item->row.next_offset);
+                tell_stored_loss(d,
+                                 l,
+                                 s,
+                                 item->path,
+                                 item->row.pos,
+                                 item->row.base_offset,
+                                 item->row.next_offset);
                 return 1;
         }
         e = store_item_entry(item, &slice);
@@ -422,14 +460,18 @@ static int take_item(struct directory *d, struct log *l, const struct store *sto
 }
 
 /* Continues in the Raft log, or in the store again if @limit_index has kept some of it back. */
-static void leave_store(struct directory *d, struct log *l, const struct store *store, uint64_t limit_index) {
+static void
+leave_store(struct directory *d, struct log *l, const struct store *store, uint64_t limit_index) {
         const uint64_t next_index = MIN(store->last_index, limit_index) + 1;
 
         if (store->is_lost && !l->is_manifest_lost) {
                 l->is_manifest_lost = true;
                 d->n_damaged++;
                 progress_clear(&d->progress);
-                log_error("%s/" STORE_MANIFEST_NAME " is missing or corrupt, so the packs cannot be read; see drmqctl log salvage", l->dir);
+                log_error(
+                        "%s/" STORE_MANIFEST_NAME
+                        " is missing or corrupt, so the packs cannot be read; see drmqctl log salvage",
+                        l->dir);
         }
         if (l->stored_index <= store->last_index && store->last_index <= limit_index)
                 MAP_FOREACH(&d->sources, n) {
@@ -441,7 +483,9 @@ static void leave_store(struct directory *d, struct log *l, const struct store *
 
         /* Below the start of the log and above the store, log.max_bytes has dropped the entries. */
         if (next_index > store->last_index)
-                offline_log_seek(l->log, MAX(MAX(next_index, l->stored_index), offline_log_first_index(l->log)));
+                offline_log_seek(
+                        l->log,
+                        MAX(MAX(next_index, l->stored_index), offline_log_first_index(l->log)));
         else
                 offline_log_seek(l->log, MAX(next_index, l->stored_index));
         l->stored_index = 0;
@@ -799,7 +843,10 @@ static int begin(struct directory *d, struct log *l) {
         }
 
         /* The store may have begun to take over the segment with that entry, so it is always asked. */
-        l->stored_index = d->config->from != DRMQ_FROM_END && index <= offline_log_first_index(l->log) ? 1 : index;
+        l->stored_index =
+                d->config->from != DRMQ_FROM_END && index <= offline_log_first_index(l->log)
+                        ? 1
+                        : index;
         return r;
 }
 

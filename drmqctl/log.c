@@ -62,7 +62,11 @@ static unsigned warn_of_store(struct io *io, const char *dir, const struct store
                 if (p->health != PACK_UNREADABLE)
                         continue;
                 what = pack_describe_damage(io, p, &path);
-                log_warning("%s: entries %" PRIu64 " to %" PRIu64 ": %s", path, p->info.first_index, p->info.last_index, what);
+                log_warning("%s: entries %" PRIu64 " to %" PRIu64 ": %s",
+                            path,
+                            p->info.first_index,
+                            p->info.last_index,
+                            what);
                 n++;
         }
         return n;
@@ -76,7 +80,8 @@ unsigned log_warn_of_packs(const char *path) {
         /* The caller reports a directory that cannot be read. */
         if (info && io_posix_new(NULL, &io) >= 0 && datadir_read(io, path, info) >= 0)
                 for (size_t i = 0; i < info->n_shards; i++) {
-                        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(path, info->shards[i]);
+                        _cleanup_(mem_freep) char *dir =
+                                datadir_path_of_shard(path, info->shards[i]);
                         _cleanup_(store_unrefp) struct store *store = NULL;
 
                         if (dir && store_open_unlocked(io, dir, info->shards[i], &store) >= 0)
@@ -272,7 +277,9 @@ static void dump_item(struct dump *d, const struct store_item *item) {
         d->n_damaged++;
         (void) writer_flush(&d->output);
         log_error("%s: offsets %" PRIu64 " to %" PRIu64 " of %s are corrupt or lost",
-                  item->path, item->row.base_offset, item->row.next_offset - 1,
+                  item->path,
+                  item->row.base_offset,
+                  item->row.next_offset - 1,
                   partition_name(name, sizeof(name), d->node, item->row.partition_id));
 }
 
@@ -283,9 +290,13 @@ static int dump_store(struct dump *d, const char *dir, uint64_t from_index, uint
         int r;
 
         r = store_walk_new(d->io,
-                           &(struct store_walk_config){ .dir = dir, .shard = d->shard, .from_index = from_index, .to_index = UINT64_MAX },
+                           &(struct store_walk_config){ .dir = dir,
+                                                        .shard = d->shard,
+                                                        .from_index = from_index,
+                                                        .to_index = UINT64_MAX },
                            &walk);
-        while (r >= 0 && interrupt_count() == 0 && d->output.error == 0 && (r = store_walk_next(walk, &item)) > 0)
+        while (r >= 0 && interrupt_count() == 0 && d->output.error == 0 &&
+               (r = store_walk_next(walk, &item)) > 0)
                 dump_item(d, &item);
         if (r < 0)
                 return r;
@@ -845,7 +856,8 @@ int log_accept_loss(char **args, size_t n_args, void *userdata) {
         if (offline_node_open(io, args[0], &node, NULL) < 0)
                 node = NULL;
         if (log_warn_of_packs(args[0]) > 0)
-                log_warning("Accepting a loss does not repair packs or manifests; see 'drmqctl log salvage'");
+                log_warning(
+                        "Accepting a loss does not repair packs or manifests; see 'drmqctl log salvage'");
         shards = accept_loss_shards(a, &n);
         for (size_t i = 0; i < n; i++)
                 if (shards[i].is_needed) {

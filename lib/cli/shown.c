@@ -70,7 +70,8 @@ static int split(struct format *f, size_t n) {
                         f, (struct format_part){ .literal = p, .n_literal = (size_t) (stop - p) });
                 if (r < 0 || !percent)
                         return r;
-                if (percent + 1 == end || percent[1] == '\0' || !strchr("%tpokvThudlsz", percent[1]))
+                if (percent + 1 == end || percent[1] == '\0' ||
+                    !strchr("%tpokvThudlsz", percent[1]))
                         return -EINVAL;
 
                 if (percent[1] == '%')

@@ -176,17 +176,18 @@ static int writer_log_finish(struct writer_log *l) {
         r = state_encode(l->state, &w);
         if (r < 0)
                 return r;
-        r = checkpoint_write(l->io,
-                             l->dir,
-                             l->number,
-                             &(const struct checkpoint){
-                                     .index = l->state->index,
-                                     .term = l->state->term,
-                                     .append_time_ms = l->state->time_ms,
-                                     .body = w.data,
-                                     .body_bytes = w.size,
-                                     .may_have_store = l->state->policies.is_enabled && l->number > 0,
-                             });
+        r = checkpoint_write(
+                l->io,
+                l->dir,
+                l->number,
+                &(const struct checkpoint){
+                        .index = l->state->index,
+                        .term = l->state->term,
+                        .append_time_ms = l->state->time_ms,
+                        .body = w.data,
+                        .body_bytes = w.size,
+                        .may_have_store = l->state->policies.is_enabled && l->number > 0,
+                });
         return r < 0 ? r : l->error;
 }
 
@@ -199,8 +200,8 @@ struct course {
         uint64_t number;
         struct walk *walk;
         uint64_t next_index;
-        uint64_t copied_index; /* the last entry whose batches have been copied */
-        struct state *start; /* of the newest checkpoint: says what was to go */
+        uint64_t copied_index;        /* the last entry whose batches have been copied */
+        struct state *start;          /* of the newest checkpoint: says what was to go */
         const struct state *messages; /* at the end of the log; NULL: not known yet */
 };
 
@@ -351,7 +352,8 @@ static int course_end(struct course *c, uint64_t last) {
 /* ---- Topics ---- */
 
 /* If no checkpoint covers the store, only the store knows some of the partitions. */
-static int add_stored_partitions(const struct course *c, const struct state *topics, struct state *state) {
+static int
+add_stored_partitions(const struct course *c, const struct state *topics, struct state *state) {
         _cleanup_(store_unrefp) struct store *store = NULL;
         size_t n = 0;
         int r;
@@ -373,7 +375,8 @@ static int add_stored_partitions(const struct course *c, const struct state *top
 
 /* What a shard's log says at its end, as far as it is good. What is lost of shard 0 is counted; of the
  * others when their messages are read. */
-static int load_state(struct salvage *s, uint64_t number, const struct state *topics, struct state **ret) {
+static int
+load_state(struct salvage *s, uint64_t number, const struct state *topics, struct state **ret) {
         _cleanup_(course_done) struct course c = {};
         _cleanup_(state_freep) struct state *state = NULL;
         struct entry e;
@@ -610,7 +613,10 @@ static int salvage_entry(struct salvage *s,
                         s->sums.n_lost_places++;
                         continue;
                 }
-                if (is_deleted(messages, slice->partition_id, slice->base_offset, (uint64_t) batch_next_offset(&v)))
+                if (is_deleted(messages,
+                               slice->partition_id,
+                               slice->base_offset,
+                               (uint64_t) batch_next_offset(&v)))
                         continue;
                 if (slice->base_offset > next) {
                         course_miss(c, slice->partition_id, next, slice->base_offset);
@@ -641,7 +647,8 @@ static bool wants_row(void *userdata, const struct pack_row *row) {
         const struct state *messages = ((const struct course *) userdata)->messages;
 
         return !is_deleted(messages, row->partition_id, row->base_offset, row->next_offset) &&
-               (row->expires_at_ms <= 0 || row->expires_at_ms > messages->policies.expiry_horizon_ms);
+               (row->expires_at_ms <= 0 ||
+                row->expires_at_ms > messages->policies.expiry_horizon_ms);
 }
 
 static uint64_t written_offset(const struct writer_log *l, uint64_t id) {
@@ -651,7 +658,11 @@ static uint64_t written_offset(const struct writer_log *l, uint64_t id) {
 }
 
 /* Fills a partition up to @offset. What the store lacks was removed, unless a pack is unreadable. */
-static int pass_to(const struct course *c, struct writer_log *l, const struct store *store, uint64_t id, uint64_t offset) {
+static int pass_to(const struct course *c,
+                   struct writer_log *l,
+                   const struct store *store,
+                   uint64_t id,
+                   uint64_t offset) {
         const uint64_t next = written_offset(l, id);
         struct store_loss loss;
 
@@ -660,7 +671,10 @@ static int pass_to(const struct course *c, struct writer_log *l, const struct st
         return append_filler(l, id, next, offset, &(struct entry){});
 }
 
-static int salvage_item(struct course *c, struct writer_log *l, const struct store *store, const struct store_item *item) {
+static int salvage_item(struct course *c,
+                        struct writer_log *l,
+                        const struct store *store,
+                        const struct store_item *item) {
         const struct pack_row *row = &item->row;
         struct entry_slice slice;
         struct entry e;
@@ -740,7 +754,8 @@ static int append_operations(struct writer_log *l, struct byte_writer *w) {
 static int compare_lengths(const void *a, const void *b) {
         const struct offset_range *x = a, *y = b;
 
-        return x->end - x->first != y->end - y->first ? CMP(x->end - x->first, y->end - y->first) : CMP(x->first, y->first);
+        return x->end - x->first != y->end - y->first ? CMP(x->end - x->first, y->end - y->first)
+                                                      : CMP(x->first, y->first);
 }
 
 /* Only what was acknowledged can become a dead range, so a temporary committed offset acknowledges all of
@@ -748,7 +763,8 @@ static int compare_lengths(const void *a, const void *b) {
  * with their number. */
 static int append_dead_ranges(struct writer_log *l, const struct partition *p) {
         static const char group[] = "salvage";
-        _cleanup_(mem_freep) struct offset_range *ranges = new (struct offset_range, p->policy.n_dead);
+        _cleanup_(mem_freep) struct offset_range *ranges =
+                new (struct offset_range, p->policy.n_dead);
         struct byte_writer w = {};
         int r;
 
@@ -764,7 +780,8 @@ static int append_dead_ranges(struct writer_log *l, const struct partition *p) {
         if (r < 0)
                 return r;
 
-        policy_write_partition(&w, p->id, &(struct policy){ .values[POLICY_CLEANUP] = CLEANUP_ACKED });
+        policy_write_partition(
+                &w, p->id, &(struct policy){ .values[POLICY_CLEANUP] = CLEANUP_ACKED });
         policy_write_acked(&w, p->id, ranges, p->policy.n_dead);
         r = append_admin(l, &w, /* time_ms= */ 0);
         if (r < 0)

@@ -154,7 +154,11 @@ const char *pack_describe_damage(struct io *io, const struct pack *p, const char
         return "the pack's segment is missing";
 }
 
-bool store_find_loss(const struct store *s, uint64_t partition_id, uint64_t from, uint64_t to, struct store_loss *ret) {
+bool store_find_loss(const struct store *s,
+                     uint64_t partition_id,
+                     uint64_t from,
+                     uint64_t to,
+                     struct store_loss *ret) {
         while (from < to) {
                 const struct pack_extent *e = NULL;
                 const struct pack *bad = NULL;
@@ -165,7 +169,9 @@ bool store_find_loss(const struct store *s, uint64_t partition_id, uint64_t from
                                 bad = s->packs[i];
                 }
                 if ((bad || s->is_lost) && (!e || e->first_offset > from)) {
-                        *ret = (struct store_loss){ .first = from, .end = e ? MIN(e->first_offset, to) : to, .pack = bad };
+                        *ret = (struct store_loss){ .first = from,
+                                                    .end = e ? MIN(e->first_offset, to) : to,
+                                                    .pack = bad };
                         return true;
                 }
                 if (!e || e->next_offset <= from)

@@ -31,7 +31,11 @@ struct store_loss {
 
 /* Of the offsets from @from up to @to, which a walk did not return, finds the first ones that may have been
  * lost with a whole pack. Returns false if all were removed on purpose or were not wanted. */
-bool store_find_loss(const struct store *s, uint64_t partition_id, uint64_t from, uint64_t to, struct store_loss *ret);
+bool store_find_loss(const struct store *s,
+                     uint64_t partition_id,
+                     uint64_t from,
+                     uint64_t to,
+                     struct store_loss *ret);
 /* For a shard that has lost its checkpoints: tells @state where the partitions of the store end. Without
  * that, they would count as deleted. Return: 0; -ENOMEM. */
 int store_restore_partitions(const struct store *s, struct state *state);

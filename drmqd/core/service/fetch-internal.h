@@ -51,7 +51,7 @@ struct fetch {
         size_t min_bytes;
         uint64_t appended_bytes; /* fetch_appended_bytes() when it last began to read */
         size_t missing_bytes;    /* to min_bytes, at that time; 0: it found nothing */
-        size_t share_bytes; /* of this reading: no more than max_bytes */
+        size_t share_bytes;      /* of this reading: no more than max_bytes */
         size_t n_bytes;
         size_t charged_bytes;
         size_t memory_bytes; /* of this struct */

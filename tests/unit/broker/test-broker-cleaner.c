@@ -182,8 +182,7 @@ static int hold_step(_unused_ struct cleaner_task *t, _unused_ uint64_t *io_byte
         return is_held;
 }
 
-static void hold_done(_unused_ struct cleaner_task *t, _unused_ int error) {
-}
+static void hold_done(_unused_ struct cleaner_task *t, _unused_ int error) {}
 
 /* Logs both deletions while a task keeps the cleaner from acting on them. */
 static void delete_both(struct node *n) {
