@@ -251,7 +251,7 @@ TEST(who_drains_and_finds_no_heir_goes_on_taking_messages, .timeout_sec = 60) {
         }
         sim_disk_set_capacity(crowded->disk, 128 * MIB);
         while (!shard_log_is_below_reserve(broker_find_shard(crowded->broker, SHARD_FIRST)->log))
-                ASSERT_FALSE(fill(&f, partition_id, USEC_PER_SEC));
+                ASSERT_FALSE(fill(&f, partition_id, 10 * USEC_PER_MSEC)); /* not the reserve, too */
         speed.log_min = speed.log_max = 60 * USEC_PER_SEC;
         sim_process_set_speed(hanging->process, &speed);
         ASSERT_FALSE(fill(&f, partition_id, 50 * USEC_PER_MSEC));

@@ -1179,19 +1179,25 @@ TEST(what_only_who_is_away_may_have_is_waited_for, .timeout_sec = 60) {
         struct cluster_fixture f;
         uint64_t index, term;
 
-        (void) begin(&f, 10);
-        leader = cluster_fixture_leader(&f, SHARD_FIRST);
-        away = follower(&f);
-        for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++)
-                if (f.servers + i != away)
-                        flip(f.servers + i, lost);
-        index = bad_index(leader, lost);
-        for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++)
-                lose(f.servers + i, i);
-        cluster_fixture_run(&f, 10 * USEC_PER_SEC);
-        wait_for_leaders(&f);
-        leader = cluster_fixture_leader(&f, SHARD_FIRST);
-        ASSERT_TRUE(leader != away);
+        /* The seed decides who wins the election. */
+        for (uint64_t seed = 10;; seed++) {
+                ASSERT_LT(seed, 50);
+                (void) begin(&f, seed);
+                leader = cluster_fixture_leader(&f, SHARD_FIRST);
+                away = follower(&f);
+                for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++)
+                        if (f.servers + i != away)
+                                flip(f.servers + i, lost);
+                index = bad_index(leader, lost);
+                for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++)
+                        lose(f.servers + i, i);
+                cluster_fixture_run(&f, 10 * USEC_PER_SEC);
+                wait_for_leaders(&f);
+                leader = cluster_fixture_leader(&f, SHARD_FIRST);
+                if (leader != away)
+                        break;
+                cluster_fixture_done(&f);
+        }
         term = raft_term(shard_of(leader)->raft);
 
         sim_server_pause(away, USEC_PER_MINUTE);
