@@ -168,3 +168,13 @@ serves_store() { # NODE
         stop_drmqd users
         [ "$status" -eq 6 ]
 }
+
+@test "a directory with a paused balancer and a pinned leader is read" {
+        mkdir "$(drmqd_dir paused)"
+        tar -C "$(drmqd_dir paused)" -xzf "$golden/balancing/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir paused)/data" --shard 0 | grep -q 'pin the leader of shard 1'
+        start_drmqd_as paused
+        run drmqctl -b "unix:$(drmqd_dir paused)/socket" balance --json
+        stop_drmqd paused
+        jq -e '.paused and [.notes[] | [.shard, .kind]] == [[1, "pinned"]]' <<<"$output"
+}

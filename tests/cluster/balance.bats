@@ -8,6 +8,7 @@ load ../lib/cluster
 
 setup() { cluster_setup; }
 teardown() {
+        kill -KILL "${readers[@]}" 2>/dev/null || true
         cluster_load_kill
         cluster_teardown
 }
@@ -37,6 +38,8 @@ cluster_load_numbers() {
                 select undef, undef, undef, 0.02 unless $i % 10 }'
 }
 
+has_all() { sort -n "${@:2}" "$cluster/$1" | cmp - <(seq "$(cluster_acked)"); } # FILE [-u]
+
 # No replica is planned to move or is moving, and the nodes hold these numbers of replicas.
 has_replicas() {
         wait_balance "all(.moves[]; .kind == \"leader\") and .state != \"measuring\" and [.nodes[].replicas] == $1"
@@ -53,6 +56,10 @@ has_replicas() {
         for _ in 2 3 4 5 6; do drmqctl shards add --replicas 3; done
         drmqctl topics create numbers --partitions 6
         cluster_load_start numbers --json
+        drmq-recv numbers --timeout 90s >"$cluster/read" 3>&- &
+        readers=($!)
+        drmq-recv numbers -g workers --timeout 90s >"$cluster/worked" 3>&- &
+        readers+=($!)
         has_replicas '[6, 6, 6]'
 
         # Each new node takes half of the replicas in its rack, and nothing else is copied.
@@ -63,7 +70,7 @@ has_replicas() {
                  all(.state == "planned" and .reason == "replica-count" and .to == .from + 3))'
         drmqctl balance resume
         has_replicas '[3, 3, 3, 3, 3, 3]'
-        balance '.notes == [] and ([.nodes[] | select(.metadata_voter).rack] | group_by(.) | map(length) | sort == [1, 2, 2])'
+        wait_balance '.notes == [] and ([.nodes[] | select(.metadata_voter).rack] | group_by(.) | map(length) | sort == [1, 2, 2])'
         [ "$(metric 'drmq_balancer_moves_total{reason="replica-count"}')" -eq 9 ]
 
         # Rack a fails. Its replicas stay where they are, and it returns.
@@ -90,9 +97,11 @@ has_replicas() {
                 touch "$cluster/$node/removed"
         done
         has_replicas '[6, 6, 6]'
-        balance '[.nodes[].node] == [4, 5, 6] and .notes == []'
+        wait_balance '[.nodes[].node] == [4, 5, 6] and .notes == []'
 
         cluster_load_stop
+        cluster_until 60 has_all read
+        cluster_until 60 has_all worked -u
         cluster_ask 4 5 6
         for node in 4 5 6; do
                 timeout 60 drmq-recv numbers -e -b "$(cluster_address "$node")" | sort -n | cmp - <(seq "$(cluster_acked)") || {
@@ -124,14 +133,13 @@ has_replicas() {
         wait_balance '.state == "balanced" and [.nodes[].replicas] == [2, 2, 2, 0]'
         grep -q 'from node 4 to node . (reason: target-down)' "$cluster"/*/log
 
-        drmqctl config set cluster.moves_per_node 1
         drmqctl config set cluster.replace_after off
         wait_balance '.replace_after_usec == null'
 }
 
 @test "transfer-leader pins, --auto unpins, and a pause and a pin survive a restart" {
         cluster_start 1
-        balance '.state == "balanced" and .replace_after_usec == 600000000 and .nodes[0].replicas == 1'
+        wait_balance '.state == "balanced" and .replace_after_usec == 600000000 and .nodes[0].replicas == 1'
         drmqctl transfer-leader 1 --to 1
         drmqctl balance pause
         cluster_kill 1 TERM

@@ -554,7 +554,7 @@ unsigned balance_voters(const struct balance_node *nodes,
                                 consider(&c,
                                          &m,
                                          (struct cost){ {
-                                                 !is_good,
+                                                 is_good ? 0 : 1 + is_unreachable(x),
                                                  rack_mates(nodes, ret, n, BALANCE_NONE, m.to),
                                                  m.to != leader,
                                                  !holds(current, m.to),
@@ -563,6 +563,11 @@ unsigned balance_voters(const struct balance_node *nodes,
                 ret[n] = c.move.to; /* current->nodes alone are enough candidates */
         }
 
+        /* A dead voter raises the majority, and never helps to reach it. */
+        while (n > 3 && is_unreachable(nodes + ret[n - 1]) &&
+               !is_good_voter(nodes + ret[n - 1], holds(current, ret[n - 1]), may_swap) &&
+               (may_swap || !holds(current, ret[n - 1])))
+                n--;
         for (unsigned k = n; k >= 3; k--)
                 if (survives_rack_loss(nodes, ret, k))
                         return k;

@@ -112,7 +112,8 @@ int balance_plan(const struct balance_input *in, struct balance_move **ret, size
  * @leader: the leader of shard 0, which the rack rule never displaces
  * @may_swap: whether other nodes may take the place of dead voters, or of those in a crowded rack
  *
- * With three racks or more, there are fewer voters if otherwise one rack would hold half of them.
+ * There are fewer voters, but at least three, if otherwise one rack would hold half of them, or if no node
+ * can take the place of a dead one.
  *
  * Return: the number of voters in @ret.
  */

@@ -389,8 +389,7 @@ bool balancer_will_evacuate(struct balancer *x, uint64_t shard) {
                 return true;
         for (size_t i = 0; p && i < p->n_moves && p->moves[i].reason < BALANCE_RACK; i++)
                 if (p->shards[p->moves[i].shard].number == shard &&
-                    (balance_is_requested(p->moves[i].reason) ||
-                     p->moves[i].reason == BALANCE_ROLE))
+                    balance_is_requested(p->moves[i].reason))
                         return true;
         return false;
 }

@@ -206,6 +206,16 @@ find_lagging_member(const struct broker *b, const struct shard *s, const struct 
         return false;
 }
 
+/* A replica that is moving to or from this node hears no leader for a moment. */
+static bool is_in_transit(const struct broker *b, const struct shard *s) {
+        const struct cluster_shard *c =
+                cluster_shard(&broker_metadata_state(b)->cluster, s->number);
+
+        return s->number != SHARD_METADATA && c && has_no_leader(s) &&
+               !(is_member(s) && cluster_shard_has(c, s->node_id)) &&
+               vitals_no_quorum_usec(&s->vitals, io_now(b->io)) < CLUSTER_LAG_USEC_MAX;
+}
+
 /* Requires that no shard has trouble, so that each has its Raft instance. */
 static bool find_degradation(const struct broker *b, const struct reason *why) {
         if (find_bad_data(b, why) || find_absent_node(b, why) || find_missing_replica(b, why))
@@ -235,7 +245,7 @@ enum broker_condition broker_condition(const struct broker *b, char *dest, size_
         }
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
-                const char *trouble = shard_trouble(s);
+                const char *trouble = is_in_transit(b, s) ? NULL : shard_trouble(s);
 
                 if (trouble) {
                         explain(&why, "shard %" PRIu64 " %s", s->number, trouble);

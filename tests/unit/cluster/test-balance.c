@@ -426,6 +426,23 @@ TEST(the_voters_of_shard_0_survive_the_loss_of_any_rack) {
         }
 }
 
+TEST(a_dead_voter_without_a_successor_is_dropped_until_it_returns) {
+        struct sample *x = start(1, 4, 0);
+        struct balance_shard s = { .n_holders = 4, .holders = { 0, 1, 2, 3 } };
+
+        x->nodes[1].health = BALANCE_DEAD;
+        ASSERT_FALSE(choose_voters(x, &s, /* may_swap= */ false));
+        ASSERT_TRUE(choose_voters(x, &s, /* may_swap= */ true));
+        ASSERT_TRUE(s.n_holders == 3 && !has(s.holders, s.n_holders, 1));
+
+        /* A new leader of shard 0 may not regard it as dead yet. */
+        x->nodes[1].health = BALANCE_DOWN;
+        ASSERT_FALSE(choose_voters(x, &s, /* may_swap= */ true));
+        x->nodes[1].health = BALANCE_UP;
+        ASSERT_TRUE(choose_voters(x, &s, /* may_swap= */ true));
+        ASSERT_EQ(s.n_holders, 4);
+}
+
 TEST(a_dead_voter_of_shard_0_is_replaced_by_a_metadata_node) {
         struct sample *x = start(1, 7, 0);
         struct balance_shard s = { .n_holders = 5, .holders = { 0, 1, 2, 3, 4 } };

@@ -2,6 +2,7 @@
 /* The balancer's timing and safeguards (drmqd/core/cluster/balancer.h), with five brokers in simulated time. */
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/report/health.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 
@@ -171,6 +172,28 @@ TEST(a_pause_outlasts_its_leader_and_stops_all_but_a_drain) {
         steer(&f, DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_RESUME, /* shard= */ 0);
         run(&f, 8);
         ASSERT_EQ(wanted_on(&f, s), 0);
+        cluster_fixture_done(&f);
+}
+
+/* A transfer of leadership may fail a health check for a few milliseconds. */
+TEST(nodes_pass_their_health_checks_while_replicas_move) {
+        unsigned failed_ms = 0;
+        struct cluster_fixture f;
+        struct sim_server *s;
+        char why[256];
+
+        begin(&f);
+        s = other(&f, 0);
+        drain(&f, s, true);
+        run(&f, 10);
+        drain(&f, s, false);
+        for (unsigned ms = 0; ms < 5000; ms++) {
+                cluster_fixture_run(&f, USEC_PER_MSEC);
+                for (unsigned i = 0; i < NODES; i++)
+                        failed_ms += !broker_health(f.servers[i].broker, why, sizeof(why));
+        }
+        ASSERT_LT(failed_ms, 20);
+        ASSERT_EQ(s->broker->n_shards, 1 + 3);
         cluster_fixture_done(&f);
 }
 

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# tests/golden/make-balancing.sh NAME BIN: like make.sh, for a paused balancer and a pinned leader.
+#
+#     stopped.tar.gz     the directory "data"
+set -euo pipefail
+
+name=${1:?usage: make-balancing.sh NAME BIN}
+bin=$(realpath "${2:?usage: make-balancing.sh NAME BIN}")
+out=$(realpath "$(dirname "$0")")/$name
+mkdir "$out"
+work=$(mktemp -d)
+export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
+
+drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
+        >"$work/log" 2>&1 &
+pid=$!
+trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
+timeout 60 sh -c 'until drmqctl leader; do sleep 0.1; done' >/dev/null 2>&1
+
+drmqctl balance pause
+drmqctl transfer-leader 1 --to 1
+timeout 60 sh -c 'until drmqctl balance | grep -q pinned; do sleep 0.1; done' >/dev/null 2>&1
+kill "$pid"
+wait "$pid"
+tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/stopped.tar.gz"
