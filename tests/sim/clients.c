@@ -88,6 +88,11 @@ bool sim_clients_are_ahead(const struct sim_clients *all) {
                REQUESTS_AHEAD + sim_world_now(all->world) * all->requests_per_sec / USEC_PER_SEC;
 }
 
+void sim_on_partition_error(struct roster *roster, const struct call *c, uint32_t code) {
+        if (c->target != ROSTER_ANY && roster_error_is_leadership(code))
+                roster_on_refused(roster, c->target, c->session, /* error= */ NULL);
+}
+
 /* ---- Senders ---- */
 
 static void on_delivery(const struct producer_delivery *d, void *userdata) {

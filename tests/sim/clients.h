@@ -8,6 +8,7 @@
  * Topics are numbers here; their names are "topic-N".
  */
 
+#include "client/call.h"
 #include "client/consumer.h"
 #include "client/producer.h"
 #include "tests/sim/check-cluster.h"
@@ -53,6 +54,9 @@ void sim_start_session(struct sim_clients *all,
 /* Whether a run has had more requests than it is to have by now: then who can waits. What a run costs is
  * what is asked in it, and none needs ten times what another does. */
 bool sim_clients_are_ahead(const struct sim_clients *all);
+/* A call does not look at the errors of single partitions. Pass them here, so that the roster looks for the
+ * new leader. */
+void sim_on_partition_error(struct roster *roster, const struct call *c, uint32_t code);
 
 struct sim_sender {
         struct sim_clients *all;

@@ -192,6 +192,8 @@ static void on_fetched(struct sim_keeper *k, const Drmq__Proto__FetchResponse *m
         uint64_t expected = k->offset;
         size_t at = 0;
 
+        if (p && p->error)
+                sim_on_partition_error(k->roster, &k->call, p->error->code);
         if (!p || (p->error && p->error->code != DRMQ_ERROR_OFFSET_OUT_OF_RANGE))
                 return;
         if (k->from_leader && p->first_offset < l->first)

@@ -160,6 +160,8 @@ static void on_fetched(struct sim_updater *u, const Drmq__Proto__FetchResponse *
         bool is_clean = u->is_calm && u->offset == u->clean_offset;
         size_t at = 0;
 
+        if (m->n_partition == 1 && m->partition[0]->error)
+                sim_on_partition_error(u->roster, &u->call, m->partition[0]->error->code);
         if (m->n_partition != 1 || m->partition[0]->error)
                 return;
 
@@ -281,6 +283,7 @@ static void on_produced(struct sim_updater *u) {
 
         if (u->call.table.size != sizeof(*result))
                 return;
+        sim_on_partition_error(u->roster, &u->call, le32_get(result->error));
         /* A jump of the clock has made the brokers forget the producer. */
         if (le32_get(result->error) == DRMQ_ERROR_OUT_OF_SEQUENCE) {
                 u->seal.producer_id++;
