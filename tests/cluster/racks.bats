@@ -41,7 +41,7 @@ teardown() { cluster_load_kill; }
 described() { drmqctl topics describe "$1" --json | jq -e 'def racks: map(["-", "a", "a", "b", "b", "c"][.]) | sort; '"$2"; }
 shards_of() { described "$1" '[.partitions[].shard]' | tr -d ' \n'; }
 spans_racks() { described "$1" 'all(.partitions[]; (.replicas | racks) == ["a", "b", "c"] and .in_sync == .replicas and (.leader | IN(1, 2, 3, 4, 5)))'; }
-python() { timeout 60 /usr/bin/python3 - "$DRMQ_BROKERS" "$@"; }
+python() { timeout 60 /usr/bin/python3 - "$DRMQ_BROKERS"; }
 
 @test "a rack-aware topic has one replica in each rack, and so do added partitions" {
         [ "$(drmqctl nodes --json | jq -r .rack | tr -d '\n')" = aabbc ]

@@ -18,7 +18,7 @@ drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket
         --set node.rack=r1 >"$work/log" 2>&1 &
 pid=$!
 trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
-timeout 60 sh -c 'until drmqctl leader; do sleep 0.1; done' >/dev/null 2>&1
+timeout 60 sh -c 'until drmqctl leader; do :; done' >/dev/null 2>&1
 
 drmqctl topics create placed --replicas 1 --rack-aware
 drmq-send placed one

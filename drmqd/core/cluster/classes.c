@@ -21,7 +21,7 @@ struct capacity {
         unsigned n_racks; /* counted up to SHARD_REPLICAS_MAX */
 };
 
-static struct capacity count_capacity(const struct cluster *c, bool with_draining) {
+static struct capacity count_capacity(const struct cluster *c, bool with_absent) {
         const char *racks[SHARD_REPLICAS_MAX];
         struct capacity has = {};
 
@@ -29,8 +29,9 @@ static struct capacity count_capacity(const struct cluster *c, bool with_drainin
                 const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
                 unsigned k = 0;
 
-                if (n->incarnation == 0 || !node_labels_have_role(&n->labels, NODE_ROLE_DATA) ||
-                    !(n->state == NODE_ACTIVE || (with_draining && n->state == NODE_DRAINING)))
+                if (!node_labels_have_role(&n->labels, NODE_ROLE_DATA) ||
+                    (with_absent ? n->state != NODE_ACTIVE && n->state != NODE_DRAINING
+                                 : n->state != NODE_ACTIVE || n->incarnation == 0))
                         continue;
                 has.n_nodes++;
                 while (k < has.n_racks && !streq(racks[k], n->labels.rack))
@@ -44,8 +45,8 @@ static struct capacity count_capacity(const struct cluster *c, bool with_drainin
 bool class_is_possible(const struct cluster *c,
                        struct shard_class k,
                        char ret_problem[static CLASS_PROBLEM_MAX]) {
-        /* A draining node gets no new shard, but it still serves those that cannot move. */
-        const struct capacity has = count_capacity(c, /* with_draining= */ has_shard(c, k));
+        /* A node that is draining or being replaced gets no new shard, but stays in the existing ones. */
+        const struct capacity has = count_capacity(c, /* with_absent= */ has_shard(c, k));
 
         if (has.n_nodes < k.n_replicas)
                 (void) snprintf(ret_problem,
@@ -83,7 +84,7 @@ enum class_step class_next_step(const struct cluster *c,
                                 size_t n_up,
                                 int64_t time_ms,
                                 struct cluster_shard *ret) {
-        const struct capacity has = count_capacity(c, /* with_draining= */ false);
+        const struct capacity has = count_capacity(c, /* with_absent= */ false);
         /* A second log on a single node would spread nothing. */
         const unsigned n_max = has.n_nodes > 1 ? CLASS_SHARDS_PER_NODE * has.n_nodes : 1;
         unsigned n_made = 0, n_coming = 0, n_usable = 0;

@@ -1174,7 +1174,7 @@ static bool change_needs_shards(struct change *c) {
         if (is_late)
                 change_fail(
                         c,
-                        DRMQ_ERROR_UNPLACEABLE,
+                        DRMQ_ERROR_TIMED_OUT, /* clients retry, because the nodes may return */
                         "no shard with that number of replicas could be started; check with drmqctl nodes that enough data nodes are up");
         else
                 change_wait(c);

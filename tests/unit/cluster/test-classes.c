@@ -33,7 +33,7 @@ static struct state *cluster_of(const char *nodes) {
         ASSERT_OK(state_new(&s));
         for (uint64_t id = 1; nodes[id - 1]; id++) {
                 const char c = nodes[id - 1];
-                const struct node_labels l = { { c == '-' ? 0 : c },
+                const struct node_labels l = { { (char) (c == '-' ? 0 : c) },
                                                c == 'M' ? NODE_ROLE_METADATA : 0 };
 
                 cluster_write_node(&w, id, 100 + id, "a:1", NODE_ACTIVE);
@@ -126,6 +126,17 @@ TEST(only_the_first_shard_is_added_on_a_node_that_is_down) {
         ASSERT_EQ(class_next_step(&s->cluster, aware, 6, all, 2, 1, &shard), CLASS_ADD);
         log_shard(s, &shard);
         ASSERT_EQ(class_next_step(&s->cluster, aware, 6, all, 2, 1, &shard), CLASS_WAIT);
+}
+
+TEST(existing_shards_take_topics_while_a_node_is_drained_or_replaced) {
+        _cleanup_(state_freep) struct state *s = cluster_of("abc");
+        char problem[CLASS_PROBLEM_MAX];
+
+        ASSERT_EQ(fill(s, aware, 1, 3), 1);
+        cluster_node(&s->cluster, 1)->state = NODE_DRAINING;
+        cluster_node(&s->cluster, 2)->incarnation = 0;
+        ASSERT_TRUE(class_is_possible(&s->cluster, aware, problem));
+        ASSERT_FALSE(class_is_possible(&s->cluster, (struct shard_class){ 2, false }, problem));
 }
 
 TEST(a_drain_keeps_the_rack_rule) {
