@@ -618,7 +618,7 @@ static const struct verb verbs[] = {
           passwd_options,
           "change the password of a user",
           users_passwd,
-          .example = "users passwd billing",
+          .example = "users passwd billing --password-file pw.txt",
           .details = "Open connections and tokens stay valid." },
         { "users role",
           "USER ROLE",

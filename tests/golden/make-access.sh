@@ -21,7 +21,7 @@ start() {
         drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
                 >>"$work/log" 2>&1 &
         pid=$!
-        timeout 60 sh -c 'until drmqctl leader; do sleep 0.1; done' >/dev/null 2>&1
+        timeout 60 sh -c 'until drmqctl leader; do :; done' >/dev/null 2>&1
 }
 
 start

@@ -51,6 +51,21 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
         drmq-send -b "$TCP" --user billing --password-file "$(password_file billing)" orders-eu again
 }
 
+@test "every way of consuming works with the right to read, and changing a group needs more" {
+        seq 3 | as billing drmq-send orders-modes
+        drmqctl acl allow billing read --group 'billing-*'
+        [ "$(as billing drmq-recv orders-modes -g billing-single --single -n 1)" = 1 ]
+        [ "$(as billing drmq-recv orders-modes -g billing-ordered --ordered -n 1)" = 1 ]
+        [ "$(as billing drmq-recv orders-modes -g billing-shared --from beginning -n 1)" = 1 ]
+        as billing drmqctl groups why billing-shared orders-modes 0
+        as billing drmqctl offsets orders-modes
+        denied billing 'may not .* group "other"' drmq-recv orders-modes -g other --single -n 1
+        denied billing 'may not .* group "other"' drmq-recv orders-modes -g other --ordered -n 1
+        denied billing 'may not manage group "billing-shared"' drmqctl groups pause billing-shared
+        drmqctl acl allow billing manage --group billing-shared
+        as billing drmqctl groups reset billing-shared orders-modes --to beginning --yes
+}
+
 @test "a denial names the user, the operation and the resource, and is audited" {
         denied billing 'User billing may not write to topic "secrets"' drmq-send secrets x
         denied billing 'User billing may not write to topic "secrets"' drmq-send --acks none secrets x

@@ -65,7 +65,8 @@ TEST(errnos_go_out_and_come_back) {
         for (uint32_t code = 0; code < _DRMQ_ERROR_MAX; code++) {
                 int e = drmq_error_to_errno(code);
 
-                if (e != -ESTALE) /* FENCED: only the leader itself says it, by its code */
+                /* FENCED and LOGIN_FAILED are only ever sent by their codes. */
+                if (e != -ESTALE && e != -EACCES)
                         ASSERT_EQ(drmq_error_to_errno(drmq_error_from_errno(e)), e);
         }
 }
