@@ -8,7 +8,7 @@ export function CreateTopicDialog({ onClose }: { onClose: () => void }) {
   async function create(field: (name: string) => string) {
     await createTopic(field("name"), {
       num_partitions: Number(field("partitions")),
-      ...(field("replicas") && { replication_factor: Number(field("replicas")) }),
+      ...(field("replicas") ? { replication_factor: Number(field("replicas")) } : {}),
       rack_awareness: field("racks") === "distinct",
     });
     location.hash = link("topics", field("name"));
