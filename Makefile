@@ -33,7 +33,7 @@ B := build$(addprefix /,$(VARIANT))
 LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libssl libcrypto
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
-LIBRARIES_drmq-gateway := libmicrohttpd
+LIBRARIES_drmq-gateway := libmicrohttpd gnutls
 # protoc-c is deprecated. Without it, protoc finds the same generator as its plugin protoc-gen-c.
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 PKG_CONFIG ?= pkg-config

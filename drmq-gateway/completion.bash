@@ -6,10 +6,10 @@ _drmq_gateway() {
         # shellcheck disable=SC2034 # _drmq_begin sets args
         local cur prev args
 
-        _drmq_begin "-b --brokers --ca --cert --cert-key --listen --allow-host --allow-origin --timeout --client-timeout --max-body --max-memory --max-connections"
+        _drmq_begin "-b --brokers --ca --cert --cert-key --listen --https-cert --https-key --allow-host --allow-origin --timeout --client-timeout --max-body --max-memory --max-connections"
 
         case $prev in
-        --ca | --cert | --cert-key)
+        --ca | --cert | --cert-key | --https-*)
                 _drmq_files
                 return
                 ;;
@@ -25,7 +25,7 @@ _drmq_gateway() {
         if [[ $cur == -* ]]; then
                 _drmq_offer -b --brokers= \
                         --ca= --cert= --cert-key= --listen= --allow-host= --allow-origin= --timeout= --client-timeout= \
-                        --max-body= --max-memory= --max-connections= --list-routes -h --help --version
+                        --max-body= --max-memory= --max-connections= --https-cert= --https-key= --list-routes -h --help --version
                 return
         fi
 }

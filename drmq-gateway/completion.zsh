@@ -9,6 +9,8 @@ _arguments -s -S \
         '--cert=[present this client certificate]:file:_files' \
         '--cert-key=[the private key of --cert]:file:_files' \
         '*--listen=[listen on host\:port or unix\:/path]:address: ' \
+        '--https-cert=[serve HTTPS with this certificate]:file:_files' \
+        '--https-key=[the private key of --https-cert]:file:_files' \
         '*--allow-host=[accept requests for this host name]:name: ' \
         '*--allow-origin=[accept requests from web pages of this origin]:origin: ' \
         '--timeout=[wait up to TIME for the brokers (default 10s)]:time: ' \

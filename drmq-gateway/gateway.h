@@ -17,6 +17,7 @@ struct name_list {
 
 struct gateway_config {
         const char *brokers;
+        const char *https_certificate, *https_key;
         struct name_list listen, hosts, origins;
         usec_t timeout_usec;        /* for one operation on the brokers */
         usec_t client_timeout_usec; /* for an HTTP client to send a request or read a response */
@@ -27,6 +28,7 @@ struct gateway {
         struct gateway_config config;
         sd_event *event;
         struct server *server;
+        struct https *https; /* NULL: TCP sockets serve plain HTTP */
         struct backend *backend;
         bool is_stopping;
 

@@ -46,8 +46,9 @@ static int add_socket(struct gateway *g, int fd) {
                              port,
                              sizeof(port),
                              NI_NUMERICHOST | NI_NUMERICSERV) == 0)
-                log_info(a.any.sa_family == AF_INET6 ? "Listening on http://[%s]:%s/"
-                                                     : "Listening on http://%s:%s/",
+                log_info(a.any.sa_family == AF_INET6 ? "Listening on %s://[%s]:%s/"
+                                                     : "Listening on %s://%s:%s/",
+                         g->https ? "https" : "http",
                          host,
                          port);
         return 0;

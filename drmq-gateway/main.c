@@ -14,12 +14,15 @@
 #include "cli/options.h"
 
 #include "drmq-gateway/backend.h"
+#include "drmq-gateway/https.h"
 #include "drmq-gateway/listen.h"
 #include "drmq-gateway/routes.h"
 #include "drmq-gateway/server.h"
 
 enum {
         ARG_LISTEN = OPTION_LONG(0),
+        ARG_HTTPS_CERT,
+        ARG_HTTPS_KEY,
         ARG_ALLOW_HOST,
         ARG_ALLOW_ORIGIN,
         ARG_TIMEOUT,
@@ -38,6 +41,8 @@ static const struct option_spec options[] = {
           "ADDRESS",
           "listen on host:port or unix:/path (default " LISTEN_DEFAULT ")",
           false },
+        { ARG_HTTPS_CERT, "https-cert", "FILE", "serve HTTPS with this certificate", false },
+        { ARG_HTTPS_KEY, "https-key", "FILE", "the private key of --https-cert", false },
         { ARG_ALLOW_HOST, "allow-host", "NAME", "accept requests for this host name", false },
         { ARG_ALLOW_ORIGIN,
           "allow-origin",
@@ -113,6 +118,12 @@ parse_option(const struct options *o, int id, const char *value, struct gateway_
                                 o, "--listen: '%s' is not host:port or unix:/path", value);
                 address_done(&address);
                 return add_name(o, &c->listen, value);
+        case ARG_HTTPS_CERT:
+                c->https_certificate = value;
+                return 0;
+        case ARG_HTTPS_KEY:
+                c->https_key = value;
+                return 0;
         case ARG_ALLOW_HOST:
                 if (!*value || strpbrk(value, ":/*, "))
                         return options_error(
@@ -193,6 +204,13 @@ static int on_signal(_unused_ sd_event_source *source,
         return 0;
 }
 
+static int on_reload(_unused_ sd_event_source *source,
+                     _unused_ const struct signalfd_siginfo *info,
+                     void *userdata) {
+        https_reload(userdata);
+        return 0;
+}
+
 static int set_up(struct gateway *g) {
         sigset_t signals;
         int r;
@@ -201,6 +219,8 @@ static int set_up(struct gateway *g) {
         sigemptyset(&signals);
         sigaddset(&signals, SIGTERM);
         sigaddset(&signals, SIGINT);
+        if (g->https)
+                sigaddset(&signals, SIGHUP);
         (void) sigprocmask(SIG_BLOCK, &signals, NULL);
         json_object_seed(0); /* before there are threads */
 
@@ -209,6 +229,8 @@ static int set_up(struct gateway *g) {
                 r = sd_event_add_signal(g->event, NULL, SIGTERM, on_signal, g);
         if (r >= 0)
                 r = sd_event_add_signal(g->event, NULL, SIGINT, on_signal, g);
+        if (r >= 0 && g->https)
+                r = sd_event_add_signal(g->event, NULL, SIGHUP, on_reload, g->https);
         if (r >= 0)
                 r = sd_event_set_watchdog(g->event, true);
         if (r >= 0)
@@ -257,12 +279,15 @@ int main(int argc, char **argv) {
         if (r < 0)
                 return options_exit_code(r);
         r = find_brokers(&g.config, &default_brokers);
+        if (r >= 0)
+                r = https_open(&g);
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : EXIT_FAILED;
 
         r = run(&g);
         backend_free(g.backend);
         server_free(g.server);
+        https_free(g.https);
         listen_done();
         sd_event_unref(g.event);
         free(default_brokers);

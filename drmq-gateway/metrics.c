@@ -10,6 +10,7 @@
 
 #include "drmq-gateway/areas.h"
 #include "drmq-gateway/backend.h"
+#include "drmq-gateway/https.h"
 
 #define CONTENT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 
@@ -75,6 +76,12 @@ static void put_own(struct writer *w, const struct gateway *g) {
                   "counter",
                   "Messages read by consume requests and streams.",
                   g->n_consumed);
+        put_value(
+                w,
+                "certificate_expiry_seconds",
+                "gauge",
+                "Time at which the HTTPS certificate expires, since the Unix epoch; 0 without one.",
+                https_expiry(g->https));
         put_family(w, "responses_total", "counter", "Responses by HTTP status.");
         for (size_t i = 0; i < ELEMENTSOF(g->responses); i++)
                 if (g->responses[i] > 0 || i == 200)

@@ -50,7 +50,8 @@ static void linger(sd_event *event, int fd) {
                 (void) linger_end(l);
 }
 
-void reject_connection(struct gateway *g, int fd, unsigned status, const char *detail) {
+void reject_connection(
+        struct gateway *g, int fd, gnutls_session_t session, unsigned status, const char *detail) {
         _cleanup_(mem_freep) char *response = NULL;
         json_t *problem = http_problem(status, detail);
         char *body = json_dumps(problem, JSON_COMPACT);
@@ -68,7 +69,9 @@ void reject_connection(struct gateway *g, int fd, unsigned status, const char *d
         json_decref(problem);
 
         g->responses[status]++;
-        if (response)
+        if (response && session)
+                (void) gnutls_record_send(session, response, strlen(response));
+        else if (response)
                 (void) send(fd, response, strlen(response), MSG_DONTWAIT | MSG_NOSIGNAL);
         (void) shutdown(fd, SHUT_WR);
         linger(g->event, fcntl(fd, F_DUPFD_CLOEXEC, 3));

@@ -17,6 +17,7 @@
 
 #include "drmq-gateway/backend.h"
 #include "drmq-gateway/guard.h"
+#include "drmq-gateway/https.h"
 #include "drmq-gateway/reject.h"
 #include "drmq-gateway/routes.h"
 
@@ -34,17 +35,30 @@ struct connection {
         struct list link;
         int fd;
         bool is_unix;
+        gnutls_session_t session; /* NULL: plain HTTP */
+        struct https_certificate *certificate;
+        /* During the TLS handshake: */
+        struct MHD_Connection *mhd;
+        struct list in_handshakes; /* until libmicrohttpd has run */
+        sd_event_source *parked;   /* while it is suspended */
+        struct server *server;
         usec_t deadline_usec;
         struct http_request *request;
 };
 
+/* One instance of libmicrohttpd serves either plain HTTP or HTTPS. */
+struct daemon {
+        struct MHD_Daemon *mhd;
+        sd_event_source *io;
+};
+
 struct server {
         struct gateway *gateway;
-        struct MHD_Daemon *daemon;
-        sd_event_source *io, *kick, *sweep;
+        struct daemon plain, https;
+        sd_event_source *kick, *sweep;
         sd_event_source *listeners[GATEWAY_LIST_MAX];
         size_t n_listeners;
-        struct list connections;
+        struct list connections, handshakes;
         bool is_accepting_unix;
         usec_t stop_deadline_usec;
 };
@@ -55,12 +69,62 @@ void server_kick(struct server *s) {
         (void) sd_event_source_set_enabled(s->kick, SD_EVENT_ONESHOT);
 }
 
-static int server_run(struct server *s) {
+static void unpark(struct connection *c) {
+        if (!c->parked)
+                return;
+        c->parked = sd_event_source_disable_unref(c->parked);
+        list_append(&c->server->handshakes, &c->in_handshakes);
+        MHD_resume_connection(c->mhd);
+        server_kick(c->server);
+}
+
+static int on_handshake_io(_unused_ sd_event_source *source,
+                           _unused_ int fd,
+                           _unused_ uint32_t events,
+                           void *userdata) {
+        unpark(userdata);
+        return 0;
+}
+
+/* With epoll, libmicrohttpd 0.9.75 retries an incomplete TLS handshake without waiting for the socket,
+ * which would occupy the event loop. So such a connection is suspended until its socket is ready. */
+static void park_handshakes(struct server *s) {
+        for (struct connection *c;
+             (c = list_pop(&s->handshakes, struct connection, in_handshakes));) {
+                char *description =
+                        gnutls_session_get_desc(c->session); /* NULL until it is complete */
+                const uint32_t events =
+                        gnutls_record_get_direction(c->session) ? EPOLLOUT : EPOLLIN;
+
+                if (description)
+                        gnutls_free(description);
+                else if (sd_event_add_io(s->gateway->event,
+                                         &c->parked,
+                                         c->fd,
+                                         events,
+                                         on_handshake_io,
+                                         c) >= 0)
+                        MHD_suspend_connection(c->mhd);
+                else
+                        (void) shutdown(c->fd, SHUT_RDWR);
+        }
+}
+
+static void daemon_run(struct server *s, const struct daemon *d) {
         MHD_UNSIGNED_LONG_LONG wait_ms;
 
-        (void) MHD_run(s->daemon);
-        if (MHD_get_timeout(s->daemon, &wait_ms) == MHD_YES && wait_ms == 0)
+        if (!d->mhd)
+                return;
+        (void) MHD_run(d->mhd);
+        if (d == &s->https)
+                park_handshakes(s);
+        if (MHD_get_timeout(d->mhd, &wait_ms) == MHD_YES && wait_ms == 0)
                 server_kick(s);
+}
+
+static int server_run(struct server *s) {
+        daemon_run(s, &s->plain);
+        daemon_run(s, &s->https);
         if (s->gateway->is_stopping && s->gateway->n_requests == 0)
                 return sd_event_exit(s->gateway->event, 0);
         return 0;
@@ -92,6 +156,7 @@ static void expire(struct server *s, struct connection *c) {
                 reject_connection(
                         s->gateway,
                         c->fd,
+                        c->session,
                         408,
                         "The request did not arrive within the gateway's --client-timeout.");
         (void) shutdown(c->fd, SHUT_RDWR);
@@ -225,6 +290,10 @@ bool server_is_unix(const struct http_request *q) {
         return q->peer->is_unix;
 }
 
+bool server_is_https(const struct http_request *q) {
+        return q->peer->session != NULL;
+}
+
 /* An escaped NUL or slash would change the meaning of the decoded path. */
 static bool has_bad_escape(const char *uri) {
         for (; *uri && *uri != '?'; uri++)
@@ -291,7 +360,7 @@ static void on_completed(_unused_ void *userdata,
 
 /* Rejects a request whose body has not been read, and closes its connection. */
 static enum MHD_Result reject(struct http_request *q, unsigned status, const char *detail) {
-        reject_connection(q->gateway, q->peer->fd, status, detail);
+        reject_connection(q->gateway, q->peer->fd, q->peer->session, status, detail);
         return MHD_NO;
 }
 
@@ -406,6 +475,10 @@ static void on_connection(void *userdata,
                 /* libmicrohttpd does not report the end of a request whose headers were invalid. */
                 if (c->request)
                         request_free(c->request);
+                if (c->session) {
+                        https_detach(c->certificate, c->session);
+                        list_remove(&c->in_handshakes);
+                }
                 s->gateway->n_connections--;
                 list_remove(&c->link);
                 mem_free(c);
@@ -417,6 +490,14 @@ static void on_connection(void *userdata,
                 return;
         c->fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
         c->is_unix = s->is_accepting_unix;
+        if (s->https.mhd && !c->is_unix) {
+                c->session = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION)
+                                     ->tls_session;
+                c->certificate = https_attach(s->gateway->https, c->session);
+                c->mhd = connection;
+                c->server = s;
+                list_append(&s->handshakes, &c->in_handshakes);
+        }
         c->deadline_usec = usec_add(now_monotonic_usec(), s->gateway->config.client_timeout_usec);
         list_append(&s->connections, &c->link);
         s->gateway->n_connections++;
@@ -433,22 +514,28 @@ on_accept(sd_event_source *source, int listener, _unused_ uint32_t events, void 
                 socklen_t n = sizeof(address);
                 int fd = accept4(
                         listener, (struct sockaddr *) &address, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
+                const bool is_https = g->https && address.ss_family != AF_UNIX;
 
                 if (fd < 0) /* After an error such as EMFILE, the next sweep tries again. */
                         return errno == EAGAIN || errno == ECONNABORTED
                                        ? 0
                                        : sd_event_source_set_enabled(source, SD_EVENT_OFF);
                 if (g->n_connections >= g->config.max_connections) {
-                        reject_connection(
-                                g,
-                                fd,
-                                503,
-                                "The gateway has too many connections (--max-connections).");
+                        if (!is_https) /* There, a response would cost a handshake. */
+                                reject_connection(
+                                        g,
+                                        fd,
+                                        /* session= */ NULL,
+                                        503,
+                                        "The gateway has too many connections (--max-connections).");
                         fd_close(fd);
                         continue;
                 }
                 s->is_accepting_unix = address.ss_family == AF_UNIX;
-                (void) MHD_add_connection(s->daemon, fd, (struct sockaddr *) &address, n);
+                (void) MHD_add_connection(is_https ? s->https.mhd : s->plain.mhd,
+                                          fd,
+                                          (struct sockaddr *) &address,
+                                          n);
         }
         return 0;
 }
@@ -488,6 +575,49 @@ void server_stop(struct server *s) {
         server_kick(s);
 }
 
+/* libmicrohttpd does not start without a source of certificates. https_attach() overrides it. */
+static int no_certificate(void) {
+        return -1;
+}
+
+static int daemon_start(struct server *s, struct daemon *d) {
+        const struct gateway *g = s->gateway;
+        const bool is_https = d == &s->https;
+        struct MHD_OptionItem https_options[] = {
+                { MHD_OPTION_HTTPS_CERT_CALLBACK, 0, (void *) no_certificate },
+                { MHD_OPTION_HTTPS_PRIORITIES, 0, (void *) HTTPS_PRIORITIES },
+                { MHD_OPTION_END, 0, NULL },
+        };
+
+        /* clang-format off */
+        d->mhd = MHD_start_daemon(
+                MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE |
+                        (is_https ? MHD_USE_TLS : 0),
+                0, NULL, NULL, on_request, s,
+                MHD_OPTION_CONNECTION_LIMIT, (unsigned) g->config.max_connections + 1,
+                MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t) CONNECTION_BYTES,
+                MHD_OPTION_URI_LOG_CALLBACK, on_request_line, s,
+                MHD_OPTION_NOTIFY_COMPLETED, on_completed, s,
+                MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,
+                MHD_OPTION_ARRAY, https_options + (is_https ? 0 : ELEMENTSOF(https_options) - 1),
+                MHD_OPTION_END);
+        /* clang-format on */
+        if (!d->mhd)
+                return -EIO;
+        return sd_event_add_io(g->event,
+                               &d->io,
+                               MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
+                               EPOLLIN,
+                               on_io,
+                               s);
+}
+
+static void daemon_stop(struct daemon *d) {
+        sd_event_source_disable_unref(d->io);
+        if (d->mhd)
+                MHD_stop_daemon(d->mhd);
+}
+
 int server_new(struct gateway *g, struct server **ret) {
         struct server *s = new0(struct server, 1);
         int r;
@@ -497,25 +627,10 @@ int server_new(struct gateway *g, struct server **ret) {
         s->gateway = g;
         s->stop_deadline_usec = USEC_INFINITY;
         list_init(&s->connections);
-        /* clang-format off */
-        s->daemon = MHD_start_daemon(
-                MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE,
-                0, NULL, NULL, on_request, s,
-                MHD_OPTION_CONNECTION_LIMIT, (unsigned) g->config.max_connections + 1,
-                MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t) CONNECTION_BYTES,
-                MHD_OPTION_URI_LOG_CALLBACK, on_request_line, s,
-                MHD_OPTION_NOTIFY_COMPLETED, on_completed, s,
-                MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,
-                MHD_OPTION_END);
-        /* clang-format on */
-        r = s->daemon ? sd_event_add_io(
-                                g->event,
-                                &s->io,
-                                MHD_get_daemon_info(s->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
-                                EPOLLIN,
-                                on_io,
-                                s)
-                      : -EIO;
+        list_init(&s->handshakes);
+        r = daemon_start(s, &s->plain);
+        if (r >= 0 && g->https)
+                r = daemon_start(s, &s->https);
         if (r >= 0)
                 r = sd_event_add_defer(g->event, &s->kick, on_kick, s);
         if (r >= 0)
@@ -539,9 +654,10 @@ struct server *server_free(struct server *s) {
         LIST_FOREACH(&s->connections, c, struct connection, link)
                 if (c->request)
                         server_resume(c->request);
-        sd_event_source_disable_unref(s->io);
-        if (s->daemon)
-                MHD_stop_daemon(s->daemon);
+                else
+                        unpark(c);
+        daemon_stop(&s->plain);
+        daemon_stop(&s->https);
         sd_event_source_disable_unref(s->kick);
         sd_event_source_disable_unref(s->sweep);
         return mem_free(s);

@@ -35,3 +35,4 @@ void server_resume(struct http_request *q);
 void server_extend(struct http_request *q, usec_t usec);
 
 bool server_is_unix(const struct http_request *q);
+bool server_is_https(const struct http_request *q);

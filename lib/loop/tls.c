@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
-#include "base/crc32c.h"
+#include "base/file-stamp.h"
 #include "base/time.h"
 
 #define REFRESH_USEC USEC_PER_SEC
@@ -216,21 +216,8 @@ static int64_t chain_expiry(SSL_CTX *ctx) {
 
 static uint32_t files_stamp(const struct tls_config *config) {
         const char *paths[] = { config->certificate_file, config->key_file, config->ca_file };
-        uint32_t stamp = 0;
 
-        for (size_t i = 0; i < ELEMENTSOF(paths); i++) {
-                struct stat st;
-
-                if (paths[i] && stat(paths[i], &st) >= 0) {
-                        const int64_t values[] = { (int64_t) st.st_ino,
-                                                   st.st_size,
-                                                   st.st_ctim.tv_sec,
-                                                   st.st_ctim.tv_nsec };
-
-                        stamp = crc32c(stamp, values, sizeof(values));
-                }
-        }
-        return stamp;
+        return file_stamp(paths, ELEMENTSOF(paths));
 }
 
 int tls_context_load(struct tls_context *c, char reterr_text[static TLS_TEXT_MAX]) {

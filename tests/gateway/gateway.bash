@@ -30,7 +30,7 @@ start_gateway_as() {
                 cat "$dir/log" >&2
                 return 1
         }
-        url=$(sed -n 's|.*Listening on \(http://.*\)/$|\1|p' "$dir/log" | head -n 1)
+        url=$(sed -n 's|.*Listening on \(https\?://.*\)/$|\1|p' "$dir/log" | head -n 1)
         echo "$url" >"$dir/url"
         export url
 }
