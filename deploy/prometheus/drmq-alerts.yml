@@ -16,6 +16,17 @@ groups:
             Check the service and its journal on that machine, and the network path from Prometheus. If the disk is lost,
             run "drmqctl node replace".
 
+      - alert: DrmqCertificateExpiring
+        expr: |-
+          (drmq_tls_certificate_expiry_seconds{job="drmq"} > 0) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The TLS certificate of DRMQ node {{ $labels.instance }} expires within two weeks, or has expired.
+          description: >-
+            Replace the certificate and its key. The node reads the files again by itself; systemd credentials need a restart.
+
       - alert: DrmqNodeUnhealthy
         expr: drmq_healthy{job="drmq"} == 0
         for: 2m

@@ -24,6 +24,24 @@ tests:
                 Check the service and its journal on that machine, and the network path from Prometheus. If the disk is lost,
                 run "drmqctl node replace".
 
+  - name: DrmqCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'drmq_tls_certificate_expiry_seconds{job="drmq",cluster="bad",instance="bad:9092"}', values: 1209000x60}
+      - {series: 'drmq_tls_certificate_expiry_seconds{job="drmq",cluster="good",instance="good:9092"}', values: 1300000x60}
+      - {series: 'drmq_tls_certificate_expiry_seconds{job="drmq",cluster="good",instance="plain:9092"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: DrmqCertificateExpiring, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqCertificateExpiring
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              summary: >-
+                The TLS certificate of DRMQ node bad:9092 expires within two weeks, or has expired.
+              description: >-
+                Replace the certificate and its key. The node reads the files again by itself; systemd credentials need a restart.
+
   - name: DrmqNodeUnhealthy
     interval: 1m
     input_series:

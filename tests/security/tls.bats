@@ -191,6 +191,7 @@ all_rejected() {
 
 @test "connections that stall in the handshake are closed, and others are served meanwhile" {
         start_own node --set limits.idle=1s
+        # shellcheck disable=SC2016 # Perl
         timeout 30 perl -MIO::Socket::INET -e '
                 my @s = map { IO::Socket::INET->new($ARGV[0]) or die } 1 .. 200;
                 syswrite $_, "\x16\x03\x01\x10\x00\x01" for @s;
@@ -234,4 +235,19 @@ needs tls.client_ca_file|${tls_options[*]} --set tls.require_client_certificate=
 that clients can connect to|${tls_options[*]} --set tls.advertise=0.0.0.0:9093
 needs an address without tls://|${tls_options[*]} --node-id 1 --peers 2:127.0.0.1:1
 EOF
+}
+
+@test "the commands of docs/tls.md work" {
+        cd "$BATS_TEST_TMPDIR"
+        # The page uses fixed ports and the default socket, so it gets a network and a /run of its own.
+        {
+                echo 'mount -t tmpfs none /run && ip link set lo up'
+                # A person does not type the next command before the node is up.
+                echo 'drmq-send() { until curl -sf --cacert ca.pem https://localhost:9093/health >/dev/null; do :; done; command drmq-send "$@"; }'
+                awk '/^```/ { inside = $0 == "```sh"; next } inside' "$BATS_TEST_DIRNAME/../../docs/tls.md"
+        } >script
+        run_timeout env -i PATH="$PATH:/usr/sbin" unshare -rmnpf --kill-child --mount-proc bash -e script </dev/null 3>&-
+        expect 0
+        [ "$(grep -cx 'sent over TLS' <<<"$output")" -eq 2 ]
+        [[ $output == *'"topic":"orders"'* ]]
 }
