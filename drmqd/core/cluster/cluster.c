@@ -69,13 +69,13 @@ static void on_born(void *userdata, const struct birth_member *members, size_t n
         _cleanup_(mem_freep) char *what = NULL;
         int r;
 
+        mesh_on_joined(b->mesh, n > 0 ? members[0].node_id : 0, n);
         peers_set_cluster(b->peers, datadir_identity(b->datadir)->cluster_id);
         link_members(b, members, n);
         if (b->n_shards > 0)
                 return; /* it had only forgotten who the others are */
 
         b->shard_config.node_id = datadir_identity(b->datadir)->node_id; /* it may be new */
-        mesh_on_joined(b->mesh);
         r = broker_open_shards(b, &what);
         if (r < 0) {
                 broker_fail(b, r, what ?: "cannot open the initial shards");

@@ -1215,6 +1215,10 @@ static void answer_join(struct decision *d) {
                 m->incarnation = n->incarnation;
                 m->address = n->address;
                 pointers[answer.n_node++] = m;
+                if (n->id == id->node_id) { /* first: the new node must connect to the leader */
+                        pointers[answer.n_node - 1] = pointers[0];
+                        pointers[0] = m;
+                }
         }
         answer.node = pointers;
         answer.cluster_id.data = (uint8_t *) id->cluster_id;

@@ -11,7 +11,8 @@
 #include "drmqd/core/peer/gossip.h"
 
 #define FEATURE_LEVEL_GOSSIP 7u
-#define LEADERLESS_USEC (3 * USEC_PER_SEC) /* I1 */
+#define SEARCH_USEC (2 * USEC_PER_SEC) /* I1 */
+#define SEARCH_NODES 5u
 
 struct mesh {
         struct broker *broker;
@@ -21,8 +22,10 @@ struct mesh {
         bool is_large;
         bool is_touched;
         size_t n_links;
-        usec_t widen_usec; /* when I1 applies; USEC_INFINITY if all replicas have a leader */
-        bool is_wide;      /* it does */
+        uint64_t admitted_by; /* to a large cluster, until shard 0 lists this node here; else 0 */
+        usec_t search_usec;   /* I1: the next turn; USEC_INFINITY if all replicas have a leader */
+        uint64_t searched[SEARCH_NODES]; /* in this turn */
+        size_t next_searched;
 };
 
 /* The nodes with which this one shares a shard. */
@@ -81,8 +84,15 @@ static bool votes_in(const struct raft_membership *m, uint64_t id) {
 static bool is_hub(const struct broker *b, uint64_t id) {
         const struct raft *r = broker_metadata(b)->raft;
 
-        return r &&
-               (votes_in(raft_membership(r), id) || votes_in(raft_committed_membership(r), id));
+        return r && (raft_leader(r) == id || votes_in(raft_membership(r), id) ||
+                     votes_in(raft_committed_membership(r), id));
+}
+
+static bool is_listed(const struct broker *b) {
+        const struct cluster_node *n =
+                cluster_node(&broker_metadata_state(b)->cluster, b->shard_config.node_id);
+
+        return n && n->incarnation == b->shard_config.incarnation;
 }
 
 static bool is_large(const struct mesh *m) {
@@ -91,13 +101,13 @@ static bool is_large(const struct mesh *m) {
 
         MAP_FOREACH(&c->nodes, i)
                 n += CONTAINER_OF(i, struct cluster_node, by_id)->state != NODE_REMOVED;
-        return n > m->mesh_nodes && c->feature_level >= FEATURE_LEVEL_GOSSIP;
+        return m->admitted_by != 0 ||
+               (n > m->mesh_nodes && c->feature_level >= FEATURE_LEVEL_GOSSIP);
 }
 
 /* Without memory, the next event tries again. */
 static void set_timer(struct mesh *m) {
-        const usec_t due =
-                MIN(gossip_deadline(m->gossip), m->is_wide ? USEC_INFINITY : m->widen_usec);
+        const usec_t due = MIN(gossip_deadline(m->gossip), m->search_usec);
 
         if (m->is_large && due != USEC_INFINITY)
                 (void) io_timer_set(m->broker->io, &m->timer, due);
@@ -119,15 +129,32 @@ static void update_replicas(struct mesh *m, usec_t now) {
                                        : s->number == SHARD_METADATA ? RAFT_QUIET_LEARNERS
                                                                      : RAFT_QUIET_ALL);
         }
-        m->widen_usec = all_are_led || !m->is_large
-                                ? USEC_INFINITY
-                                : MIN(m->widen_usec, usec_add(now, LEADERLESS_USEC));
-        m->is_wide = now >= m->widen_usec;
+        if (all_are_led || !m->is_large) {
+                m->search_usec = USEC_INFINITY;
+                m->next_searched = 0;
+                memset(m->searched, 0, sizeof(m->searched));
+        } else
+                m->search_usec = MIN(m->search_usec, usec_add(now, SEARCH_USEC));
+}
+
+/* I1 */
+static void search_on(struct mesh *m, usec_t now) {
+        struct peers *peers = m->broker->peers;
+        const size_t n = peers_n(peers);
+
+        for (unsigned i = 0; i < SEARCH_NODES && n > 0; i++) {
+                struct peer_status st;
+
+                peers_status(peers, m->next_searched++ % n, &st);
+                m->searched[i] = st.node_id;
+        }
+        m->search_usec = usec_add(now, SEARCH_USEC);
+        peers_set_sparse(peers, /* is_sparse= */ true);
 }
 
 static void update_needs(struct mesh *m, usec_t now) {
         const struct broker *b = m->broker;
-        const bool needs_all = m->is_wide || is_hub(b, b->shard_config.node_id);
+        const bool needs_all = is_hub(b, b->shard_config.node_id);
         struct partners partners;
 
         find_partners(b, &partners);
@@ -154,6 +181,8 @@ void mesh_settle(struct mesh *m) {
                 return;
 
         m->is_touched = false;
+        if (is_listed(m->broker))
+                m->admitted_by = 0;
         m->is_large = is_large(m);
         if (!m->is_large && !was_large)
                 return;
@@ -169,17 +198,19 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct mesh *m = userdata;
         const usec_t now = io_now(m->broker->io);
 
-        if (!m->is_wide && now >= m->widen_usec) {
-                mesh_touch(m);
-                mesh_settle(m);
-        }
+        if (now >= m->search_usec)
+                search_on(m, now);
         gossip_tick(m->gossip, now);
         set_timer(m);
         broker_settle(m->broker);
 }
 
 bool mesh_needs_link(const struct mesh *m, uint64_t node_id) {
-        return !m->is_large || gossip_need(m->gossip, node_id) != GOSSIP_OPTIONAL;
+        for (unsigned i = 0; i < SEARCH_NODES; i++)
+                if (m->searched[i] == node_id)
+                        return true;
+        return !m->is_large || node_id == m->admitted_by ||
+               gossip_need(m->gossip, node_id) != GOSSIP_OPTIONAL;
 }
 
 bool mesh_reports_up(const struct mesh *m, uint64_t node_id) {
@@ -277,7 +308,7 @@ int mesh_new(struct broker *b, const struct broker_config *config, struct mesh *
         m->broker = b;
         m->timer = (struct io_timer){ .on_timer = on_timer, .userdata = m };
         m->is_touched = true;
-        m->widen_usec = USEC_INFINITY;
+        m->search_usec = USEC_INFINITY;
         m->gossip = gossip_new(
                 id->node_id, now_ms, identity_incarnation(id) ^ now_ms, &gossip_events, m);
         if (!m->gossip) {
@@ -298,6 +329,13 @@ struct mesh *mesh_free(struct mesh *m) {
         return mem_free(m);
 }
 
-void mesh_on_joined(struct mesh *m) {
+void mesh_on_joined(struct mesh *m, uint64_t leader_id, size_t n_nodes) {
         gossip_set_node_id(m->gossip, datadir_identity(m->broker->datadir)->node_id);
+        /* A smaller cluster may be at a lower feature level. */
+        if (n_nodes <= MAX(m->mesh_nodes, (uint64_t) MESH_NODES_DEFAULT))
+                return;
+
+        m->admitted_by = leader_id;
+        m->is_large = m->is_touched = true;
+        peers_set_sparse(m->broker->peers, /* is_sparse= */ true);
 }

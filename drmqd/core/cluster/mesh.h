@@ -13,8 +13,9 @@
  *   - peers_is_up() also counts the nodes that are up according to gossip (peer/gossip.h).
  *   - Idle Raft groups send slow heartbeats, except to the voters of shard 0 (lib/raft/quiet.c).
  *
- *  I1  A node with a replica that has had no leader for a while needs links to all nodes. It may be too far
- *      behind to know who the other members are.
+ *  I1  A node with a replica that has had no leader for a while links to all nodes in turn. It may be too far
+ *      behind to know who the other members are. It takes a few at a time, because a full mesh would add
+ *      load just when the cluster is in trouble.
  */
 
 #include "drmqd/core/node/core.h"
@@ -28,8 +29,8 @@ int mesh_new(struct broker *b, const struct broker_config *config, struct mesh *
 struct mesh *mesh_free(struct mesh *m);
 void mesh_configure(struct mesh *m, const struct broker_config *config);
 
-/* The node may have been given its ID. It has had no CONTROL link yet. */
-void mesh_on_joined(struct mesh *m);
+/* The node has been admitted to a cluster of @n_nodes by @leader_id, and may have been given its ID. */
+void mesh_on_joined(struct mesh *m, uint64_t leader_id, size_t n_nodes);
 
 /* The nodes, the placement, or the members or leader of a replica may have changed. */
 void mesh_touch(struct mesh *m);

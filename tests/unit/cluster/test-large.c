@@ -178,3 +178,39 @@ TEST(strangers_learn_listeners_and_reconnect_after_a_silent_restart) {
         }
         large_fixture_done(&f);
 }
+
+TEST(a_node_that_missed_a_change_of_all_voters_finds_the_new_ones) {
+        Drmq__Proto__NodeChangeRequest m = DRMQ__PROTO__NODE_CHANGE_REQUEST__INIT;
+        struct sim_server *late = NULL;
+        struct large_fixture f;
+        struct broker_client c;
+        uint64_t voters[CLUSTER_METADATA_VOTERS_MAX];
+        unsigned n = 0;
+
+        large_fixture_init(&f, 6, N_NODES, /* mesh_nodes= */ 8);
+        large_fixture_run(&f, 20 * USEC_PER_SEC);
+        /* Nobody dials the highest ID. */
+        for (struct sim_server *s = f.servers; s < f.servers + N_NODES; s++)
+                if (large_node_id(s) == N_NODES)
+                        late = s;
+                else if (large_is_voter(s))
+                        voters[n++] = large_node_id(s);
+        ASSERT_FALSE(large_is_voter(late));
+        sim_server_end(late, /* power_cut= */ false, USEC_INFINITY);
+
+        m.change = DRMQ__PROTO__NODE_CHANGE__NODE_DRAIN;
+        for (unsigned i = 0; i < n; i++) {
+                m.node_id = voters[i];
+                large_fixture_connect(&f, SHARD_METADATA, &c);
+                broker_reply_free(broker_client_wait(
+                        &c, broker_client_send(&c, FRAME_NODE_CHANGE, &m, NULL, 0, NULL, 0)));
+                broker_client_end(&c);
+                large_fixture_run(&f, 10 * USEC_PER_SEC);
+        }
+        sim_server_start(late);
+        large_fixture_run(&f, 15 * USEC_PER_SEC);
+        ASSERT_NE(raft_leader(broker_metadata(late->broker)->raft), 0u);
+        for (unsigned i = 0; i < n; i++)
+                ASSERT_NE(raft_leader(broker_metadata(late->broker)->raft), voters[i]);
+        large_fixture_done(&f);
+}
