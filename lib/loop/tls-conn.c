@@ -4,7 +4,6 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
-#include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
@@ -22,6 +21,7 @@
 
 struct tls_conn {
         SSL *ssl;
+        BIO_METHOD *method; /* its own, because libdrmq has no global state */
         int fd;
         enum tls_role role;
         char *host;
@@ -82,7 +82,17 @@ static int bio_read(BIO *bio, char *p, int n) {
 }
 
 static bool reserve_output(struct tls_conn *t, size_t n) {
-        return t->n_out + n <= OUTPUT_BYTES_MAX && grow(t->out, t->n_out_allocated, t->n_out + n);
+        const size_t n_needed = t->n_out + n;
+        uint8_t *out;
+
+        if (n_needed <= t->n_out_allocated)
+                return true;
+        out = n_needed <= OUTPUT_BYTES_MAX ? mem_realloc(t->out, n_needed) : NULL;
+        if (!out)
+                return false;
+        t->out = out;
+        t->n_out_allocated = n_needed;
+        return true;
 }
 
 static int bio_write(BIO *bio, const char *p, int n) {
@@ -102,15 +112,14 @@ static long bio_control(BIO *bio, int command, _unused_ long n, _unused_ void *p
                (command == BIO_CTRL_EOF && BIO_test_flags(bio, BIO_FLAGS_IN_EOF));
 }
 
-static BIO_METHOD *bio_method;
-
-static void make_bio_method(void) {
-        bio_method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "drmq");
-        if (!bio_method)
-                return;
-        BIO_meth_set_read(bio_method, bio_read);
-        BIO_meth_set_write(bio_method, bio_write);
-        BIO_meth_set_ctrl(bio_method, bio_control);
+static BIO *make_bio(struct tls_conn *t) {
+        t->method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "drmq");
+        if (!t->method)
+                return NULL;
+        BIO_meth_set_read(t->method, bio_read);
+        BIO_meth_set_write(t->method, bio_write);
+        BIO_meth_set_ctrl(t->method, bio_control);
+        return BIO_new(t->method);
 }
 
 static bool expect_host(SSL *ssl, const char *host) {
@@ -123,12 +132,10 @@ static bool expect_host(SSL *ssl, const char *host) {
 }
 
 static bool make_ssl(struct tls_conn *t, SSL_CTX *ctx) {
-        static pthread_once_t once = PTHREAD_ONCE_INIT;
         BIO *bio;
 
-        (void) pthread_once(&once, make_bio_method);
-        t->ssl = bio_method ? SSL_new(ctx) : NULL;
-        bio = t->ssl ? BIO_new(bio_method) : NULL;
+        t->ssl = SSL_new(ctx);
+        bio = t->ssl ? make_bio(t) : NULL;
         if (!bio)
                 return false;
 
@@ -169,6 +176,7 @@ struct tls_conn *tls_conn_free(struct tls_conn *t) {
                 return NULL;
 
         SSL_free(t->ssl);
+        BIO_meth_free(t->method);
         mem_free(t->host);
         mem_free(t->out);
         mem_free(t->text);
@@ -264,7 +272,7 @@ bool tls_conn_has_output(const struct tls_conn *t) {
         return t->n_out > 0;
 }
 
-int tls_conn_flush(struct tls_conn *t) {
+static int send_output(struct tls_conn *t) {
         while (t->n_sent < t->n_out && t->write_error == 0) {
                 const ssize_t k = send(t->fd,
                                        t->out + t->n_sent,
@@ -278,8 +286,16 @@ int tls_conn_flush(struct tls_conn *t) {
                 else if (errno != EINTR)
                         t->write_error = -errno;
         }
+        t->n_out = t->n_sent = 0;
+        return t->write_error;
+}
+
+int tls_conn_flush(struct tls_conn *t) {
+        if (send_output(t) == -EAGAIN)
+                return -EAGAIN;
+
         t->out = mem_free(t->out); /* I2 */
-        t->n_out = t->n_out_allocated = t->n_sent = 0;
+        t->n_out_allocated = 0;
         if (t->is_finished)
                 (void) shutdown(t->fd, SHUT_WR);
         return t->write_error;
@@ -366,11 +382,11 @@ ssize_t tls_conn_writev(struct tls_conn *t, const struct iovec *iov, size_t n_io
         for (size_t i = 0; i < n_iov; i++)
                 n_all += iov[i].iov_len;
         s.n_left = n_all;
-        while ((r = tls_conn_flush(t)) == 0 && s.n_left > 0) /* I1 */
+        while ((r = send_output(t)) == 0 && s.n_left > 0) /* I1 */
                 if (encrypt_batch(t, &s) < 0)
                         return t->error;
 
-        if (r < 0 && r != -EAGAIN)
+        if (r != -EAGAIN && tls_conn_flush(t) < 0)
                 return explain_write_error(t, r);
         return s.n_left < n_all ? (ssize_t) (n_all - s.n_left) : r;
 }
