@@ -7,6 +7,8 @@ need clang-tidy
 
 exempt=tests/lint/tidy-exempt.txt
 eval "flags=(${LINT_CFLAGS:?is set by make lint})"
+# The path budget of the analyzer's shallow mode. The default takes three times as long.
+flags+=(-Xclang -analyzer-config -Xclang max-nodes=75000)
 
 # The path that a file had in the first release, which had no subfolders in these two places.
 released_paths() {

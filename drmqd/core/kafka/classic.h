@@ -84,10 +84,12 @@ void classic_settle(struct classic_coordinator *c);
 /* Return NULL if there is no such group, or if this node is not the coordinator. */
 struct classic_group *classic_find(struct classic_coordinator *c, const char *name);
 struct classic_group *classic_next(struct classic_coordinator *c, const struct classic_group *g);
+// NOLINTBEGIN(bugprone-macro-parentheses): m is a declarator
 #define CLASSIC_FOREACH(g, m)                                                                      \
         for (struct classic_member *m = classic_next_member(g, NULL), *m##_next;                   \
              m && (m##_next = classic_next_member(g, m), true);                                    \
              m = m##_next)
+// NOLINTEND(bugprone-macro-parentheses)
 struct classic_member *classic_next_member(const struct classic_group *g,
                                            const struct classic_member *m);
 /* A member's metadata for a protocol. Its data is NULL if the member does not support that. */

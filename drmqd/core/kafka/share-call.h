@@ -62,7 +62,7 @@ struct share_call {
 };
 
 #define SHARE_FOREACH(q, p)                                                                        \
-        for (struct share_partition *p = (q)->all; (p) < (q)->all + (q)->n_all; (p)++)
+        for (struct share_partition * (p) = (q)->all; (p) < (q)->all + (q)->n_all; (p)++)
 
 /* Each of the following pairs issues native requests, and takes their results in the next step. The
  * functions return 0 or a negative errno. */
