@@ -19,7 +19,7 @@ uint64_t token_id(const void *text, size_t n) {
         const char *p = text;
         uint64_t id = 0;
 
-        if (n != TOKEN_TEXT_BYTES - 1 || memcmp(p, PREFIX, strlen(PREFIX)) != 0)
+        if (n != TOKEN_TEXT_BYTES - 1 || strncmp(p, PREFIX, strlen(PREFIX)) != 0)
                 return 0;
         for (size_t i = 0; i < 16; i++) {
                 const char *digit = memchr(digits, p[strlen(PREFIX) + i], 16);
