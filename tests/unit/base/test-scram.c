@@ -43,8 +43,8 @@ static bool exchange(enum scram_hash hash,
 
                 /* The last digits of base64 have unused bits. */
                 if (i == spoiled)
-                        m[random_between(random, 0, n - 4)] ^=
-                                (char) random_between(random, 1, 127);
+                        ((uint8_t *) m)[random_between(random, 0, n - 4)] ^=
+                                (uint8_t) random_between(random, 1, 127);
                 r = i == 0   ? scram_server_start(&server, hash, m, n)
                     : i == 1 ? scram_client_prove(&client, "secret", 1, m, n)
                     : i == 2 ? scram_server_finish(&server, m, n)
