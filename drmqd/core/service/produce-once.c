@@ -186,11 +186,18 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
         return s;
 }
 
-static int key_hash_of(const Drmq__Proto__ProduceKey *q, struct key_hash *ret) {
+/* Each user has keys of its own, so it can neither read nor use up another's. Clients that are no user
+ * share theirs. */
+static int
+key_hash_of(const Drmq__Proto__ProduceKey *q, const struct principal *p, struct key_hash *ret) {
+        const size_t n_user = p->kind == PRINCIPAL_USER ? strlen(p->name) : 0;
         const le64_t topic = le64_of(q->topic_id);
-        uint8_t digest[AUTH_PROOF_BYTES];
-        const int r = auth_hmac_sha256(&topic, sizeof(topic), q->key.data, q->key.len, digest);
+        uint8_t digest[AUTH_PROOF_BYTES], scope[sizeof(topic) + USER_NAME_MAX];
+        int r;
 
+        memcpy(scope, &topic, sizeof(topic));
+        memcpy(scope + sizeof(topic), p->name, n_user);
+        r = auth_hmac_sha256(scope, sizeof(topic) + n_user, q->key.data, q->key.len, digest);
         if (r >= 0)
                 memcpy(ret, digest, sizeof(*ret));
         return r;
@@ -206,7 +213,7 @@ bool once_admit(struct request *r,
 
         if (!s)
                 return false;
-        if (key_hash_of(q->once, ret_hash) < 0) {
+        if (key_hash_of(q->once, &r->conn->principal, ret_hash) < 0) {
                 fail_no_memory(r);
                 return false;
         }
