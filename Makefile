@@ -292,6 +292,7 @@ json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
 $(B)/bin/drmq-gateway $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
 $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live-meter.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/lease-token.o
+$(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/credential.o
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
@@ -454,6 +455,7 @@ $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
+$(F)/fuzz-credential: $(F)/obj/drmq-gateway/credential.o
 $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/lease-token.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o

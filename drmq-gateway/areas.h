@@ -17,6 +17,7 @@
         X(topic_usage) \
         X(group_status) \
         X(live) \
+        X(session) \
         X(dashboard) \
         X(queues) \
         X(queue_admin) \

@@ -82,8 +82,13 @@ static int get_status(struct http_request *q, drmq_client *c) {
 static int check_health(struct http_request *q, drmq_client *c) {
         const struct drmq_shard_view *shards;
         size_t n;
+        const int r = drmq_shards(c, &shards, &n, NULL);
 
-        if (drmq_shards(c, &shards, &n, NULL) < 0)
+        /* A gateway without a login of its own learns only that a broker responds. */
+        if (r == -EPERM)
+                return http_reply_json(
+                        q, 200, json_pack("{ss sb}", "status", "ok", "leaders_checked", false));
+        if (r < 0)
                 return http_fail(q, 503, "No broker is available: %s", drmq_client_error(c));
         if (n == 0)
                 return http_fail(q, 503, "The cluster has not been formed yet.");
@@ -95,7 +100,7 @@ static int check_health(struct http_request *q, drmq_client *c) {
 }
 
 static int get_health(struct http_request *q) {
-        return backend_probe(q, check_health);
+        return backend_probe_as_gateway(q, check_health);
 }
 
 /* The nodes of the list @from that are not in the list @without. */
@@ -203,8 +208,8 @@ static int get_plan(struct http_request *q, drmq_client *c) {
 
 static const struct route routes[] = {
         { "GET", "/cluster/status", .work = get_status },
-        { "GET", "/health", .handle = get_health },
-        { "OPTIONS", "/health", .handle = get_health },
+        { "GET", "/health", .handle = get_health, .is_open = true },
+        { "OPTIONS", "/health", .handle = get_health, .is_open = true },
         { "GET", "/admin/assignment-plan", .work = get_plan },
         {},
 };

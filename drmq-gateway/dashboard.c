@@ -112,8 +112,12 @@ static int start(_unused_ struct gateway *g) {
 }
 
 static const struct route routes[] = {
-        { "GET", "/", .handle = get_page, .is_undocumented = true },
-        { "GET", "/dashboard/{file}", .handle = get_file, .is_undocumented = true },
+        { "GET", "/", .handle = get_page, .is_undocumented = true, .is_open = true },
+        { "GET",
+          "/dashboard/{file}",
+          .handle = get_file,
+          .is_undocumented = true,
+          .is_open = true },
         {},
 };
 

@@ -6,6 +6,8 @@
 #include "cli/writer.h"
 
 #define INTERVAL_USEC (10 * USEC_PER_SEC)
+/* Each denial is an entry in the journal of a node. */
+#define DENIED_USEC (10 * USEC_PER_MINUTE)
 #define RETRY_USEC USEC_PER_SEC
 
 struct discovery {
@@ -17,14 +19,17 @@ struct discovery {
         struct job job;
         char *brokers;
         char *found; /* by the job; NULL if it failed */
+        bool is_denied;
 };
 
 static void find_nodes(struct job *j, drmq_client *c) {
         struct discovery *d = CONTAINER_OF(j, struct discovery, job);
         const struct drmq_cluster_info *cluster;
         struct writer w;
+        const int r = drmq_nodes(c, &cluster);
 
-        if (drmq_nodes(c, &cluster) < 0)
+        d->is_denied = j->discards_client = r == -EPERM;
+        if (r < 0)
                 return;
         writer_init_memory(&w);
         writer_put_string(&w, d->gateway->config.brokers);
@@ -44,7 +49,10 @@ static void find_nodes(struct job *j, drmq_client *c) {
 static void on_done(struct job *j, _unused_ bool has_run) {
         struct discovery *d = CONTAINER_OF(j, struct discovery, job);
 
-        (void) sd_event_source_set_time_relative(d->timer, d->found ? INTERVAL_USEC : RETRY_USEC);
+        (void) sd_event_source_set_time_relative(d->timer,
+                                                 d->found       ? INTERVAL_USEC
+                                                 : d->is_denied ? DENIED_USEC
+                                                                : RETRY_USEC);
         (void) sd_event_source_set_enabled(d->timer, SD_EVENT_ONESHOT);
         if (d->found && !d->gateway->is_stopping &&
             !streq(d->found, d->brokers ?: d->gateway->config.brokers)) {

@@ -29,7 +29,7 @@ struct gateway {
         sd_event *event;
         struct server *server;
         struct https *https; /* NULL: TCP sockets serve plain HTTP */
-        struct backend *backend;
+        struct backends *backends;
         bool is_stopping;
 
         struct list watched; /* requests that called http_watch() */

@@ -4,6 +4,7 @@
 
 #include <arpa/inet.h>
 
+#include "drmq-gateway/caller.h"
 #include "drmq-gateway/server.h"
 
 static bool list_has(const struct name_list *list, const char *name) {
@@ -96,6 +97,7 @@ int guard_check(struct http_request *q) {
 
 void guard_add_headers(struct http_request *q) {
         (void) MHD_add_response_header(q->response, "X-Content-Type-Options", "nosniff");
+        caller_finish(q);
         if (!q->allowed_origin)
                 return;
         (void) MHD_add_response_header(

@@ -41,7 +41,9 @@ struct route {
         /* Set one of these. handle() runs on the event loop and must not block; its result is ignored. */
         int (*handle)(struct http_request *q);
         http_work_t work;
-        bool is_undocumented; /* not part of the API, so not in the OpenAPI document */
+        bool is_undocumented;       /* not part of the API, so not in the OpenAPI document */
+        bool is_open;               /* credentials are ignored, and the request has no backend */
+        bool works_without_brokers; /* it also runs if the brokers cannot verify the login */
 };
 
 /* One area of the API. routes.c lists them; openapi/ has a file for each. */
@@ -74,7 +76,12 @@ struct http_request {
 
         /* The rest belongs to the server. */
         struct connection *peer;
+        struct backend *backend;
         struct shared_client *client;
+        struct list in_login;
+        int (*after_login)(struct http_request *q);
+        bool has_session;  /* the credential is from the dashboard's cookie */
+        usec_t retry_usec; /* for Retry-After; 0: one second */
         const struct route *route;
         char *param_text;
         const char *params[HTTP_PARAMS_MAX];
@@ -144,6 +151,10 @@ int http_fail(struct http_request *q, unsigned status, const char *format, ...) 
 int http_fail_errno(struct http_request *q, int error, const char *text);
 /* The parts of these two, for a problem with additional fields. http_reply_problem() takes @problem. */
 unsigned http_status_of_errno(int error);
+/* Whether the brokers rejected the caller, as opposed to failing. */
+static inline bool http_is_denial(int error) {
+        return error == -EACCES || error == -EPERM || error == -EUSERS;
+}
 json_t *http_problem(unsigned status, const char *detail);
 int http_reply_problem(struct http_request *q, json_t *problem);
 

@@ -32,6 +32,7 @@ struct source {
 };
 
 struct live_collector {
+        const struct credential *credential;
         char *brokers;
         live_publish_t publish;
         void *userdata;
@@ -85,7 +86,8 @@ static void source_ensure(struct live_collector *c, json_int_t node_id, const ch
         s->node_id = node_id;
         s->started_usec = now_monotonic_usec();
         s->address = mem_strdup(address);
-        r = s->address ? live_probe_new(address, (uint64_t) node_id, c->wake_fd, &s->probe)
+        r = s->address ? live_probe_new(
+                                 c->credential, address, (uint64_t) node_id, c->wake_fd, &s->probe)
                        : -ENOMEM;
         if (r < 0) {
                 (void) log_warning_errno(r, "Cannot start a thread for the live feed: %m");
@@ -250,6 +252,17 @@ static void update(struct live_collector *c, bool is_tick) {
                 send_list("events", "events", c->events, c->publish, c->userdata);
         if (!c->is_running)
                 return;
+        LIST_FOREACH(&c->sources, s, struct source, link)
+                if (!s->is_stopped && s->report.is_denied) {
+                        publish_cluster(c,
+                                        json_pack("{ssso}",
+                                                  "type",
+                                                  "denied",
+                                                  "error",
+                                                  json_string(s->report.error) ?: json_string("")),
+                                        /* is_tick= */ true);
+                        return;
+                }
         gather(c, &reports);
         if (reports.n == 0) {
                 publish_unreachable(c, is_tick);
@@ -320,6 +333,10 @@ void live_collector_run(struct live_collector *c, bool on) {
         source_ensure(c, 0, c->brokers);
 }
 
+bool live_collector_is_denied(const struct live_collector *c) {
+        return streq(live_string(c->cluster, "type"), "denied");
+}
+
 void live_collector_replay(struct live_collector *c, live_publish_t send, void *userdata) {
         send_list("history", "points", c->points, send, userdata);
         send_list("events", "events", c->events, send, userdata);
@@ -327,6 +344,7 @@ void live_collector_replay(struct live_collector *c, live_publish_t send, void *
 }
 
 int live_collector_new(sd_event *event,
+                       const struct credential *credential,
                        const char *brokers,
                        live_publish_t publish,
                        void *userdata,
@@ -337,6 +355,7 @@ int live_collector_new(sd_event *event,
         if (!c)
                 return -ENOMEM;
         *c = (struct live_collector){
+                .credential = credential,
                 .brokers = mem_strdup(brokers),
                 .publish = publish,
                 .userdata = userdata,

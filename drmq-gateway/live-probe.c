@@ -23,6 +23,7 @@
 
 struct live_probe {
         pthread_t thread;
+        struct credential credential;
         char *brokers;
         uint64_t node_id;
         int wake_fd;
@@ -66,6 +67,7 @@ static void replace(json_t **to, json_t **from) {
 /* A report without a status keeps the earlier status and rates, unless it is a failure. */
 static void report_move(struct live_report *to, struct live_report *from) {
         to->time_usec = from->time_usec;
+        to->is_denied = from->is_denied;
         memcpy(to->error, from->error, sizeof(to->error));
         replace(&to->view, &from->view);
         if (from->status || from->time_usec == 0) {
@@ -318,7 +320,7 @@ static int try_report(struct live_probe *p, struct live_report *report) {
         int r = 0;
 
         if (!p->client) {
-                r = drmq_client_new(p->brokers, &client);
+                r = credential_connect(&p->credential, p->brokers, &client);
                 if (r >= 0) {
                         (void) drmq_client_set_timeout(client, TIMEOUT_USEC);
                         set_client(p, client);
@@ -329,6 +331,7 @@ static int try_report(struct live_probe *p, struct live_report *report) {
         if (r >= 0)
                 return 0;
 
+        report->is_denied = r == -EACCES || r == -EPERM;
         if (!report->error[0] && p->client && r != -ENOMEM)
                 (void) snprintf(
                         report->error, sizeof(report->error), "%s", drmq_client_error(p->client));
@@ -378,11 +381,16 @@ static void *run(void *userdata) {
 static void probe_release(struct live_probe *p) {
         live_report_done(&p->report);
         live_meter_done(&p->totals);
+        credential_forget(&p->credential);
         mem_free(p->brokers);
         mem_free(p);
 }
 
-int live_probe_new(const char *brokers, uint64_t node_id, int wake_fd, struct live_probe **ret) {
+int live_probe_new(const struct credential *credential,
+                   const char *brokers,
+                   uint64_t node_id,
+                   int wake_fd,
+                   struct live_probe **ret) {
         struct live_probe *p = new (struct live_probe, 1);
         sigset_t all, before;
         int r = ENOMEM;
@@ -390,6 +398,7 @@ int live_probe_new(const char *brokers, uint64_t node_id, int wake_fd, struct li
         if (!p)
                 return -ENOMEM;
         *p = (struct live_probe){
+                .credential = *credential,
                 .brokers = mem_strdup(brokers),
                 .node_id = node_id,
                 .wake_fd = wake_fd,

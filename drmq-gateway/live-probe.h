@@ -10,6 +10,7 @@
  *      there and are never used by both.
  */
 
+#include "drmq-gateway/credential.h"
 #include "drmq-gateway/live-meter.h"
 
 /* What one node says about itself and the cluster. */
@@ -21,13 +22,18 @@ struct live_report {
         struct live_meter rates;
         bool has_rates;
         char error[256]; /* why the last attempt failed */
+        bool is_denied;  /* the node rejected the credential */
 };
 
 struct live_probe;
 
 /* Starts a thread that accepts responses only from node @node_id, or from any node if that is 0. It writes to
  * the eventfd @wake_fd after each report and when it ends. Return: 0; negative errno. */
-int live_probe_new(const char *brokers, uint64_t node_id, int wake_fd, struct live_probe **ret);
+int live_probe_new(const struct credential *credential,
+                   const char *brokers,
+                   uint64_t node_id,
+                   int wake_fd,
+                   struct live_probe **ret);
 /* Asks the thread to end. Does not wait. */
 void live_probe_stop(struct live_probe *p);
 bool live_probe_has_ended(struct live_probe *p);

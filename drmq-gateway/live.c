@@ -3,7 +3,7 @@
 /*
  * GET /live: the WebSocket that carries the collector's messages to the viewers. guard.c has already checked
  * the Origin of the handshake. A viewer that stops reading is disconnected, so it cannot delay the others or
- * keep the collector running.
+ * keep the collector running. Each credential has a feed of its own, which the brokers filter.
  */
 
 #include <openssl/evp.h>
@@ -12,13 +12,15 @@
 #include <wslay/wslay.h>
 
 #include "base/alloc.h"
-#include "base/logging.h"
 
 #include "drmq-gateway/areas.h"
+#include "drmq-gateway/backend.h"
 #include "drmq-gateway/live-collector.h"
 #include "drmq-gateway/server.h"
 
 #define VIEWERS_MAX 100u
+/* A feed with viewers has a thread for each node. */
+#define FEEDS_MAX 16u
 #define QUEUE_BYTES_MAX ((size_t) 1 << 20)
 #define QUEUE_MESSAGES_MAX 1024u
 /* Viewers have nothing to send. Their messages are ignored. */
@@ -27,8 +29,18 @@
 #define KEY_LENGTH 24u
 #define KEY_SUFFIX "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" /* RFC 6455 */
 
+/* A feed without viewers keeps its history until its place is needed. */
+struct feed {
+        struct live_collector *collector; /* NULL: unused */
+        uint8_t digest[CREDENTIAL_DIGEST_BYTES];
+        struct credential credential; /* while it has viewers */
+        struct list viewers;
+        usec_t used_usec;
+};
+
 struct viewer {
         struct list link;
+        struct feed *feed;
         int fd;
         struct MHD_UpgradeResponseHandle *handle;
         wslay_event_context_ptr socket;
@@ -42,8 +54,7 @@ struct viewer {
 
 static struct {
         struct gateway *gateway;
-        struct live_collector *collector; /* NULL once the gateway stops */
-        struct list viewers;
+        struct feed feeds[FEEDS_MAX];
         size_t n_viewers;
 } live;
 
@@ -53,13 +64,19 @@ static void close_connection(struct MHD_UpgradeResponseHandle *handle) {
 }
 
 static void viewer_free(struct viewer *v) {
+        struct feed *f = v->feed;
+
         sd_event_source_disable_unref(v->io);
         wslay_event_context_free(v->socket);
         close_connection(v->handle);
         list_remove(&v->link);
         mem_free(v);
-        if (--live.n_viewers == 0)
-                live_collector_run(live.collector, false);
+        live.n_viewers--;
+        if (!list_is_empty(&f->viewers))
+                return;
+        live_collector_run(f->collector, false);
+        credential_forget(&f->credential);
+        f->used_usec = now_monotonic_usec();
 }
 
 static ssize_t io_result(wslay_event_context_ptr socket, ssize_t n) {
@@ -140,10 +157,18 @@ static void queue_text(const char *text, size_t n_bytes, void *userdata) {
         viewer_queue(userdata, WSLAY_TEXT_FRAME, text, n_bytes);
 }
 
-static void publish(const char *text, size_t n_bytes, _unused_ void *userdata) {
-        const usec_t now = now_monotonic_usec();
+static void viewer_close(struct viewer *v, uint16_t code) {
+        (void) wslay_event_send(v->socket); /* the close frame would overtake the messages */
+        (void) wslay_event_queue_close(v->socket, code, NULL, 0);
+        (void) wslay_event_send(v->socket);
+        viewer_free(v);
+}
 
-        LIST_FOREACH(&live.viewers, v, struct viewer, link) {
+static void publish(const char *text, size_t n_bytes, void *userdata) {
+        const usec_t now = now_monotonic_usec();
+        struct feed *f = userdata;
+
+        LIST_FOREACH(&f->viewers, v, struct viewer, link) {
                 if (v->awaits_pong)
                         v->has_failed |=
                                 now - v->ping_usec > live.gateway->config.client_timeout_usec;
@@ -153,8 +178,40 @@ static void publish(const char *text, size_t n_bytes, _unused_ void *userdata) {
                         v->awaits_pong = true;
                 }
                 queue_text(text, n_bytes, v);
-                viewer_flush(v);
+                if (live_collector_is_denied(f->collector))
+                        viewer_close(v, WSLAY_CODE_POLICY_VIOLATION);
+                else
+                        viewer_flush(v);
         }
+}
+
+/* Returns the feed of @b, or else the one that has had no viewers for the longest time, or NULL. */
+static struct feed *feed_find(const struct backend *b) {
+        struct feed *unused = NULL;
+
+        for (struct feed *f = live.feeds; f < live.feeds + FEEDS_MAX; f++) {
+                if (f->collector && memcmp(f->digest, b->digest, sizeof(f->digest)) == 0)
+                        return f;
+                if (list_is_empty(&f->viewers) && (!unused || f->used_usec < unused->used_usec))
+                        unused = f;
+        }
+        return unused;
+}
+
+static struct feed *feed_open(const struct backend *b) {
+        const struct gateway *g = live.gateway;
+        struct feed *f = feed_find(b);
+
+        if (!f)
+                return NULL;
+        if (memcmp(f->digest, b->digest, sizeof(f->digest)) != 0)
+                f->collector = live_collector_free(f->collector);
+        memcpy(f->digest, b->digest, sizeof(f->digest));
+        if (!f->collector &&
+            live_collector_new(
+                    g->event, &f->credential, g->config.brokers, publish, f, &f->collector) < 0)
+                return NULL;
+        return f;
 }
 
 static int
@@ -169,7 +226,7 @@ on_io(_unused_ sd_event_source *source, _unused_ int fd, uint32_t events, void *
 
 static void on_upgrade(_unused_ void *userdata,
                        _unused_ struct MHD_Connection *connection,
-                       _unused_ void *request,
+                       void *request,
                        const char *early,
                        size_t n_early,
                        MHD_socket fd,
@@ -179,19 +236,23 @@ static void on_upgrade(_unused_ void *userdata,
                 .send_callback = on_send,
                 .on_msg_recv_callback = on_message,
         };
-        struct viewer *v =
-                live.collector && live.n_viewers < VIEWERS_MAX ? new0(struct viewer, 1) : NULL;
+        const struct backend *b = backend_of(request);
+        struct feed *f =
+                !live.gateway->is_stopping && live.n_viewers < VIEWERS_MAX ? feed_open(b) : NULL;
+        struct viewer *v = f ? new0(struct viewer, 1) : NULL;
 
         if (!v) {
                 close_connection(handle);
                 return;
         }
-        *v = (struct viewer){ .fd = fd,
+        *v = (struct viewer){ .feed = f,
+                              .fd = fd,
                               .handle = handle,
                               .early = early,
                               .n_early = n_early,
                               .ping_usec = now_monotonic_usec() };
-        list_append(&live.viewers, &v->link);
+        f->credential = b->credential;
+        list_append(&f->viewers, &v->link);
         live.n_viewers++;
         if (wslay_event_context_server_init(&v->socket, &callbacks, v) != 0)
                 v->socket = NULL;
@@ -200,8 +261,8 @@ static void on_upgrade(_unused_ void *userdata,
                 return;
         }
         wslay_event_config_set_max_recv_msg_length(v->socket, RECEIVED_BYTES_MAX);
-        live_collector_run(live.collector, true);
-        live_collector_replay(live.collector, queue_text, v);
+        live_collector_run(f->collector, true);
+        live_collector_replay(f->collector, queue_text, v);
         v->has_failed |= wslay_event_recv(v->socket) != 0;
         v->n_early = 0;
         viewer_flush(v);
@@ -220,22 +281,18 @@ static int require_upgrade(struct http_request *q) {
         return http_reply_response(q, 426, response);
 }
 
-static int get_live(struct http_request *q) {
-        const char *key = http_header(q, "Sec-WebSocket-Key") ?: "";
+/* The feed replays its history without the brokers, so they are asked first. If they cannot be reached,
+ * the feed reports that. */
+static int accept_viewer(struct http_request *q, drmq_client *c) {
+        const char *key = http_header(q, "Sec-WebSocket-Key");
         unsigned char digest[SHA_DIGEST_LENGTH], accept[32];
         char text[KEY_LENGTH + sizeof(KEY_SUFFIX)];
+        const struct drmq_caller_info *caller;
         struct MHD_Response *response;
+        const int r = drmq_caller(c, &caller);
 
-        if (!streq(q->method, "GET") ||
-            strcasecmp(http_header(q, "Upgrade") ?: "", "websocket") != 0 ||
-            !streq(http_header(q, "Sec-WebSocket-Version") ?: "", "13"))
-                return require_upgrade(q);
-        if (strlen(key) != KEY_LENGTH)
-                return http_fail(q, 400, "Sec-WebSocket-Key must be 16 bytes in Base64.");
-        if (live.n_viewers >= VIEWERS_MAX)
-                return http_fail(
-                        q, 503, "The live feed already has its limit of %u viewers.", VIEWERS_MAX);
-
+        if (http_is_denial(r))
+                return r;
         (void) snprintf(text, sizeof(text), "%s" KEY_SUFFIX, key);
         if (!SHA1((const unsigned char *) text, strlen(text), digest))
                 return http_fail(
@@ -250,24 +307,37 @@ static int get_live(struct http_request *q) {
         return http_reply_response(q, MHD_HTTP_SWITCHING_PROTOCOLS, response);
 }
 
-static int start(struct gateway *g) {
-        int r;
+static int get_live(struct http_request *q) {
+        if (!streq(q->method, "GET") ||
+            strcasecmp(http_header(q, "Upgrade") ?: "", "websocket") != 0 ||
+            !streq(http_header(q, "Sec-WebSocket-Version") ?: "", "13"))
+                return require_upgrade(q);
+        if (strlen(http_header(q, "Sec-WebSocket-Key") ?: "") != KEY_LENGTH)
+                return http_fail(q, 400, "Sec-WebSocket-Key must be 16 bytes in Base64.");
+        if (live.n_viewers >= VIEWERS_MAX)
+                return http_fail(
+                        q, 503, "The live feed already has its limit of %u viewers.", VIEWERS_MAX);
+        if (!feed_find(backend_of(q)))
+                return http_fail(
+                        q, 503, "The live feed already has its limit of %u logins.", FEEDS_MAX);
+        return backend_probe(q, accept_viewer);
+}
 
+static int start(struct gateway *g) {
         live.gateway = g;
-        list_init(&live.viewers);
-        r = live_collector_new(g->event, g->config.brokers, publish, NULL, &live.collector);
-        return r < 0 ? log_error_errno(r, "Cannot set up the live feed: %m") : 0;
+        for (struct feed *f = live.feeds; f < live.feeds + FEEDS_MAX; f++)
+                list_init(&f->viewers);
+        return 0;
 }
 
 static void stop(_unused_ struct gateway *g) {
-        if (!live.collector)
-                return;
-        LIST_FOREACH(&live.viewers, v, struct viewer, link) {
-                (void) wslay_event_queue_close(v->socket, WSLAY_CODE_GOING_AWAY, NULL, 0);
-                (void) wslay_event_send(v->socket);
-                viewer_free(v);
+        for (struct feed *f = live.feeds; f < live.feeds + FEEDS_MAX; f++) {
+                if (!f->collector)
+                        continue;
+                LIST_FOREACH(&f->viewers, v, struct viewer, link)
+                        viewer_close(v, WSLAY_CODE_GOING_AWAY);
+                f->collector = live_collector_free(f->collector);
         }
-        live.collector = live_collector_free(live.collector);
 }
 
 static const struct route routes[] = {

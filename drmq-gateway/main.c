@@ -12,6 +12,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/options.h"
+#include "loop/journal.h"
 
 #include "drmq-gateway/backend.h"
 #include "drmq-gateway/https.h"
@@ -234,7 +235,7 @@ static int set_up(struct gateway *g) {
         if (r >= 0)
                 r = sd_event_set_watchdog(g->event, true);
         if (r >= 0)
-                r = backend_new(g, &g->backend);
+                r = backends_new(g, &g->backends);
         if (r >= 0)
                 r = server_new(g, &g->server);
         return r < 0 ? log_error_errno(r, "Cannot start: %m") : 0;
@@ -272,6 +273,7 @@ int main(int argc, char **argv) {
         int r;
 
         log_setup("drmq-gateway", LOG_INFO);
+        (void) journal_set_sink();
         fs_raise_nofile();
         list_init(&g.watched);
 
@@ -285,7 +287,7 @@ int main(int argc, char **argv) {
                 return r == -EINVAL ? EXIT_USAGE : EXIT_FAILED;
 
         r = run(&g);
-        backend_free(g.backend);
+        backends_free(g.backends);
         server_free(g.server);
         https_free(g.https);
         listen_done();

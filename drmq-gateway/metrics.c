@@ -95,8 +95,11 @@ static void put_own(struct writer *w, const struct gateway *g) {
 static int add_node(struct http_request *q, drmq_client *c) {
         struct writer *w = q->userdata;
         const char *text;
-        const bool is_up = drmq_metrics(c, &text) >= 0;
+        const int r = drmq_metrics(c, &text);
+        const bool is_up = r >= 0;
 
+        if (http_is_denial(r))
+                return r;
         put_value(w, "broker_up", "gauge", "Whether a broker provided its metrics.", is_up);
         if (is_up)
                 writer_put_string(w, text);
@@ -127,7 +130,7 @@ static int get_metrics(struct http_request *q) {
 }
 
 static const struct route routes[] = {
-        { "GET", "/metrics", .handle = get_metrics },
+        { "GET", "/metrics", .handle = get_metrics, .works_without_brokers = true },
         {},
 };
 

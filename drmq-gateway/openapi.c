@@ -32,7 +32,7 @@ static int get_document(struct http_request *q) {
 }
 
 static const struct route routes[] = {
-        { "GET", "/openapi.json", .handle = get_document },
+        { "GET", "/openapi.json", .handle = get_document, .is_open = true },
         {},
 };
 

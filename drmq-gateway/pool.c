@@ -9,13 +9,18 @@
 #include "base/fs.h"
 
 #define JOBS_MAX 1024u
+#define IDLE_MAX 32u
+
+struct idle_client {
+        const struct credential *credential;
+        drmq_client *client;
+};
 
 struct worker {
         struct pool *pool;
-        drmq_client *client;
+        drmq_client *client; /* while it runs a job */
         pthread_t thread;
         bool is_started;
-        bool needs_client;
 };
 
 struct pool {
@@ -23,6 +28,9 @@ struct pool {
         pthread_cond_t has_work;
         struct list queued, finished;
         char *brokers;
+        struct idle_client idle[IDLE_MAX]; /* the oldest first */
+        size_t n_idle;
+        uint64_t generation; /* a client that was borrowed in an earlier one is not kept */
         bool is_stopping;
 
         int wake_fd;
@@ -43,15 +51,47 @@ static void run_job(struct job *j, drmq_client *c) {
         j->run(j, c);
 }
 
-/* Called with the lock held; creating a client does not block. If it fails, the old one stays. */
-static void replace_client(struct worker *w) {
-        drmq_client *c;
+/* The next four functions are called with the lock held. Creating or freeing a client does not block. */
 
-        if (drmq_client_new(w->pool->brokers, &c) < 0)
+static drmq_client *take_idle(struct pool *p, size_t i) {
+        drmq_client *c = p->idle[i].client;
+
+        p->n_idle--;
+        memmove(p->idle + i, p->idle + i + 1, (p->n_idle - i) * sizeof(p->idle[0]));
+        return c;
+}
+
+static void discard_clients(struct pool *p) {
+        while (p->n_idle > 0)
+                drmq_client_free(take_idle(p, p->n_idle - 1));
+        p->generation++;
+}
+
+/* Returns NULL if a client cannot be created. */
+static drmq_client *borrow_client(struct pool *p, const struct credential *credential) {
+        drmq_client *c = NULL;
+
+        for (size_t i = p->n_idle; i > 0; i--)
+                if (p->idle[i - 1].credential == credential)
+                        return take_idle(p, i - 1);
+        (void) (credential ? credential_connect(credential, p->brokers, &c)
+                           : drmq_client_new(p->brokers, &c));
+        return c;
+}
+
+static void
+return_client(struct pool *p, const struct job *j, drmq_client *c, uint64_t generation) {
+        /* A client keeps asking the node that it first reached, even if that node hangs. The other
+         * clients may be connected to it too. */
+        if (j->has_run && now_monotonic_usec() >= j->deadline_usec)
+                discard_clients(p);
+        if (j->discards_client || generation != p->generation) {
+                drmq_client_free(c);
                 return;
-        drmq_client_free(w->client);
-        w->client = c;
-        w->needs_client = false;
+        }
+        if (p->n_idle == IDLE_MAX)
+                drmq_client_free(take_idle(p, 0));
+        p->idle[p->n_idle++] = (struct idle_client){ j->credential, c };
 }
 
 static void *worker_main(void *userdata) {
@@ -61,21 +101,19 @@ static void *worker_main(void *userdata) {
         pthread_mutex_lock(&p->lock);
         while (!p->is_stopping) {
                 struct job *j = list_pop(&p->queued, struct job, link);
+                const uint64_t generation = p->generation;
 
                 if (!j) {
                         pthread_cond_wait(&p->has_work, &p->lock);
                         continue;
                 }
-                if (w->needs_client)
-                        replace_client(w);
-                pthread_mutex_unlock(&p->lock);
-                run_job(j, w->client);
-                pthread_mutex_lock(&p->lock);
-                /* A client keeps asking the node that it first reached, even if that node hangs. The
-                 * other threads may be connected to it too. */
-                if (j->has_run && now_monotonic_usec() >= j->deadline_usec)
-                        for (unsigned i = 0; i < p->n_workers; i++)
-                                p->workers[i].needs_client = true;
+                w->client = borrow_client(p, j->credential);
+                if (w->client) {
+                        pthread_mutex_unlock(&p->lock);
+                        run_job(j, w->client);
+                        pthread_mutex_lock(&p->lock);
+                        return_client(p, j, TAKE_PTR(w->client), generation);
+                }
                 list_append(&p->finished, &j->link);
                 (void) eventfd_write(p->wake_fd, 1);
         }
@@ -126,10 +164,7 @@ int pool_new(sd_event *event, const char *brokers, unsigned n_threads, struct po
 
         for (struct worker *w = p->workers; r >= 0 && w < p->workers + n_threads; w++) {
                 w->pool = p;
-                w->needs_client = false;
-                r = drmq_client_new(brokers, &w->client);
-                if (r >= 0)
-                        r = -pthread_create(&w->thread, NULL, worker_main, w);
+                r = -pthread_create(&w->thread, NULL, worker_main, w);
                 w->is_started = r >= 0;
         }
         if (r < 0) {
@@ -147,13 +182,14 @@ struct pool *pool_free(struct pool *p) {
         pthread_mutex_lock(&p->lock);
         p->is_stopping = true;
         pthread_cond_broadcast(&p->has_work);
+        for (struct worker *w = p->workers; w < p->workers + p->n_workers; w++)
+                if (w->client)
+                        drmq_client_interrupt(w->client);
         pthread_mutex_unlock(&p->lock);
-        for (struct worker *w = p->workers; w < p->workers + p->n_workers; w++) {
-                drmq_client_interrupt(w->client);
+        for (struct worker *w = p->workers; w < p->workers + p->n_workers; w++)
                 if (w->is_started)
                         pthread_join(w->thread, NULL);
-                drmq_client_free(w->client);
-        }
+        discard_clients(p);
         complete_jobs(p, &p->finished);
         complete_jobs(p, &p->queued);
         sd_event_source_disable_unref(p->wake);
@@ -170,10 +206,19 @@ int pool_set_brokers(struct pool *p, const char *brokers) {
         pthread_mutex_lock(&p->lock);
         mem_free(p->brokers);
         p->brokers = copy;
-        for (unsigned i = 0; i < p->n_workers; i++)
-                p->workers[i].needs_client = true;
+        discard_clients(p);
         pthread_mutex_unlock(&p->lock);
         return 0;
+}
+
+void pool_forget(struct pool *p, const struct credential *credential) {
+        if (!p)
+                return;
+        pthread_mutex_lock(&p->lock);
+        for (size_t i = p->n_idle; i > 0; i--)
+                if (p->idle[i - 1].credential == credential)
+                        drmq_client_free(take_idle(p, i - 1));
+        pthread_mutex_unlock(&p->lock);
 }
 
 int pool_submit(struct pool *p, struct job *j, usec_t timeout_usec) {
@@ -181,7 +226,7 @@ int pool_submit(struct pool *p, struct job *j, usec_t timeout_usec) {
                 return -EBUSY;
 
         p->n_jobs++;
-        j->has_run = false;
+        j->has_run = j->discards_client = false;
         j->deadline_usec = usec_add(now_monotonic_usec(), timeout_usec);
         pthread_mutex_lock(&p->lock);
         list_append(&p->queued, &j->link);

@@ -2,6 +2,7 @@
 
 /* Builds responses, including problem details (RFC 9457). These functions also run in pool threads. */
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -84,10 +85,21 @@ static bool status_is_retriable(unsigned status) {
 }
 
 json_t *http_problem(unsigned status, const char *detail) {
+        /* A broker tells an anonymous client how the command-line tools log in. */
+        const char *advice = status == 403 ? strstr(detail, ". Log in with DRMQ_USER") : NULL;
         char text[DETAIL_MAX];
 
-        /* The detail may quote bytes of the request. */
         (void) snprintf(text, sizeof(text), "%s", detail);
+        if (advice) {
+                status = 401;
+                (void) snprintf(text,
+                                sizeof(text),
+                                "%.*s. Log in with HTTP Basic or a bearer token. An administrator "
+                                "creates a login with: drmqctl users add NAME",
+                                (int) (advice - detail),
+                                detail);
+        }
+        /* The detail may quote bytes of the request. */
         if (!utf8_is_valid(text, strlen(text)))
                 for (char *p = text; *p; p++)
                         if ((unsigned char) *p >= 0x80)
@@ -109,9 +121,14 @@ int http_reply_problem(struct http_request *q, json_t *problem) {
         unsigned status = (unsigned) json_integer_value(json_object_get(problem, "status")) ?: 500;
         bool is_retriable = json_is_true(json_object_get(problem, "retriable"));
         struct MHD_Response *response = response_from_json(q, "application/problem+json", problem);
+        char seconds[24];
 
+        (void) snprintf(seconds,
+                        sizeof(seconds),
+                        "%" PRIu64,
+                        MAX((q->retry_usec + USEC_PER_SEC - 1) / USEC_PER_SEC, UINT64_C(1)));
         if (response && is_retriable)
-                (void) MHD_add_response_header(response, "Retry-After", "1");
+                (void) MHD_add_response_header(response, "Retry-After", seconds);
         (void) http_reply_response(q, status, response);
         return -EINVAL;
 }
@@ -131,9 +148,12 @@ unsigned http_status_of_errno(int error) {
         case EINVAL:
         case ENAMETOOLONG:
                 return 400;
-        case EPERM:
         case EACCES:
+                return 401;
+        case EPERM:
                 return 403;
+        case EUSERS:
+                return 429;
         case ENOENT:
         case ENXIO:
         case ESRCH:

@@ -8,6 +8,7 @@
 #include "base/parse.h"
 
 #include "drmq-gateway/areas.h"
+#include "drmq-gateway/caller.h"
 
 #define AREA_ADDRESS(name) &name##_area,
 static const struct area *const areas[] = { AREAS(AREA_ADDRESS) };
@@ -85,7 +86,11 @@ static int call(struct http_request *q, const struct route *route) {
                 return http_fail(q, 400, "\"%.64s\" is not a valid partition number.", partition);
         q->partition = (uint32_t) number;
 
-        return route->handle ? route->handle(q) : http_work(q, route->work);
+        return route->is_open ? route->handle(q) : caller_identify(q);
+}
+
+int routes_run(struct http_request *q) {
+        return q->route->handle ? q->route->handle(q) : http_work(q, q->route->work);
 }
 
 static int reply_without_route(struct http_request *q) {

@@ -7,6 +7,8 @@
 
 /* Calls the handler, or replies with 400, 404 or 405. */
 int routes_dispatch(struct http_request *q);
+/* Calls the handler of q->route, once the caller is known. */
+int routes_run(struct http_request *q);
 
 /* Call the start() and stop() functions of the areas. */
 int routes_start(struct gateway *g);

@@ -217,11 +217,6 @@ static void start(struct sender *s, struct produce *p) {
         schedule_poll(s);
 }
 
-void sender_set_client(struct sender *s, drmq_client *client) {
-        s->client = client;
-        s->shared = outlet_unref(s->shared);
-}
-
 void sender_submit(struct sender *s, struct produce *p) {
         if (s->shared && s->shared->n_lookups >= LOOKUPS_MAX)
                 s->shared = outlet_unref(s->shared);

@@ -19,8 +19,5 @@ int sender_new(struct gateway *g, drmq_client *client, struct sender **ret);
 /* Fails the requests that are still in progress. Takes NULL, returns NULL. */
 struct sender *sender_free(struct sender *s);
 
-/* Uses @client for later requests. */
-void sender_set_client(struct sender *s, drmq_client *client);
-
 /* Calls produce_reply() later, from the event loop. */
 void sender_submit(struct sender *s, struct produce *p);

@@ -15,6 +15,7 @@ setup_file() {
 teardown_file() {
         stop_gateway
         [ ! -e "$(drmqd_dir d)/pid" ] || stop_drmqd
+        [ ! -e "$(drmqd_dir secured)/pid" ] || stop_drmqd secured
         cluster_teardown
 }
 
@@ -42,4 +43,16 @@ scenario() {
         start_gateway
         seq -f 'topic-%05g' 10000 | drmqctl topics create - >/dev/null
         scenario many-topics
+}
+
+@test "logging in and out, denials, the end of a session, and the warning about open access" {
+        stop_gateway
+        cluster_teardown
+        start_drmqd_as secured
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/secured/socket
+        start_gateway
+        drmqctl topics create orders secrets
+        echo 'the secret of reader' | drmqctl users add reader --password-file -
+        drmqctl acl allow reader read --topic orders
+        scenario login
 }

@@ -3,6 +3,7 @@
 #
 # live-client.pl URL [MODE]: prints each message of the live feed on a line, and "closed CODE" at the end.
 # In mode "deaf" it ignores pings. In mode "large" it sends a message that is too large.
+# $AUTHORIZATION is the value of that header.
 use strict;
 use warnings;
 use IO::Socket::INET;
@@ -23,6 +24,7 @@ sub take {
 
 # The key and its response are the example in RFC 6455.
 print $socket "GET /live HTTP/1.1\r\nHost: $address\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n",
+        $ENV{AUTHORIZATION} ? "Authorization: $ENV{AUTHORIZATION}\r\n" : '',
         "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
 my $head = do { local $/ = "\r\n\r\n"; <$socket> };
 $head =~ m{^HTTP/1.1 101 .*Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK\+xOo=}s or die "Bad handshake: $head";

@@ -2,14 +2,17 @@
 import { useEffect, useLayoutEffect, useRef } from "react";
 import { ConnectionBanner } from "./components/ConnectionBanner";
 import { Empty } from "./components/Empty";
+import { OpenAccessBanner } from "./components/OpenAccessBanner";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
 import { ClusterPage } from "./pages/ClusterPage";
 import { GroupPage } from "./pages/GroupPage";
 import { GroupsPage } from "./pages/GroupsPage";
+import { LoginPage } from "./pages/LoginPage";
 import { OverviewPage } from "./pages/OverviewPage";
 import { TopicPage } from "./pages/TopicPage";
 import { TopicsPage } from "./pages/TopicsPage";
+import { useSession } from "./session";
 
 function pageFor(page: string, name: string | undefined, tab: string | undefined) {
   switch (page) {
@@ -47,6 +50,7 @@ function useShortcuts() {
 
 export function App() {
   const [page = "", name, tab] = useRoute();
+  const { needsLogin } = useSession();
   const main = useRef<HTMLElement>(null);
   const isFirstPage = useRef(true);
 
@@ -58,6 +62,7 @@ export function App() {
     scrollTo(0, 0);
   }, [page, name]);
 
+  if (needsLogin || page === "login") return <LoginPage />;
   return (
     <div className="app">
       <button className="skip button" onClick={() => main.current?.focus()}>
@@ -66,6 +71,7 @@ export function App() {
       <Sidebar current={page} />
       <main ref={main} tabIndex={-1}>
         <ConnectionBanner />
+        <OpenAccessBanner />
         {pageFor(page, name, tab)}
       </main>
     </div>

@@ -3,22 +3,50 @@
 
 const TIMEOUT_MS = 30_000;
 
+/** The gateway wants a login. */
+export class LoginError extends Error {}
+
+/** Receives a "denied" event for each such response, except those of the session's own routes. */
+export const logins = new EventTarget();
+
+/** With this header, the gateway does not make the browser ask for a password. */
+const headers = { "X-Requested-With": "drmq-dashboard" };
+
 /** Paths are relative, so the gateway can be behind a proxy at any prefix. */
 async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
   const signal = options.signal ?? AbortSignal.timeout(TIMEOUT_MS);
   let response;
   try {
-    response = await fetch(path, { method, signal, body: options.body && JSON.stringify(options.body), cache: "no-store" });
+    response = await fetch(path, { method, signal, headers, body: options.body && JSON.stringify(options.body), cache: "no-store" });
   } catch {
     throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
   }
   if (response.ok) return (response.status === 204 ? undefined : await response.json()) as T;
   const problem = (await response.json().catch(() => ({}))) as { detail?: string };
-  throw new Error(problem.detail ?? `The gateway responded with status ${response.status}.`);
+  const text = problem.detail ?? `The gateway responded with status ${response.status}.`;
+  if (response.status !== 401) throw new Error(text);
+  if (path !== "session") logins.dispatchEvent(new Event("denied"));
+  throw new LoginError(text);
 }
 
 const topicPath = (topic: string) => `topics/${encodeURIComponent(topic)}`;
 const groupPath = (group: string) => `consumer-groups/${encodeURIComponent(group)}`;
+
+// ---- The session ----
+
+export interface Session {
+  user: string;
+  role: "user" | "monitor" | "admin";
+  /** The setting auth.anonymous. */
+  anonymous: "admin" | "data" | "none";
+  /** Whether other machines can use the node without a login. */
+  open: boolean;
+  has_session: boolean;
+}
+
+export const getSession = () => request<Session>("GET", "session");
+export const logIn = (user: string, password: string) => request("POST", "session", { body: { user, password } });
+export const logOut = () => request("DELETE", "session");
 
 // ---- Topics ----
 

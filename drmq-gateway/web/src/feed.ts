@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The connection to /live, and the state that its messages build up.
 import { useSyncExternalStore } from "react";
+import { logins } from "./api";
 import type { Cluster, ClusterEvent, Point, Sample, Telemetry } from "./telemetry";
 
 const POINTS_MAX = 900;
@@ -46,13 +47,26 @@ function receive(message: Telemetry) {
     }
     case "events":
       return change({ events: message.events });
+    case "denied":
+      return; // the gateway closes the connection next
     case "connecting":
     case "unreachable":
       return change({ status: message.type, error: message.error, now: message.time_ms });
   }
 }
 
-export function connect(retryMs = 250) {
+let isWanted = false;
+let isConnected = false;
+
+/** The feed is not retried while the login page is shown. */
+export function wantFeed(on: boolean) {
+  isWanted = on;
+  if (on && !isConnected) connect();
+}
+
+function connect(retryMs = 250) {
+  isConnected = isWanted;
+  if (!isWanted) return;
   const url = new URL("live", location.href);
   url.protocol = url.protocol.replace("http", "ws");
   const socket = new WebSocket(url);
@@ -63,6 +77,8 @@ export function connect(retryMs = 250) {
     socket.onclose = socket.onmessage = null;
     socket.close();
     change({ status: "disconnected" });
+    // A browser does not reveal the status of a failed handshake.
+    logins.dispatchEvent(new Event("denied"));
     setTimeout(() => connect(Math.min(retryMs * 2, RETRY_MAX_MS)), retryMs);
   }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { createRoot } from "react-dom/client";
 import { App } from "./App";
-import { connect } from "./feed";
+import { watchSession } from "./session";
 import { initialTheme } from "./theme";
 import "./styles/theme.css";
 import "./styles/layout.css";
@@ -10,6 +10,6 @@ import "./styles/tables.css";
 import "./styles/graphics.css";
 
 document.documentElement.dataset.theme = initialTheme();
-connect();
+watchSession();
 const root = document.getElementById("root");
 if (root) createRoot(root).render(<App />);

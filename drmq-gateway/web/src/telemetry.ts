@@ -110,6 +110,7 @@ export interface Sample {
 }
 
 export type Telemetry =
+  | { type: "denied"; error: string }
   | Cluster
   | Sample
   | { type: "history"; points: Point[] }

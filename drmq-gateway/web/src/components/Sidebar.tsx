@@ -3,6 +3,7 @@ import { useState } from "react";
 import { useFeed } from "../feed";
 import { compact } from "../format";
 import { chooseTheme, initialTheme } from "../theme";
+import { Account } from "./Account";
 import { HEALTH } from "./HealthSummary";
 import { Icon } from "./Icon";
 
@@ -37,6 +38,7 @@ export function Sidebar({ current }: { current: string }) {
           </a>
         ))}
       </nav>
+      <Account />
       <footer>
         <div className={`connection ${health?.tone ?? (status === "connecting" ? "neutral" : "bad")}`}>
           <span className="dot" />

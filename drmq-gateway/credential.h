@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* What an HTTP caller presents to log in. These parsers run before any login, and do no I/O. The brokers
+ * decide whether a credential is valid. */
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "drmq.h"
+
+#define CREDENTIAL_USER_MAX 128u
+#define CREDENTIAL_SECRET_MAX 1024u
+#define CREDENTIAL_DIGEST_BYTES 32u
+#define SESSION_COOKIE "drmq_session"
+
+enum credential_kind {
+        CREDENTIAL_ANONYMOUS,
+        CREDENTIAL_PASSWORD,
+        CREDENTIAL_TOKEN,
+};
+
+struct credential {
+        enum credential_kind kind;
+        char user[CREDENTIAL_USER_MAX + 1]; /* empty except with a password */
+        char secret[CREDENTIAL_SECRET_MAX + 1];
+};
+
+/* The value of an Authorization header, Basic or Bearer. Return: 0; -EINVAL; -ENOMEM. */
+int credential_from_authorization(const char *text, struct credential *ret);
+/* The value of a Cookie header. Return: 1; 0 it has no well-formed session cookie. */
+int credential_from_cookies(const char *text, struct credential *ret);
+/* {"user": ..., "password": ...}. Return: 0; -EINVAL. */
+int credential_from_json(const char *text, size_t n, struct credential *ret);
+
+/* Equal only for equal credentials. Return: 0; -ENOMEM. */
+int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);
+void credential_forget(struct credential *c);
+
+/* Creates a client that has the rights of @c and no others, whatever the gateway's uid, certificate and
+ * environment are. It does not block. */
+int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret);

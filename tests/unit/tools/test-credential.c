@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/format.h"
+#include "base/random.h"
+#include "drmq-gateway/credential.h"
+#include "tests/lib/test.h"
+
+TEST(basic_credentials_are_accepted_unchanged_or_not_at_all) {
+        struct random random;
+
+        random_init(&random, 1);
+        for (unsigned i = 0; i < 1000; i++) {
+                const size_t n_user = random_below(&random, 140), n = random_below(&random, 1100);
+                _cleanup_(mem_freep) char *encoded = NULL;
+                char pair[1300], header[2000];
+                struct credential c;
+                bool is_valid;
+
+                for (size_t k = 0; k < n_user + 1 + n; k++)
+                        pair[k] = (char) random_between(&random, k < n_user ? 'A' : 1, 255);
+                pair[n_user] = ':';
+                is_valid = n_user > 0 && n_user <= CREDENTIAL_USER_MAX && n > 0 &&
+                           n <= CREDENTIAL_SECRET_MAX;
+                if (i % 10 == 0) {
+                        pair[random_below(&random, n_user + 1 + n)] = '\0';
+                        is_valid = false;
+                }
+                encoded = base64_encode(pair, n_user + 1 + n);
+                (void) snprintf(header, sizeof(header), "basic  %s", encoded);
+                ASSERT_TRUE((credential_from_authorization(header, &c) >= 0) == is_valid);
+                if (!is_valid)
+                        continue;
+                ASSERT_TRUE(strlen(c.user) == n_user && strlen(c.secret) == n);
+                ASSERT_MEM(c.user, pair, n_user);
+                ASSERT_MEM(c.secret, pair + n_user + 1, n);
+        }
+}
+
+TEST(only_the_session_cookie_counts) {
+        struct credential c;
+
+        ASSERT_TRUE(credential_from_cookies("x_drmq_session=a; b=drmq_session=c", &c) == 0);
+        ASSERT_TRUE(credential_from_cookies("drmq_session=", &c) == 0);
+        ASSERT_TRUE(credential_from_cookies("a=b;drmq_session=t; c=d", &c) == 1);
+        ASSERT_TRUE(c.kind == CREDENTIAL_TOKEN && streq(c.secret, "t"));
+}
+
+TEST(the_digest_separates_the_user_from_the_secret) {
+        static const struct credential all[] = {
+                { CREDENTIAL_PASSWORD, "ab", "c" },
+                { CREDENTIAL_PASSWORD, "a", "bc" },
+                { CREDENTIAL_TOKEN, "", "abc" },
+                { CREDENTIAL_ANONYMOUS, "", "" },
+        };
+        uint8_t digests[ELEMENTSOF(all)][CREDENTIAL_DIGEST_BYTES];
+
+        for (size_t i = 0; i < ELEMENTSOF(all); i++) {
+                ASSERT_TRUE(credential_digest(all + i, digests[i]) >= 0);
+                for (size_t k = 0; k < i; k++)
+                        ASSERT_TRUE(memcmp(digests[i], digests[k], sizeof(digests[i])) != 0);
+        }
+}
