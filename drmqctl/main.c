@@ -11,6 +11,7 @@
 #include "cli/rate.h"
 #include "cli/verbs.h"
 #include "drmqctl/balance.h"
+#include "drmqctl/quotas.h"
 #include "drmqctl/scrub.h"
 #include "drmqctl/users.h"
 #include "drmqctl/view.h"
@@ -160,6 +161,22 @@ static const struct option_spec options[] = {
           "tokens create: expire after TIME (default never)",
           true },
         { ARG_LABEL, "label", "TEXT", "tokens create: a note for tokens list", true },
+        { ARG_QUOTA_PRODUCE,
+          "produce",
+          "RATE",
+          "quota set: bytes in, such as 10M/s, or none",
+          true },
+        { ARG_QUOTA_CONSUME,
+          "consume",
+          "RATE",
+          "quota set: bytes out, such as 10M/s, or none",
+          true },
+        { ARG_QUOTA_REQUESTS,
+          "requests",
+          "RATE",
+          "quota set: requests, such as 500/s, or none",
+          true },
+        { ARG_QUOTA_CONNECTIONS, "connections", "N", "quota set: connections, or none", true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         OPTIONS_TLS,
         OPTIONS_IDENTITY,
@@ -183,6 +200,9 @@ static const int user_options[] = { ARG_ADMIN, ARG_MONITOR, ARG_NO_PASSWORD, ARG
 static const int passwd_options[] = { ARG_NO_PASSWORD, 0 };
 static const int acl_options[] = { ARG_TOPIC_PATTERN, ARG_GROUP_PATTERN, 0 };
 static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, 0 };
+static const int quota_options[] = {
+        ARG_QUOTA_PRODUCE, ARG_QUOTA_CONSUME, ARG_QUOTA_REQUESTS, ARG_QUOTA_CONNECTIONS, 0
+};
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
@@ -689,6 +709,33 @@ static const struct verb verbs[] = {
           "revoke a token and close its connections",
           tokens_revoke,
           .example = "tokens revoke 5f0c2a9e71d4b803" },
+        { "quota list", "[USER]", 0, 1, NULL, "list quotas", quota_list, .example = "quota list" },
+        { "quota set",
+          "USER",
+          1,
+          1,
+          quota_options,
+          "limit a user on each node",
+          quota_set,
+          .example = "quota set billing --produce 10M/s --connections 100",
+          .details =
+                  "Each node applies the quota by itself. A client that exceeds a rate is slowed down. Quotas that are not named stay as they are." },
+        { "quota remove",
+          "USER",
+          1,
+          1,
+          NULL,
+          "remove all quotas of a user",
+          quota_remove,
+          .example = "quota remove billing" },
+        { "connections",
+          "[USER]",
+          0,
+          1,
+          NULL,
+          "list who is connected, on all nodes",
+          connections_list,
+          .example = "connections" },
         { "log dump",
           "DIR",
           1,
@@ -781,6 +828,8 @@ static int parse_option(struct options *o, int id, const char *value) {
 
         if (id >= ARG_ADMIN && id < _ARG_USERS_END)
                 return users_parse_option(o, id, value);
+        if (id >= ARG_QUOTA_PRODUCE && id <= ARG_QUOTA_CONNECTIONS)
+                return quota_parse_option(o, id, value);
 
         switch (id) {
         case ARG_TABLE:

@@ -958,6 +958,23 @@ int drmq_token_create(drmq_client *c,
                       uint64_t *ret_id);
 int drmq_token_revoke(drmq_client *c, uint64_t id);
 
+/* For how many microseconds from now a node will delay this client's requests because of a quota, as of the
+ * last response. It does no I/O. Returns 0 for DRMQ_QUOTA_CONNECTIONS. */
+uint64_t drmq_client_throttle(const drmq_client *c, enum drmq_quota quota);
+
+struct drmq_connection_info {
+        uint64_t node_id;
+        const char *user;
+        const char *method;   /* "none", "socket", "certificate", "ticket" or a login mechanism */
+        const char *address;  /* "local" on a Unix socket */
+        const char *protocol; /* "native", "kafka" or "http"; empty if it has sent nothing yet */
+        const char *client_name; /* may be empty */
+        uint64_t age_usec;
+        bool is_encrypted;
+};
+/* The client connections of the node that @c is connected to. They are borrowed until the next call on @c. */
+int drmq_connections_list(drmq_client *c, const struct drmq_connection_info **ret, size_t *ret_n);
+
 /* ---- Cluster ---- */
 
 /* A node, as the one that answers knows it: from the cluster's own log, and from its link to it. */

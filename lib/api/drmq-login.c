@@ -45,6 +45,7 @@ int client_init_login(drmq_client *c) {
         char secret[PASSWORD_BYTES_MAX + 1];
         int r;
 
+        credentials->client_name = program_invocation_short_name;
         if (!path && user)
                 return credentials_set(
                         credentials,

@@ -68,12 +68,16 @@ struct login *login_free(struct login *l) {
 }
 DEFINE_CLEANUP(struct login *, login_free)
 
-static int send_step(struct frame_queue *out, const char *mechanism, const char *data) {
+static int send_step(struct frame_queue *out,
+                     const char *client_name,
+                     const char *mechanism,
+                     const char *data) {
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
         Drmq__Proto__LoginRequest q = DRMQ__PROTO__LOGIN_REQUEST__INIT;
         int r;
 
         q.mechanism = (char *) mechanism;
+        q.client_name = (char *) (client_name ?: "");
         q.data = (ProtobufCBinaryData){ strlen(data), (uint8_t *) data };
         r = message_pack(&q, &w);
         return r < 0 ? r
@@ -97,7 +101,7 @@ start_scram(struct login *l, const struct credentials *c, struct io *io, struct 
         if (scram_client_start(
                     &l->scram, SCRAM_SHA_256, l->is_ticket ? c->ticket_user : c->user, random) < 0)
                 return -EACCES;
-        return send_step(out, "SCRAM-SHA-256", l->scram.out);
+        return send_step(out, c->client_name, "SCRAM-SHA-256", l->scram.out);
 }
 
 int login_start(const struct credentials *c,
@@ -121,8 +125,8 @@ int login_start(const struct credentials *c,
         l->is_ticket = c->kind == CREDENTIALS_NONE;
         l->kind = l->is_ticket ? CREDENTIALS_PASSWORD : c->kind;
         r = l->kind == CREDENTIALS_PASSWORD ? start_scram(l, c, stream->io, out)
-            : l->kind == CREDENTIALS_TOKEN  ? send_step(out, "TOKEN", c->secret)
-                                            : send_step(out, "ANONYMOUS", "");
+            : l->kind == CREDENTIALS_TOKEN  ? send_step(out, c->client_name, "TOKEN", c->secret)
+                                            : send_step(out, c->client_name, "ANONYMOUS", "");
         if (r == -EACCES)
                 return give_up(text, r, "Login failed: the user name is not valid");
         if (r >= 0)
@@ -187,5 +191,7 @@ int login_continue(struct login *l,
                                l->is_ticket ? 1 : SCRAM_ITERATIONS_MIN,
                                m->data.data,
                                m->data.len);
-        return r == -EBADMSG ? -EPROTO : r < 0 ? r : send_step(out, "", l->scram.out);
+        return r == -EBADMSG ? -EPROTO
+               : r < 0       ? r
+                             : send_step(out, /* client_name= */ NULL, "", l->scram.out);
 }

@@ -21,6 +21,7 @@ enum credentials_kind {
 struct credentials {
         enum credentials_kind kind;
         char *user, *secret;
+        const char *client_name; /* borrowed; may be NULL */
         /* From a node's Unix socket. Used for TCP connections if there are no other credentials. */
         char *ticket_user, *ticket_password;
 };

@@ -115,6 +115,8 @@ static void on_expiry(struct io_timer *t, void *userdata) {
         /* Who merely looks seldom still hears that nobody answers. */
         if (late_usec >= p->config.timeout_usec / 2)
                 producer_excuse(p, late_usec + expiry_period(p)); /* since it ran last, at most */
+        else if (now < roster_throttle(p->roster)->active_usec)
+                producer_excuse(p, expiry_period(p)); /* a wait for a quota does not count */
         LIST_FOREACH(&p->lanes, lane, struct lane, all) {
                 bool has_expired = false;
 

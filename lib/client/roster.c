@@ -78,6 +78,7 @@ struct roster {
         struct io *io;
         struct link *main;
         struct credentials credentials;
+        struct throttle throttle;
         struct list links;
         size_t n_links;
         struct address *addresses; /* given */
@@ -183,6 +184,7 @@ static struct link *link_new(struct roster *c, const struct address *addresses, 
         l->question.on_done = on_question;
         l->question.userdata = l;
         session_set_credentials(l->session, &c->credentials);
+        session_set_throttle(l->session, &c->throttle);
         session_watch_add(l->session, &l->watch);
         list_append(&c->links, &l->in_links);
         c->n_links++;
@@ -758,6 +760,10 @@ void roster_watch_remove(struct roster_watch *w) {
 
 struct credentials *roster_credentials(struct roster *c) {
         return &c->credentials;
+}
+
+const struct throttle *roster_throttle(const struct roster *c) {
+        return &c->throttle;
 }
 
 bool roster_is_denied(const struct roster *c) {

@@ -87,6 +87,8 @@ void roster_watch_remove(struct roster_watch *w);
 
 /* What all sessions log in with. */
 struct credentials *roster_credentials(struct roster *c);
+/* What the nodes have reported about the user's quotas. */
+const struct throttle *roster_throttle(const struct roster *c);
 /* Whether there is no connection because a node has denied access. roster_describe() says why. */
 bool roster_is_denied(const struct roster *c);
 /* Whether the main session's metadata can carry a ticket for the other nodes (client/login.h). */

@@ -21,6 +21,8 @@
 /* One event reads so much, then others have their turn. */
 #define READ_BYTES_MAX ((size_t) 4 << 20)
 #define IOV_COUNT 64u
+/* A node repeats its throttle notice more often than this while a request waits. */
+#define THROTTLE_GRACE_USEC (5 * USEC_PER_SEC)
 
 enum session_state {
         SESSION_IDLE, /* not wanted yet */
@@ -56,6 +58,7 @@ struct session {
         uint64_t n_connections;
         struct list watches;
         const struct credentials *credentials;
+        struct throttle *throttle;
         struct login *login; /* GREETING: the greeting has arrived, and a login is in progress */
         int denial;          /* negative errno */
         char denial_text[LOGIN_TEXT_MAX];
@@ -167,6 +170,10 @@ const struct address *session_address(const struct session *s) {
 
 void session_set_credentials(struct session *s, const struct credentials *credentials) {
         s->credentials = credentials;
+}
+
+void session_set_throttle(struct session *s, struct throttle *throttle) {
+        s->throttle = throttle;
 }
 
 void session_set_denial(struct session *s, int error, const char *text) {
@@ -355,6 +362,20 @@ static void session_after_write(struct session *s) {
         }
 }
 
+/* The notice is only advice, so one that cannot be read is ignored. */
+static void session_take_throttle(struct session *s, const struct frame *f) {
+        _cleanup_(message_freep) Drmq__Proto__ThrottleNotice *m = NULL;
+        const usec_t now = io_now(s->io);
+        struct throttle *t = s->throttle;
+
+        if (!t ||
+            message_unpack(&drmq__proto__throttle_notice__descriptor, f->header, (void **) &m) < 0)
+                return;
+        for (size_t i = 0; i < MIN(m->n_delay_ms, (size_t) THROTTLE_QUOTAS); i++)
+                t->until_usec[i] = MAX(t->until_usec[i], now + m->delay_ms[i] * USEC_PER_MSEC);
+        t->active_usec = now + THROTTLE_GRACE_USEC;
+}
+
 /* Return: 1 a frame was dealt with; 0 none is whole; negative: the peer breaks the rules. */
 static int session_take_frame(struct session *s) {
         struct session_request *q;
@@ -370,6 +391,9 @@ static int session_take_frame(struct session *s) {
                 frame_done(&f);
                 return -EPROTO;
         }
+
+        if (f.type == FRAME_THROTTLE)
+                session_take_throttle(s, &f);
 
         /* An answer that nobody waits for any more is no fault. */
         n = map_find(&s->requests, &f.correlation);

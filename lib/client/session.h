@@ -48,6 +48,13 @@
 
 struct session;
 
+/* Until when nodes delay the user's requests, by enum drmq_quota. Zero-initialize it. */
+#define THROTTLE_QUOTAS 3u
+struct throttle {
+        usec_t until_usec[THROTTLE_QUOTAS];
+        usec_t active_usec; /* until then, a quota may be the reason for a missing response */
+};
+
 enum session_event {
         SESSION_UP,
         SESSION_DOWN,
@@ -105,6 +112,8 @@ void session_watch_remove(struct session_watch *w);
 
 /* Every new connection logs in with these. Borrows them until session_free(). */
 void session_set_credentials(struct session *s, const struct credentials *credentials);
+/* Where the node's throttle notices are recorded. Borrows it until session_free(). */
+void session_set_throttle(struct session *s, struct throttle *throttle);
 /* Notes that the node has denied access, for session_describe(). The next attempt follows after the longest
  * pause. @error: a negative errno, or 0 once the node has let the client in. */
 void session_set_denial(struct session *s, int error, const char *text);

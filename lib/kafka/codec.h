@@ -61,6 +61,7 @@ struct kafka_field {
         bool is_nullable;
         bool is_array;
         bool is_fixed;
+        bool is_throttle; /* a fixed field that is encoded as kafka_header.throttle_ms */
         /* A tagged field. These come last, in ascending order. One that is all zeroes is not sent. */
         bool is_tagged;
         uint8_t tag;
@@ -110,7 +111,7 @@ struct kafka_schema {
 /* A field without a member. It is skipped when decoded. It is encoded as the integer @v, or as
  * null if it is nullable, or as empty. */
 #define KAFKA_FIXED(t, v, ...) { .type = (t), .is_fixed = true, .value = (v), __VA_ARGS__ }
-#define KAFKA_THROTTLE(...) KAFKA_FIXED(KAFKA_INT32, 0, __VA_ARGS__)
+#define KAFKA_THROTTLE(...) KAFKA_FIXED(KAFKA_INT32, 0, .is_throttle = true, __VA_ARGS__)
 /* clang-format on */
 
 #define KAFKA_KEY_API_VERSIONS 18
@@ -132,6 +133,7 @@ struct kafka_header {
         int16_t version;
         int32_t correlation;
         const char *client_id; /* never NULL after decoding */
+        int32_t throttle_ms;   /* for encoding a response */
 };
 
 /* An encoded message with its length prefix. Release it with kafka_message_done(). */

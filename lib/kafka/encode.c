@@ -15,6 +15,7 @@ struct splice {
 struct encoder {
         struct byte_writer out;
         int16_t version;
+        int32_t throttle_ms;
         bool is_flexible;
         struct splice *splices;
         size_t n_splices;
@@ -103,7 +104,9 @@ static void encode_value(struct encoder *e, const struct kafka_field *f, const v
                         encode_struct(e, f->nested(), from);
                 break;
         default:
-                x = f->is_fixed ? f->value : load_integer(f->type, from);
+                x = f->is_throttle ? e->throttle_ms
+                    : f->is_fixed  ? f->value
+                                   : load_integer(f->type, from);
                 e->has_error |= f->type == KAFKA_ERROR_CODE && x != 0;
                 write_integer(e, x, kafka_integer_bytes(f->type));
         }
@@ -236,6 +239,7 @@ int kafka_encode_response(const struct kafka_wire *wire,
         _cleanup_(encoder_done) struct encoder e = {
                 .version = header->version,
                 .is_flexible = header->version >= wire->flexible_since,
+                .throttle_ms = header->throttle_ms,
         };
 
         byte_writer_init(&e.out, ENCODED_BYTES_MAX);

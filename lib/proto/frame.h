@@ -114,8 +114,13 @@ enum frame_type {
         FRAME_BALANCE = 66,
         FRAME_BALANCE_CHANGE = 67,
         FRAME_LOAD = 68, /* between nodes */
+        FRAME_CONNECTIONS = 69,
+        FRAME_THROTTLE = 70, /* only from a node, with CORRELATION_NOTICE */
         _FRAME_TYPE_MAX,
 };
+
+/* Of a frame that is flagged as a response but belongs to no request. */
+#define CORRELATION_NOTICE (UINT64_MAX - 1)
 
 enum frame_flags {
         FRAME_ANSWER = 1 << 0,

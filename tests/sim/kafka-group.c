@@ -126,7 +126,7 @@ static void lose_coordinator(struct member *m) {
 static void send_request(struct member *m, const struct kafka_wire *wire) {
         struct sim_kafka_group *g = m->group;
         _cleanup_(kafka_message_done) struct kafka_message message = {};
-        const struct kafka_header header = { wire->key, wire->max_version, 1, "sim" };
+        const struct kafka_header header = { wire->key, wire->max_version, 1, "sim", 0 };
         struct part partition = { .type = "metadata" };
         struct part item = {
                 .name = "topic-0",

@@ -143,7 +143,7 @@ send_request(struct sim_kafka *k, const struct kafka_wire *wire, struct part par
                 .n_parts = 1,
         };
         const struct kafka_header header = {
-                wire->key, wire->max_version, ++k->correlation, "sim"
+                wire->key, wire->max_version, ++k->correlation, "sim", 0
         };
         _cleanup_(kafka_message_done) struct kafka_message m = {};
 

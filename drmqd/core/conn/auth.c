@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/conn/conn.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/route.h"
 
 static_assert(sizeof(struct scram_verifier) == ACCESS_VERIFIER_BYTES, "the state stores it");
@@ -27,6 +28,7 @@ int auth_new(struct broker *b, const struct broker_config *config) {
         if (!a)
                 return -ENOMEM;
 
+        quota_init(b);
         a->anonymous = a->seen_anonymous = (enum anonymous_access) config->anonymous;
         a->own_uid = config->uid;
         a->is_reachable = config->must_have_secret;
@@ -56,6 +58,7 @@ int auth_new(struct broker *b, const struct broker_config *config) {
 void auth_free(struct broker *b) {
         if (!b->auth)
                 return;
+        quota_done(b);
         mem_free(b->auth->cache);
         auth_forget(b->auth, sizeof(*b->auth));
         b->auth = mem_free(b->auth);

@@ -53,6 +53,7 @@ struct auth {
         usec_t throttle[AUTH_THROTTLE_SLOTS];
         unsigned n_password_jobs;
         struct audit_window failed_logins, denials;
+        struct map accounts; /* quota.h */
 };
 
 /* Return: 0; -ENOMEM. */

@@ -14,6 +14,7 @@
 #include "drmqd/core/conn/conn.h"
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/hooks.h"
 
@@ -59,6 +60,26 @@ static void conn_update_limits(struct conn *c) {
                 conn_close(c, CONN_END_MEMORY);
 }
 
+static void conn_update_quota(struct conn *c) {
+        struct io *io = c->broker->io;
+        const int r = quota_attach(c);
+
+        if (r == -ENOMEM ||
+            (r < 0 && !c->is_over_quota &&
+             io_timer_set(io, &c->login_timer, usec_add(io_now(io), LOGIN_USEC)) < 0))
+                conn_close(c, CONN_END_MEMORY);
+        if (r >= 0 && c->is_over_quota && !c->is_restricted)
+                io_timer_cancel(io, &c->login_timer);
+        c->is_over_quota = r < 0;
+}
+
+void conn_set_client_name(struct conn *c, const char *name) {
+        if (c->client_name[0])
+                return;
+        for (size_t i = 0; name[i] && i < sizeof(c->client_name) - 1; i++)
+                c->client_name[i] = (char) (name[i] >= ' ' && name[i] <= '~' ? name[i] : '?');
+}
+
 /* Reading */
 
 /* Return: as conn_protocol.next(). */
@@ -75,6 +96,7 @@ static int conn_next(struct conn *c) {
                 c->protocol = *protocol;
         }
         conn_update_limits(c);
+        conn_update_quota(c);
         return c->is_closing ? 0 : c->protocol->next(c);
 }
 
@@ -314,6 +336,7 @@ void conn_settle(struct conn *c) {
 
         conn_update_limits(c);
         if (!c->is_closing) {
+                conn_update_quota(c);
                 conn_take_up_line(c);
                 if (c->protocol && c->protocol->resume)
                         c->protocol->resume(c);
@@ -357,6 +380,7 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
         c->idle = (struct io_timer){ .on_timer = conn_on_idle, .userdata = c };
         c->unread = (struct io_timer){ .on_timer = conn_on_unread, .userdata = c };
         c->login_timer = (struct io_timer){ .on_timer = conn_on_login_timer, .userdata = c };
+        c->opened_usec = io_now(b->io);
         conn_init_principal(c);
         list_init(&c->dirty);
         list_init(&c->paused);
@@ -396,6 +420,7 @@ struct conn *conn_free(struct conn *c) {
         if (c->front && c->protocol->on_free)
                 c->protocol->on_free(c);
         b->conn_events->on_gone(&c->seats);
+        quota_detach(c);
         b->metrics.n_ended[c->is_closing ? c->end : CONN_END_STOP]++;
 
         io_timer_cancel(b->io, &c->idle);

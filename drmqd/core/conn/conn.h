@@ -33,6 +33,7 @@
 struct broker;
 struct conn;
 struct link;
+struct quota_account;
 struct request;
 
 /* Who sends a frame more slowly than this may not finish it. */
@@ -49,6 +50,7 @@ struct request;
 /* A wire protocol. It reads conn.in, creates requests (request.h), and writes to conn.out. It sets
  * conn.is_greeted after its handshake; until then an idle connection is closed. */
 struct conn_protocol {
+        const char *name; /* for drmqctl connections */
         /* Whether a connection that starts with these bytes speaks the protocol. NULL: any does. */
         bool (*matches)(const uint8_t p[static CONN_MAGIC_BYTES]);
         /* Consumes received bytes. Return: 1 call again; 0 more bytes are needed; a negative errno
@@ -123,9 +125,16 @@ struct conn {
         bool is_restricted;
         struct io_timer login_timer;
         size_t n_holds; /* request_hold_conn() */
+
+        struct quota_account *account; /* NULL: it is no user's, or is over the quota */
+        bool is_over_quota; /* for connections: it is not served, and has LOGIN_USEC to get a place */
+        usec_t opened_usec;
+        char client_name[64];
 };
 
 int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret);
+/* Keeps the first name that is not empty, in printable ASCII. */
+void conn_set_client_name(struct conn *c, const char *name);
 /* Marks the connection for closing. The first reason counts. */
 void conn_close(struct conn *c, enum conn_end why);
 /* Lets the requests under way go on without it. */

@@ -141,6 +141,17 @@ static bool sees_label(const struct view *v,
         return sees(v, resource, name);
 }
 
+/* A sample of a quota is shown only to its user. */
+static bool sees_user(const struct view *v, const char *line, size_t n) {
+        char own[USER_NAME_MAX + 16];
+
+        if (!memmem(line, n, "{user=\"", strlen("{user=\"")))
+                return true;
+        (void) snprintf(
+                own, sizeof(own), "{user=\"%s\"", v->grants.user ? v->grants.user->name : "");
+        return memmem(line, n, own, strlen(own));
+}
+
 static void filter_metrics(const struct view *v, Drmq__Proto__MetricsResponse *m) {
         char *out = v->filter->text = mem_alloc(strlen(m->text) + 1);
 
@@ -152,7 +163,7 @@ static void filter_metrics(const struct view *v, Drmq__Proto__MetricsResponse *m
                 size_t n = strcspn(line, "\n");
 
                 n += line[n] == '\n';
-                if (sees_label(v, line, n, "topic=\"", RESOURCE_TOPIC) &&
+                if (sees_user(v, line, n) && sees_label(v, line, n, "topic=\"", RESOURCE_TOPIC) &&
                     sees_label(v, line, n, "group=\"", RESOURCE_GROUP)) {
                         memcpy(out, line, n);
                         out += n;

@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/filter.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 
@@ -242,6 +243,7 @@ void request_answer(struct request *r,
         if (r->conn || r->peer) {
                 struct filter filter = { 0 };
 
+                quota_charge_response(r, body, n_body);
                 k = r->conn ? filter_apply(&filter, r->conn, r->type, message) : 0;
                 if (k >= 0)
                         k = r->send(r, r->type, message, table, table_bytes, body, n_body);

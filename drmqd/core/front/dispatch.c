@@ -17,6 +17,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/report/users.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/clean.h"
 #include "drmqd/core/service/ordered.h"
@@ -71,6 +72,7 @@ static void conn_dispatch(struct request *r) {
                 [FRAME_LOGIN] = handle_login,
                 [FRAME_ACCESS_LIST] = handle_access_list,
                 [FRAME_ACCESS_CHANGE] = handle_access_change,
+                [FRAME_CONNECTIONS] = handle_connections,
         };
 
         bool is_known = r->type < _FRAME_TYPE_MAX && handlers[r->type];

@@ -236,6 +236,7 @@ static void conn_http_settle(struct conn *c) {
 }
 
 const struct conn_protocol http_protocol = {
+        .name = "http",
         .matches = http_is_request,
         .next = conn_http_next,
         .settle = conn_http_settle,

@@ -398,6 +398,7 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         const char *mechanism = find_mechanism(q->mechanism);
         struct conn *c = r->conn;
 
+        conn_set_client_name(c, q->client_name);
         c->principal.has_logged_in = true;
         principal_set(&c->principal, PRINCIPAL_NOBODY, "anonymous", "none"); /* I1 */
         login_state_free(c);

@@ -3,7 +3,51 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/front/dispatch.h"
+
+/* Tells the client how long its requests will wait. It looks like a response to no request, which every
+ * client ignores but counts as a sign of life. So it is also sent without a delay if @is_waiting. */
+static void send_throttle(struct conn *c, bool is_waiting) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        Drmq__Proto__ThrottleNotice notice = DRMQ__PROTO__THROTTLE_NOTICE__INIT;
+        uint32_t delays[QUOTA_RATES];
+
+        for (unsigned i = 0; i < QUOTA_RATES; i++)
+                delays[i] = quota_delay_ms(c, i);
+        if (!is_waiting && bytes_are_zero(delays, sizeof(delays)))
+                return;
+        notice.delay_ms = delays;
+        notice.n_delay_ms = QUOTA_RATES;
+        if (message_pack(&notice, &w) >= 0)
+                (void) frame_queue_push(&c->out,
+                                        FRAME_THROTTLE,
+                                        FRAME_ANSWER,
+                                        CORRELATION_NOTICE,
+                                        w.data,
+                                        w.size,
+                                        NULL,
+                                        0,
+                                        NULL,
+                                        0);
+        conn_touch(c);
+}
+
+static bool is_produce(const struct request *r) {
+        return r->type == FRAME_PRODUCE || r->type == FRAME_PRODUCE_ONCE;
+}
+
+/* A producer without acknowledgements may have closed its socket. A write would then reset the connection,
+ * and discard the requests that have not been read. */
+static void remind(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__ProduceRequest *q = NULL;
+
+        if (!is_produce(r) || (message_unpack(&drmq__proto__produce_request__descriptor,
+                                              r->frame.header,
+                                              (void **) &q) >= 0 &&
+                               q->acks != DRMQ__PROTO__ACKS__ACKS_NONE))
+                send_throttle(r->conn, /* is_waiting= */ true);
+}
 
 static int request_send(struct request *r,
                         uint16_t type,
@@ -30,6 +74,8 @@ static int request_send(struct request *r,
                 byte_writer_done(&w);
                 return k;
         }
+        if (k >= 0 && r->conn->account && r->type != FRAME_LOGIN)
+                send_throttle(r->conn, /* is_waiting= */ false);
         if (k >= 0)
                 k = request_charge_answer(r, FRAME_PRELUDE_BYTES + w.size + table_bytes);
         if (k >= 0)
@@ -93,16 +139,36 @@ static int conn_become_link(struct conn *c, struct frame *f) {
         return 0;
 }
 
+static unsigned quotas_of(const struct request *r) {
+        if (is_produce(r))
+                return QUOTA_BIT(QUOTA_REQUESTS) | QUOTA_BIT(QUOTA_PRODUCE);
+        if (r->type == FRAME_FETCH || r->type == FRAME_GROUP_FETCH)
+                return QUOTA_BIT(QUOTA_REQUESTS) | QUOTA_BIT(QUOTA_CONSUME);
+        return r->type == FRAME_LOGIN ? 0 : QUOTA_BIT(QUOTA_REQUESTS);
+}
+
 /* Takes the frame. */
 static int conn_request(struct conn *c, struct frame *f) {
         struct request *r;
+        int k;
 
         if (request_new(c, f->type, f, request_send, &r) < 0)
                 return -ENOMEM;
-        if (r->type == FRAME_PRODUCE || r->type == FRAME_PRODUCE_ONCE)
+        if (c->is_over_quota && r->type != FRAME_LOGIN) {
+                request_fail(r,
+                             DRMQ_ERROR_BUSY,
+                             "User %s has reached its quota of connections on this node",
+                             c->principal.name);
+                return 0;
+        }
+        if (is_produce(r))
                 frame_compact(&r->frame); /* its batches stay in memory for a while */
-        request_dispatch(r);
-        return 0;
+        k = quota_admit(r, quotas_of(r), request_dispatch, remind);
+        if (k > 0)
+                request_dispatch(r);
+        else if (k < 0)
+                request_drop(r);
+        return MIN(k, 0);
 }
 
 static int conn_greet(struct conn *c) {
@@ -154,6 +220,7 @@ static int conn_next(struct conn *c) {
 }
 
 const struct conn_protocol native_protocol = {
+        .name = "native",
         .next = conn_next,
         .end = CONN_END_PROTOCOL,
 };

@@ -616,6 +616,8 @@ static const struct permit_row rows[_FRAME_TYPE_MAX] = {
         [FRAME_METRICS] = { "metrics", "read the cluster's metrics", ROLE_USER, false, NULL, NULL, NULL },
         [FRAME_BALANCE] = { "balance", "read the cluster's balance", ROLE_USER, false, NULL, NULL, NULL },
         [FRAME_CONFIG] = { "config", "read the cluster's settings", ROLE_MONITOR, false, NULL, NULL, NULL },
+        [FRAME_CONNECTIONS] = { "connections", "list the cluster's connections", ROLE_MONITOR, false,
+                NULL, NULL, NULL },
         [FRAME_CLEAN] = { "clean", "use the cluster's cleaner", ROLE_MONITOR, true,
                 MESSAGE(clean), check_clean, describe_clean },
         [FRAME_SCRUB] = { "scrub", "use the cluster's scrubber", ROLE_MONITOR, true,

@@ -63,9 +63,20 @@ void kafka_item_finish(struct kafka_call *call,
                 kafka_item_fail(call, item, change_error(e->code, invalid), "%s", e->text);
 }
 
+void kafka_item_permit(struct kafka_call *call,
+                       struct kafka_item *item,
+                       const struct kafka_uuid *id) {
+        if (item->error != KAFKA_NONE)
+                return;
+        item->error = kafka_topic_denial(call, item->name, id);
+        if (item->error != KAFKA_NONE)
+                item->message = kafka_topic_denial_text(call, item->name);
+}
+
 const struct topic *kafka_item_topic(struct kafka_call *call, struct kafka_item *item) {
         const struct topic *t = kafka_find_topic(call, item->name, /* id= */ NULL);
 
+        kafka_item_permit(call, item, /* id= */ NULL);
         if (!t)
                 kafka_item_fail(call,
                                 item,

@@ -30,7 +30,11 @@ void kafka_item_finish(struct kafka_call *call,
                        struct kafka_item *item,
                        const Drmq__Proto__Error *e,
                        enum kafka_error invalid);
-/* Returns the topic that the item names, or fails the item. Returns NULL if the item has failed. */
+/* Fails the item if the client lacks the right on its topic. @id may be NULL. */
+void kafka_item_permit(struct kafka_call *call,
+                       struct kafka_item *item,
+                       const struct kafka_uuid *id);
+/* Returns the topic that the item names if the client has the right on it, or fails the item. Returns NULL if the item has failed. */
 const struct topic *kafka_item_topic(struct kafka_call *call, struct kafka_item *item);
 
 /* The handler of an API whose first step is @step. */

@@ -70,6 +70,7 @@ static const struct kafka_api *const areas[] = {
         kafka_share_apis,
         kafka_share_group_apis,
         kafka_metadata_apis,
+        kafka_sasl_apis,
         versions_apis,
 };
 

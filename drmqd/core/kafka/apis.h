@@ -19,6 +19,7 @@ extern const struct kafka_api kafka_config_apis[];
 extern const struct kafka_api kafka_delete_records_apis[];
 extern const struct kafka_api kafka_share_apis[];
 extern const struct kafka_api kafka_share_group_apis[];
+extern const struct kafka_api kafka_sasl_apis[];
 
 /* Returns NULL if the API is not served. */
 const struct kafka_api *kafka_find_api(int16_t key);

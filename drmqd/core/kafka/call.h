@@ -44,7 +44,7 @@ struct kafka_call {
         void (*on_free)(struct kafka_call *call);
         bool may_overlap;
 
-        /* The rest belongs to conn.c and ask.c. */
+        /* The rest belongs to conn.c, ask.c and access.c. */
         struct list link;
         struct request *request; /* holds the message and the charge */
         struct list replies;
@@ -55,6 +55,8 @@ struct kafka_call {
         bool is_started;
         bool is_sleeping;
         bool is_finished;
+        bool has_denial; /* access.c has audited one */
+        unsigned quotas; /* that determine the throttle time of the response */
         struct kafka_message response;
 };
 
@@ -102,6 +104,8 @@ bool kafka_charge_as_poll(struct kafka_call *call);
 /* Encodes the response at once, or sends none if @response is NULL. It may also be called from
  * outside the steps of a sleeping call. Always returns 0: a failure closes the connection. */
 int kafka_respond(struct kafka_call *call, const void *response);
+/* The same with a message that has only its length in front. */
+int kafka_respond_bare(struct kafka_call *call, struct kafka_bytes message);
 /* Frees the replies so far, which become invalid. For a handler that asks in a loop. */
 void kafka_free_replies(struct kafka_call *call);
 

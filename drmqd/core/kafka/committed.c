@@ -116,12 +116,14 @@ static int handle_commit(struct kafka_call *call) {
         job->on_done = respond_with_body;
         for (const struct offset_topic *t = q->topics; t < q->topics + q->n_topics; t++) {
                 const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
+                const enum kafka_error topic_error =
+                        error ?: kafka_topic_denial(call, t->name, /* id= */ NULL);
 
                 for (size_t i = 0; i < t->n_partitions; i++) {
                         struct kafka_position *p = t->partitions + i;
 
-                        if (error)
-                                p->error = error;
+                        if (topic_error)
+                                p->error = topic_error;
                         else if (strlen(p->metadata) > POSITION_METADATA_MAX)
                                 p->error = KAFKA_OFFSET_METADATA_TOO_LARGE;
                         else if ((uint64_t) p->offset > OFFSET_MAX)
@@ -210,7 +212,7 @@ static int on_read(struct kafka_call *call) {
                         /* librdkafka asks again only after this error. */
                         if (*error == KAFKA_UNAVAILABLE && q->require_stable && !s->is_all)
                                 *error = KAFKA_UNSTABLE_OFFSET_COMMIT;
-                        else if (*error)
+                        else if (*error && *error != KAFKA_TOPIC_AUTHORIZATION_FAILED)
                                 g->error = *error;
                 }
         return kafka_then(call, read_next_group, USEC_INFINITY);
@@ -224,6 +226,8 @@ static int read_topics(struct kafka_call *call, enum kafka_error error) {
                 g->error = error;
         for (struct offset_topic *t = g->topics; t < g->topics + g->n_topics; t++) {
                 const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
+                const enum kafka_error topic_error =
+                        error ?: kafka_topic_denial(call, t->name, /* id= */ NULL);
 
                 t->partitions = kafka_new(call, struct kafka_position, t->n_indexes);
                 if (!t->partitions)
@@ -233,8 +237,8 @@ static int read_topics(struct kafka_call *call, enum kafka_error error) {
 
                         p->index = t->indexes[t->n_partitions];
                         p->offset = -1;
-                        p->error = error;
-                        if (!error &&
+                        p->error = topic_error;
+                        if (!topic_error &&
                             kafka_positions_add(call, p, kafka_partition_id(topic, p->index)) < 0)
                                 return -ENOMEM;
                 }
@@ -341,14 +345,15 @@ static int delete_step(struct kafka_call *call) {
 
         for (const struct offset_topic *t = q->topics; t < q->topics + q->n_topics; t++) {
                 const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
+                const enum kafka_error denial = kafka_topic_denial(call, t->name, /* id= */ NULL);
                 const bool is_subscribed =
                         ordered_is_subscribed(kafka_find_group(call, q->name), t->name);
 
                 for (size_t i = 0; i < t->n_partitions; i++) {
                         struct kafka_position *p = t->partitions + i;
 
-                        if (is_subscribed)
-                                p->error = KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
+                        if (denial || is_subscribed)
+                                p->error = denial ?: KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
                         if (!p->error && p->offset >= 0 &&
                             kafka_positions_add(call, p, kafka_partition_id(topic, p->index)) < 0)
                                 return -ENOMEM;

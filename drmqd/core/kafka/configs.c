@@ -166,6 +166,14 @@ static void keep_wanted_configs(struct resource *r) {
 static int describe_resource(struct kafka_call *call, struct resource *r) {
         const struct topic *t;
 
+        if (r->item.type == RESOURCE_BROKER && kafka_settings_denial(call)) {
+                kafka_item_fail(call,
+                                &r->item,
+                                KAFKA_CLUSTER_AUTHORIZATION_FAILED,
+                                "User %s may not read the cluster's settings",
+                                call->conn->principal.name);
+                return 0;
+        }
         if (r->item.type == RESOURCE_BROKER)
                 return describe_broker(call, r);
         if (r->item.type != RESOURCE_TOPIC)

@@ -6,7 +6,10 @@
 #include <syslog.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/quota.h"
+#include "drmqd/core/kafka/access.h"
 #include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/sasl.h"
 #include "drmqd/core/kafka/share-session.h"
 #include "drmqd/core/node/hooks.h"
 
@@ -19,7 +22,12 @@
 struct kafka_conn {
         struct list calls; /* in the order of arrival */
         struct share_conn *share;
+        struct kafka_sasl sasl;
 };
+
+struct kafka_sasl *kafka_conn_sasl(struct conn *c) {
+        return &((struct kafka_conn *) c->front)->sasl;
+}
 
 struct share_conn **kafka_conn_share(struct conn *c) {
         return &((struct kafka_conn *) c->front)->share;
@@ -75,9 +83,10 @@ static int call_recharge(struct kafka_call *call) {
 
 static void call_close(struct kafka_call *call, int error) {
         conn_close(call->conn,
-                   error == -ENOMEM || error == -ENOBUFS ? CONN_END_MEMORY
-                   : error == -ECANCELED                 ? CONN_END_STOP
-                                                         : CONN_END_PROTOCOL);
+                   error == -ENOMEM || error == -ENOBUFS  ? CONN_END_MEMORY
+                   : error == -EACCES || error == -EUSERS ? CONN_END_ACCESS
+                   : error == -ECANCELED                  ? CONN_END_STOP
+                                                          : CONN_END_PROTOCOL);
         conn_touch(call->conn);
 }
 
@@ -138,6 +147,10 @@ int kafka_respond(struct kafka_call *call, const void *response) {
 
         call->is_finished = true;
         call->next = NULL;
+        for (unsigned i = 0; i < QUOTA_RATES; i++)
+                if (call->quotas & QUOTA_BIT(i))
+                        call->header.throttle_ms = MAX(call->header.throttle_ms,
+                                                       (int32_t) quota_delay_ms(call->conn, i));
         if (response)
                 r = kafka_encode_response(
                         &call->api->wire, &call->header, response, &call->response);
@@ -145,6 +158,21 @@ int kafka_respond(struct kafka_call *call, const void *response) {
                 call_close(call, r);
         conn_touch(call->conn);
         return 0;
+}
+
+int kafka_respond_bare(struct kafka_call *call, struct kafka_bytes message) {
+        _cleanup_(buf_unrefp) struct buf *b = buf_new(4 + message.size);
+        struct kafka_message *m = &call->response;
+
+        m->slices = new (struct slice, 1);
+        if (!b || !m->slices)
+                return -ENOMEM;
+        be32_store(b->data, (uint32_t) message.size);
+        if (message.size > 0)
+                memcpy(b->data + 4, message.data, message.size);
+        m->n_bytes = 4 + message.size;
+        m->slices[m->n_slices++] = slice_of(b, b->data, m->n_bytes);
+        return kafka_respond(call, /* response= */ NULL);
 }
 
 /* A handler that loops over the items of its request must let the event loop run now and then. */
@@ -250,13 +278,18 @@ static int call_decode(struct kafka_call *call) {
         const struct kafka_wire *wire = &call->api->wire;
         int r;
 
-        call->next = call->api->handle;
+        call->next = kafka_admit;
         call->arena.limit_bytes = kafka_decode_limit(message.size);
-        if (call->header.version >= wire->min_version && call->header.version <= wire->max_version)
+        if (kafka_conn_sasl(call->conn)->is_bare)
+                r = kafka_sasl_decode_bare(call, message);
+        else if (call->header.version >= wire->min_version &&
+                 call->header.version <= wire->max_version)
                 r = kafka_decode_request(wire, message, &call->arena, &call->header, &call->body);
         else
                 r = wire->key == KAFKA_KEY_API_VERSIONS ? 0 : -EPROTONOSUPPORT;
         call->arena.limit_bytes = CALL_ARENA_BYTES_MAX;
+        if (r >= 0 && call->header.client_id)
+                conn_set_client_name(call->conn, call->header.client_id);
         return call_recharge(call) ?: r;
 }
 
@@ -314,7 +347,10 @@ static int conn_next(struct conn *c) {
                 return 0;
         }
 
-        r = kafka_peek_header((struct kafka_bytes){ f.body.data, f.body.size }, &header);
+        if (kafka_conn_sasl(c)->is_bare)
+                header.key = KAFKA_KEY_SASL_AUTHENTICATE;
+        else
+                r = kafka_peek_header((struct kafka_bytes){ f.body.data, f.body.size }, &header);
         if (r >= 0)
                 r = call_new(c, &f, &header);
         if (r < 0) {
@@ -347,6 +383,7 @@ static bool conn_matches(const uint8_t p[static CONN_MAGIC_BYTES]) {
 }
 
 const struct conn_protocol kafka_protocol = {
+        .name = "kafka",
         .matches = conn_matches,
         .next = conn_next,
         .resume = conn_run,

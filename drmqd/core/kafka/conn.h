@@ -10,3 +10,4 @@ struct share_conn **kafka_conn_share(struct conn *c);
 
 /* Names the counters of the APIs that are served. */
 void kafka_init_metrics(struct metrics *m);
+struct kafka_sasl *kafka_conn_sasl(struct conn *c);

@@ -76,6 +76,8 @@ static enum kafka_error member_error(enum drmq_error error) {
         switch (error) {
         case DRMQ_ERROR_UNKNOWN_MEMBER:
                 return KAFKA_UNKNOWN_MEMBER_ID;
+        case DRMQ_ERROR_NOT_PERMITTED: /* the group has been checked */
+                return KAFKA_TOPIC_AUTHORIZATION_FAILED;
         case DRMQ_ERROR_FENCED:
                 return KAFKA_FENCED_MEMBER_EPOCH;
         case DRMQ_ERROR_OTHER_MODE:
@@ -309,6 +311,12 @@ static int handle_beat(struct kafka_call *call) {
                 return fail(call,
                             KAFKA_INVALID_REQUEST,
                             "The epoch is not valid, or there are more than 1024 topics");
+
+        if (q->epoch >= 0 &&
+            (q->topics ? kafka_topics_denial(call, q->topics, q->n_topics)
+                       : m && kafka_topics_denial(
+                                      call, (const char *const *) m->topics, m->n_topics)))
+                return fail(call, KAFKA_TOPIC_AUTHORIZATION_FAILED, NULL);
 
         sort_topics(q);
         if (q->epoch == EPOCH_JOIN)

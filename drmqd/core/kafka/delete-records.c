@@ -104,6 +104,7 @@ static int purge(struct kafka_call *call) {
 
         for (const struct purge_topic *t = q->all; t < q->all + q->n_all; t++) {
                 const struct topic *found = kafka_find_topic(call, t->name, /* id= */ NULL);
+                const enum kafka_error denial = kafka_topic_denial(call, t->name, /* id= */ NULL);
                 Drmq__Proto__PurgeRequest native = DRMQ__PROTO__PURGE_REQUEST__INIT;
 
                 native.partition_id = kafka_new(call, uint64_t, t->n_partitions);
@@ -112,7 +113,9 @@ static int purge(struct kafka_call *call) {
                         return -ENOMEM;
                 for (size_t i = 0; i < t->n_partitions; i++) {
                         t->partitions[i].id = kafka_partition_id(found, t->partitions[i].index);
-                        check_partition(call, t->partitions + i);
+                        t->partitions[i].error = denial;
+                        if (!denial)
+                                check_partition(call, t->partitions + i);
                 }
                 for (size_t i = 0; i < t->n_partitions; i++)
                         if (t->partitions[i].error == KAFKA_NONE && !t->partitions[i].reply &&

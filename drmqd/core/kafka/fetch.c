@@ -375,13 +375,20 @@ static int resolve(struct kafka_call *call) {
 
         for (size_t i = 0; i < q->n_topics; i++) {
                 const struct topic *t = kafka_find_topic(call, q->topics[i].name, &q->topics[i].id);
+                /* A rule may be new, so a denial needs a refresh first. */
+                const enum kafka_error denial =
+                        q->is_refreshed
+                                ? kafka_topic_denial(call, q->topics[i].name, &q->topics[i].id)
+                                : KAFKA_NONE;
 
+                if (t && !kafka_may_use_topic(call, t->name))
+                        t = NULL;
                 for (size_t k = 0; k < q->topics[i].n_partitions; k++, n++) {
                         struct fetch_partition *p = q->topics[i].partitions + k;
 
                         p->id = kafka_partition_id(t, p->index);
-                        p->error = p->id == 0      ? kafka_not_found(t, &q->topics[i].id)
-                                   : p->offset < 0 ? KAFKA_OFFSET_OUT_OF_RANGE
+                        p->error = p->id == 0      ? denial ?: kafka_not_found(t, &q->topics[i].id)
+                                        : p->offset < 0 ? KAFKA_OFFSET_OUT_OF_RANGE
                                                    : KAFKA_NONE;
                         is_unknown = is_unknown || p->id == 0;
                 }

@@ -159,7 +159,7 @@ static int on_listed(struct kafka_call *call) {
         int r = 0;
 
         q->error = s->job.error;
-        if (!q->error && kafka_coordinator_error(call, "any"))
+        if (!q->error && !kafka_is_coordinator(call))
                 q->error = KAFKA_COORDINATOR_NOT_AVAILABLE;
         if (q->error)
                 return kafka_respond(call, q);
@@ -175,7 +175,8 @@ static int on_listed(struct kafka_call *call) {
                 const struct shown_group g =
                         summarize(call, CONTAINER_OF(n, struct name, node)->text);
 
-                if (passes(q->states, q->n_states, g.state) && passes(q->types, q->n_types, g.type))
+                if (conn_may(call->conn, RIGHT_DESCRIBE, RESOURCE_GROUP, g.name) &&
+                    passes(q->states, q->n_states, g.state) && passes(q->types, q->n_types, g.type))
                         q->groups[q->n_groups++] = g;
         }
         return kafka_respond(call, q);
@@ -331,6 +332,21 @@ show_ordered(struct kafka_call *call, const struct ordered_group *g, struct show
         return 0;
 }
 
+/* A description names the topics of all members. */
+static enum kafka_error members_denial(struct kafka_call *call, const char *name) {
+        const struct ordered_group *g = kafka_find_group(call, name);
+
+        if (!g || conn_grants(call->conn).rights & RIGHT_DESCRIBE)
+                return KAFKA_NONE;
+        MAP_FOREACH(&g->members, n) {
+                const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
+
+                if (kafka_topics_denial(call, (const char *const *) m->topics, m->n_topics))
+                        return KAFKA_TOPIC_AUTHORIZATION_FAILED;
+        }
+        return KAFKA_NONE;
+}
+
 /* ConsumerGroupDescribe has no survey. Its error makes a client fall back to DescribeGroups. */
 static int describe(struct kafka_call *call) {
         const struct survey *s = call->state;
@@ -345,10 +361,13 @@ static int describe(struct kafka_call *call) {
                 const struct classic_group *classic = classic_find(call->broker->classic, name);
                 struct shown_group *out = q->groups + q->n_groups;
 
-                *out = summarize(call, name);
-                out->error = kafka_coordinator_error(call, name);
+                *out = (struct shown_group){
+                        .error = kafka_coordinator_error(call, name) ?: members_denial(call, name),
+                        .name = name,
+                };
                 if (out->error)
                         continue;
+                *out = summarize(call, name);
                 if (streq(out->type, "consumer"))
                         r = show_ordered(call, kafka_find_group(call, name), out);
                 else if (!s)

@@ -113,6 +113,8 @@ static int submit(struct kafka_call *call) {
 
         for (size_t i = 0; i < q->n_topics; i++) {
                 const struct topic *t = kafka_find_topic(call, q->topics[i].name, /* id= */ NULL);
+                const enum kafka_error denial =
+                        kafka_topic_denial(call, q->topics[i].name, /* id= */ NULL);
 
                 for (size_t k = 0; k < q->topics[i].n_partitions; k++) {
                         struct offset_partition *p = q->topics[i].partitions + k;
@@ -122,8 +124,8 @@ static int submit(struct kafka_call *call) {
                         query->partition_id = kafka_partition_id(t, p->index);
                         query->kind = kind_of(p->time_ms);
                         query->time_ms = p->time_ms;
-                        if (query->partition_id == 0)
-                                p->error = KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+                        if (denial || query->partition_id == 0)
+                                p->error = denial ?: KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
                         else if (p->time_ms < TIME_LATEST_TIERED)
                                 p->error = KAFKA_UNSUPPORTED_VERSION;
                         else if (p->time_ms != TIME_LATEST_TIERED)
@@ -147,7 +149,8 @@ static int handle_list_offsets(struct kafka_call *call) {
                 const struct topic *t = kafka_find_topic(call, q->topics[i].name, /* id= */ NULL);
 
                 for (size_t k = 0; k < q->topics[i].n_partitions; k++)
-                        if (kafka_partition_id(t, q->topics[i].partitions[k].index) == 0)
+                        if (kafka_partition_id(t, q->topics[i].partitions[k].index) == 0 ||
+                            !kafka_may_use_topic(call, t->name))
                                 return kafka_refresh_then(call, submit);
         }
         return submit(call);

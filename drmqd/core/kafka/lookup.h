@@ -3,7 +3,7 @@
 
 /* Translates between Kafka's names for topics, partitions, nodes and errors and those of DRMQ. */
 
-#include "drmqd/core/kafka/call.h"
+#include "drmqd/core/kafka/access.h"
 
 /* The creation time and the id of partition 0. It is never reused. */
 struct kafka_uuid kafka_topic_id(const struct topic *t);

@@ -75,20 +75,27 @@ struct ordered_group *kafka_find_group(const struct kafka_call *call, const char
         return ordered_group(&broker_metadata_state(call->broker)->ordered, name);
 }
 
-enum kafka_error kafka_group_error(const struct kafka_call *call, const char *group) {
-        if (!wide_name_is_valid(group))
-                return KAFKA_INVALID_GROUP_ID;
-        return broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_ORDERED
-                       ? KAFKA_COORDINATOR_NOT_AVAILABLE
-                       : KAFKA_NONE;
+static bool has_groups(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ORDERED;
 }
 
-enum kafka_error kafka_coordinator_error(const struct kafka_call *call, const char *group) {
-        const struct broker *b = call->broker;
+static bool leads(const struct broker *b) {
+        return b->stage == BROKER_SERVING && shard_is_writable(broker_metadata(b));
+}
 
-        if (b->stage != BROKER_SERVING || !shard_is_writable(broker_metadata(b)))
-                return KAFKA_NOT_COORDINATOR;
-        return kafka_group_error(call, group);
+enum kafka_error kafka_group_error(struct kafka_call *call, const char *group) {
+        if (!wide_name_is_valid(group))
+                return KAFKA_INVALID_GROUP_ID;
+        return has_groups(call->broker) ? kafka_group_denial(call, group)
+                                        : KAFKA_COORDINATOR_NOT_AVAILABLE;
+}
+
+enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group) {
+        return leads(call->broker) ? kafka_group_error(call, group) : KAFKA_NOT_COORDINATOR;
+}
+
+bool kafka_is_coordinator(const struct kafka_call *call) {
+        return leads(call->broker) && has_groups(call->broker);
 }
 
 static int partition_compare(const void *a, const void *b) {

@@ -31,10 +31,12 @@ struct kafka_member kafka_member_of(const struct ordered_member *m);
 struct ordered_member *kafka_find_member(const struct ordered_group *g, const char *id);
 
 struct ordered_group *kafka_find_group(const struct kafka_call *call, const char *name);
-/* Whether the name is valid and the cluster's feature level allows groups. */
-enum kafka_error kafka_group_error(const struct kafka_call *call, const char *group);
+/* Whether the name is valid, the client has its rights, and the cluster's feature level allows groups. */
+enum kafka_error kafka_group_error(struct kafka_call *call, const char *group);
 /* The same, and whether this node is the coordinator. */
-enum kafka_error kafka_coordinator_error(const struct kafka_call *call, const char *group);
+enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group);
+/* Whether this node can coordinate groups. */
+bool kafka_is_coordinator(const struct kafka_call *call);
 
 struct kafka_assigned {
         struct kafka_uuid id;

@@ -200,6 +200,7 @@ static int describe_topics(struct kafka_call *call, struct metadata_response *re
         const struct state *state = broker_metadata_state(call->broker);
         const struct map_node *last = map_last(&state->cluster.shards);
         const struct metadata_request *q = call->body;
+        const struct metadata *m = call->state;
         uint64_t last_shard =
                 last ? CONTAINER_OF(last, struct cluster_shard, by_number)->number : 0;
         struct partition_info *shards;
@@ -216,7 +217,8 @@ static int describe_topics(struct kafka_call *call, struct metadata_response *re
 
         if (!q->topics)
                 MAP_FOREACH(&state->topics, i)
-                        if (r >= 0)
+                        if (r >= 0 &&
+                            kafka_may_use_topic(call, CONTAINER_OF(i, struct topic, by_name)->name))
                                 r = describe_topic(call,
                                                    CONTAINER_OF(i, struct topic, by_name),
                                                    shards,
@@ -224,11 +226,19 @@ static int describe_topics(struct kafka_call *call, struct metadata_response *re
         for (size_t i = 0; r >= 0 && q->topics && i < q->n_topics; i++) {
                 const struct wanted_topic *w = q->topics + i;
                 const struct topic *t = kafka_find_topic(call, w->name, &w->id);
+                const enum kafka_error denial = kafka_topic_denial(call, w->name, &w->id);
 
-                if (t)
+                if (denial)
+                        response->topics[i] = (struct topic_info){
+                                .error = kafka_is_fresh(m->refresh) ? denial
+                                                                    : KAFKA_LEADER_NOT_AVAILABLE,
+                                .name = is_by_id(w) ? NULL : w->name,
+                                .id = w->id,
+                        };
+                else if (t)
                         r = describe_topic(call, t, shards, response->topics + i);
                 else
-                        response->topics[i] = describe_missing(call->state, w);
+                        response->topics[i] = describe_missing(m, w);
                 response->n_topics++;
         }
         return r;
@@ -318,6 +328,12 @@ static int on_created(struct kafka_call *call) {
         return kafka_then(call, find_leaders, KAFKA_REFRESH_USEC);
 }
 
+static bool may_create(const struct kafka_call *call, const char *name) {
+        const struct grants g = conn_grants(call->conn);
+
+        return grants_rights(&g, RESOURCE_TOPIC, name) & (RIGHT_WRITE | RIGHT_MANAGE);
+}
+
 static int create_missing(struct kafka_call *call) {
         Drmq__Proto__TopicCreateRequest create = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
         const struct metadata_request *q = call->body;
@@ -334,7 +350,7 @@ static int create_missing(struct kafka_call *call) {
                 Drmq__Proto__NewTopic *topic;
 
                 if (is_by_id(w) || !topic_name_is_valid(w->name) ||
-                    kafka_find_topic(call, w->name, /* id= */ NULL))
+                    kafka_find_topic(call, w->name, /* id= */ NULL) || !may_create(call, w->name))
                         continue;
                 topic = kafka_new(call, Drmq__Proto__NewTopic, 1);
                 if (!topic)

@@ -157,6 +157,8 @@ static enum kafka_error position_error(enum drmq_error error) {
         case DRMQ_ERROR_NONE:
         case DRMQ_ERROR_UNKNOWN_GROUP: /* there was nothing to delete */
                 return KAFKA_NONE;
+        case DRMQ_ERROR_NOT_PERMITTED: /* the group has been checked */
+                return KAFKA_TOPIC_AUTHORIZATION_FAILED;
         case DRMQ_ERROR_OTHER_MODE:
                 return KAFKA_INCONSISTENT_GROUP_PROTOCOL;
         case DRMQ_ERROR_TOO_LARGE:

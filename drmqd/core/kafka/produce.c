@@ -161,6 +161,11 @@ static int submit(struct kafka_call *call) {
         for (size_t i = 0; i < q->n_topics; i++) {
                 const struct topic_data *from = q->topics + i;
                 const struct topic *t = kafka_find_topic(call, from->name, &from->id);
+                const enum kafka_error denial = kafka_topic_denial(call, from->name, &from->id);
+                const char *why =
+                        denial ? kafka_topic_denial_text(
+                                         call, call->header.version < 13 ? from->name : NULL)
+                               : NULL;
 
                 topics[i] = (struct topic_result){
                         .name = from->name,
@@ -177,11 +182,15 @@ static int submit(struct kafka_call *call) {
 
                         *result = (struct partition_result){
                                 .index = data->index,
-                                .error = id == 0 ? kafka_not_found(t, &from->id) : KAFKA_NONE,
+                                .error = denial
+                                                 ?: id == 0 ? kafka_not_found(t, &from->id)
+                                                            : KAFKA_NONE,
+                                .message = why,
                                 .base_offset = -1,
                                 .first_offset = -1,
                         };
-                        check_partition(call, &data->records, result);
+                        if (!denial)
+                                check_partition(call, &data->records, result);
                         if (result->error != KAFKA_NONE)
                                 continue;
                         batches[n] = data->records.data;
@@ -218,6 +227,8 @@ static int handle_produce(struct kafka_call *call) {
         for (size_t i = 0; i < q->n_topics; i++) {
                 const struct topic *t = kafka_find_topic(call, q->topics[i].name, &q->topics[i].id);
 
+                if (t && !kafka_may_use_topic(call, t->name))
+                        return kafka_refresh_then(call, submit); /* the rule may be new */
                 for (size_t k = 0; k < q->topics[i].n_partitions; k++)
                         if (kafka_partition_id(t, q->topics[i].partitions[k].index) == 0)
                                 return kafka_refresh_then(call, submit);

@@ -142,6 +142,10 @@ static int handle_heartbeat(struct kafka_call *call) {
                 return -ENOMEM;
         if (!group_name_is_valid(q->group))
                 return fail(call, KAFKA_INVALID_GROUP_ID, SHARE_GROUP_NAME_ERROR);
+        if (kafka_group_denial(call, q->group))
+                return fail(call, KAFKA_GROUP_AUTHORIZATION_FAILED, /* message= */ NULL);
+        if (kafka_topics_denial(call, q->topics, q->n_topics))
+                return fail(call, KAFKA_TOPIC_AUTHORIZATION_FAILED, /* message= */ NULL);
         if (!q->member_id[0] || (q->epoch == 0 && !q->topics))
                 return fail(
                         call, KAFKA_INVALID_REQUEST, "A member needs an id and a list of topics");
@@ -348,6 +352,8 @@ static int describe(struct kafka_call *call) {
 
         if (!group_name_is_valid(g->name))
                 g->error = KAFKA_INVALID_GROUP_ID;
+        else if (kafka_group_denial(call, g->name))
+                g->error = KAFKA_GROUP_AUTHORIZATION_FAILED;
         else if (q->n_failures >= SHARD_REPLICAS_MAX)
                 g->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
         else if (q->n_failures > 0 || q->page.from_group_id != 0 ||

@@ -111,12 +111,17 @@ static bool is_fetching(const struct kafka_call *call) {
 }
 
 /* Finds the shard of each partition. Every step does this again, because replicas come and go. */
-static void route(const struct kafka_call *call) {
+static void route(struct kafka_call *call) {
         const struct share_call *q = call->body;
 
         SHARE_FOREACH(q, p) {
                 const struct topic *t = kafka_find_topic(call, /* name= */ NULL, &p->key.topic);
 
+                if (kafka_topic_denial(call, /* name= */ NULL, &p->key.topic)) {
+                        p->shard = NULL;
+                        p->error = KAFKA_TOPIC_AUTHORIZATION_FAILED;
+                        continue;
+                }
                 p->id = p->id ?: kafka_partition_id(t, p->key.index);
                 if (broker_route(call->broker, p->id, &p->shard) == DRMQ_ERROR_NONE &&
                     shard_is_writable(p->shard))
@@ -383,6 +388,8 @@ static int handle_share(struct kafka_call *call) {
 
         if (!group_name_is_valid(q->group))
                 return fail(call, KAFKA_INVALID_GROUP_ID, SHARE_GROUP_NAME_ERROR);
+        if (kafka_group_denial(call, q->group))
+                return fail(call, KAFKA_GROUP_AUTHORIZATION_FAILED, /* message= */ NULL);
         if (!q->member_id[0])
                 return fail(call, KAFKA_INVALID_REQUEST, "The member id is empty");
         if (q->epoch == EPOCH_OPEN && call->header.key == KEY_SHARE_FETCH)

@@ -168,6 +168,7 @@ static void check_replicas(struct kafka_call *call, struct admin_topic *t) {
 }
 
 static void check_new_topic(struct kafka_call *call, struct admin_topic *t) {
+        kafka_item_permit(call, &t->item, /* id= */ NULL);
         if (!topic_name_is_valid(t->item.name))
                 kafka_item_fail(call,
                                 &t->item,
@@ -263,6 +264,9 @@ static int on_deleted(struct kafka_call *call) {
 static int resolve_old_topic(struct kafka_call *call, struct admin_topic *t) {
         const struct topic *found = kafka_find_topic(call, t->item.name, &t->id);
 
+        kafka_item_permit(call, &t->item, &t->id);
+        if (t->item.error != KAFKA_NONE)
+                return 0;
         if (!found) {
                 kafka_item_fail(
                         call, &t->item, kafka_not_found(found, &t->id), "The topic does not exist");

@@ -16,6 +16,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/exposition.h"
+#include "drmqd/core/report/users.h"
 #include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
@@ -111,6 +112,7 @@ static const char *const request_names[_FRAME_TYPE_MAX] = {
         [FRAME_BALANCE] = "balance",
         [FRAME_BALANCE_CHANGE] = "balance_change",
         [FRAME_LOAD] = "load",
+        [FRAME_CONNECTIONS] = "connections",
 };
 
 static void
@@ -907,6 +909,7 @@ static int report_all(struct report *r) {
         report_traffic(r);
         report_requests(r);
         report_connections(r);
+        report_quotas(&r->e, r->broker);
         report_budgets(r);
         report_per_connection(r);
         report_raft(r);

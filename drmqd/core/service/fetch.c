@@ -25,6 +25,7 @@
 
 #include "base/alloc.h"
 #include "batch/filler.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -903,6 +904,7 @@ static struct fetch *fetch_new(struct request *r, size_t n, uint32_t max_bytes) 
         f->broker = r->broker;
         f->begun_usec = r->begun_usec;
         f->max_bytes = max_bytes == 0 ? FETCH_BYTES_MAX : MIN(max_bytes, FETCH_BYTES_MAX);
+        f->max_bytes = quota_fetch_bytes(r->conn, f->max_bytes);
         f->n_items = n;
         f->memory_bytes = sizeof(struct fetch) + n * sizeof(struct fetch_item);
         f->job.run = fetch_job_run;

@@ -8,7 +8,9 @@
  */
 
 #include "drmqd/core/front/permit.h"
+#include "drmqd/core/kafka/apis.h"
 #include "tests/lib/access-fixture.h"
+#include "tests/lib/kafka-fixture.h"
 #include "tests/lib/test.h"
 
 struct operation;
@@ -23,12 +25,13 @@ struct protocol {
 
 struct operation {
         const struct protocol *protocol;
-        unsigned key; /* the frame type */
+        unsigned key; /* the frame type, or the key of a Kafka API */
         enum access_role role;
         unsigned on_topic, on_group; /* the right that it needs on "t" and on "g", or 0 */
         const void *message;
         const void *table;
         size_t table_bytes;
+        int16_t version; /* of a Kafka API */
 };
 
 /* The native protocol */
@@ -52,6 +55,22 @@ static bool native_is_denied(struct broker_client *c, const struct operation *o)
 
 static const struct protocol native = {
         "native", broker_client_connect, native_log_in, native_is_denied
+};
+
+/* Kafka. A message is a body for kafka_client_call(). */
+
+static bool kafka_is_denied(struct broker_client *c, const struct operation *o) {
+        const int error = kafka_client_call(c, (int16_t) o->key, o->version, o->message);
+
+        /* Only a client that has not logged in is disconnected. */
+        return error == KAFKA_CLOSED ||
+               (o->on_topic && error == KAFKA_TOPIC_AUTHORIZATION_FAILED) ||
+               (o->on_group && error == KAFKA_GROUP_AUTHORIZATION_FAILED) ||
+               (o->role > ROLE_USER && error == KAFKA_CLUSTER_AUTHORIZATION_FAILED);
+}
+
+static const struct protocol kafka = {
+        "Kafka", kafka_client_connect, kafka_client_log_in, kafka_is_denied
 };
 
 #define R RIGHT_READ
@@ -140,6 +159,7 @@ static const struct operation operations[] = {
         { &native, FRAME_METRICS, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_BALANCE, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_CONFIG, ROLE_MONITOR, 0, 0, EMPTY },
+        { &native, FRAME_CONNECTIONS, ROLE_MONITOR, 0, 0, EMPTY },
         { &native, FRAME_CLEAN, ROLE_MONITOR, 0, 0, EMPTY },
         { &native, FRAME_CLEAN, ROLE_ADMIN, 0, 0, REQUEST(Clean, clean, .start = true) },
         { &native, FRAME_SCRUB, ROLE_MONITOR, 0, 0, EMPTY },
@@ -167,6 +187,44 @@ static const struct operation operations[] = {
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(QUOTA) },
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(TOKEN_CREATE) },
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(TOKEN_REVOKE, .token_id = 5) },
+
+        { &kafka, 0, ROLE_USER, W, 0, "h-1 h-1 i1000 i1 s:t i1 i0 i0", .version = 3 }, /* Produce */
+        { &kafka, 0, ROLE_USER, W, 0, "b0 h-1 i1000 b2 u b2 i0 b1 b0 b0 b0", .version = 13 }, /* Produce by id */
+        { &kafka, 1, ROLE_USER, R, 0, "i-1 i0 i0 i1000 b0 i1 s:t i1 i0 l0 i1000", .version = 4 }, /* Fetch */
+        { &kafka, 1, ROLE_USER, R, 0, "i-1 i0 i0 i1000 b0 i0 i-1 b2 u b2 i0 i-1 l0 i-1 l-1 i1000 b0 b0 b1 b1 b0", .version = 13 }, /* Fetch by id */
+        { &kafka, 2, ROLE_USER, D, 0, "i-1 i1 s:t i1 i0 l-1", .version = 1 }, /* ListOffsets */
+        { &kafka, 3, ROLE_USER, 0, 0, "i-1", .version = 1 }, /* Metadata of all topics */
+        { &kafka, 3, ROLE_USER, D, 0, "i1 s:t", .version = 1 }, /* Metadata */
+        { &kafka, 3, ROLE_USER, D, 0, "b2 u b0 b0 b0 b0 b0", .version = 12 }, /* Metadata by id */
+        { &kafka, 8, ROLE_USER, R, R, "s:g i-1 s: l-1 i1 s:t i1 i0 l0 s:", .version = 2 }, /* OffsetCommit */
+        { &kafka, 9, ROLE_USER, D, D, "s:g i1 s:t i1 i0", .version = 1 }, /* OffsetFetch */
+        { &kafka, 10, ROLE_USER, 0, 0, "s:g", .version = 0 }, /* FindCoordinator */
+        { &kafka, 11, ROLE_USER, 0, R, "s:g i10000 i10000 s: s:consumer i1 s:range i0", .version = 4 }, /* JoinGroup */
+        { &kafka, 12, ROLE_USER, 0, R, "s:g i1 s:m", .version = 0 }, /* Heartbeat */
+        { &kafka, 13, ROLE_USER, 0, R, "s:g s:m", .version = 0 }, /* LeaveGroup */
+        { &kafka, 13, ROLE_USER, 0, R, "s:g i1 s:m h-1", .version = 3 }, /* LeaveGroup */
+        { &kafka, 14, ROLE_USER, 0, R, "s:g i1 s:m i0", .version = 0 }, /* SyncGroup */
+        { &kafka, 15, ROLE_USER, 0, D, "i1 s:g", .version = 0 }, /* DescribeGroups */
+        { &kafka, 16, ROLE_USER, 0, 0, "", .version = 0 }, /* ListGroups */
+        { &kafka, 19, ROLE_USER, M, 0, "i1 s:t i1 h1 i0 i0 i0", .version = 0 }, /* CreateTopics */
+        { &kafka, 20, ROLE_USER, M, 0, "i1 s:t i0", .version = 0 }, /* DeleteTopics */
+        { &kafka, 20, ROLE_USER, M, 0, "b2 b0 u b0 i0 b0", .version = 6 }, /* DeleteTopics by id */
+        { &kafka, 21, ROLE_USER, M, 0, "i1 s:t i1 i0 l0 i0", .version = 0 }, /* DeleteRecords */
+        { &kafka, 22, ROLE_USER, 0, 0, "h-1 i0", .version = 0 }, /* InitProducerId */
+        { &kafka, 32, ROLE_USER, D, 0, "i1 b2 s:t i-1", .version = 0 }, /* DescribeConfigs */
+        { &kafka, 32, ROLE_MONITOR, 0, 0, "i1 b4 s: i-1", .version = 0 }, /* DescribeConfigs of a node */
+        { &kafka, 33, ROLE_USER, M, 0, "i1 b2 s:t i0 b0", .version = 0 }, /* AlterConfigs */
+        { &kafka, 37, ROLE_USER, M, 0, "i1 s:t i2 i-1 i0 b0", .version = 0 }, /* CreatePartitions */
+        { &kafka, 42, ROLE_USER, 0, M, "i1 s:g", .version = 0 }, /* DeleteGroups */
+        { &kafka, 44, ROLE_USER, M, 0, "i1 b2 s:t i0 b0", .version = 0 }, /* IncrementalAlterConfigs */
+        { &kafka, 47, ROLE_USER, D, M, "s:g i1 s:t i1 i0", .version = 0 }, /* OffsetDelete */
+        { &kafka, 60, ROLE_USER, 0, 0, "b0 b0", .version = 0 }, /* DescribeCluster */
+        { &kafka, 68, ROLE_USER, R, R, "c:g c:m i0 b0 b0 i1000 b2 c:t b0 b0 b0", .version = 0 }, /* ConsumerGroupHeartbeat */
+        { &kafka, 69, ROLE_USER, 0, D, "b2 c:g b0 b0", .version = 0 }, /* ConsumerGroupDescribe */
+        { &kafka, 76, ROLE_USER, R, R, "c:g c:m i0 b0 b2 c:t b0", .version = 1 }, /* ShareGroupHeartbeat */
+        { &kafka, 77, ROLE_USER, 0, D, "b2 c:g b0 b0", .version = 1 }, /* ShareGroupDescribe */
+        { &kafka, 78, ROLE_USER, R, R, "c:g c:m i0 i0 i1 i1000 i1 i0 b2 u b2 i0 b1 b0 b0 b1 b0", .version = 1 }, /* ShareFetch */
+        { &kafka, 79, ROLE_USER, 0, R, "c:g c:m i1 b1 b0", .version = 1 }, /* ShareAcknowledge */
 };
 /* clang-format on */
 
@@ -263,4 +321,15 @@ TEST(every_native_operation_has_a_row) {
                 ASSERT_NOT_NULL(permit_operation_name((uint16_t) type));
         }
         access_fixture_done(&f);
+}
+
+TEST(every_kafka_api_has_a_row) {
+        for (int16_t key = 0; key < METRICS_KAFKA_KEYS; key++) {
+                const struct kafka_api *api = kafka_find_api(key);
+
+                if (!api || has_row(&kafka, (unsigned) key))
+                        continue;
+                printf("# %s has no row, so it must be a part of the login\n", api->wire.name);
+                ASSERT_TRUE(key == 17 || key == 18 || key == 36);
+        }
 }
