@@ -54,11 +54,11 @@ void filter_undo(struct filter *f) {
                 size_t n_kept = 0;                                                                 \
                                                                                                    \
                 for (size_t at = 0; at < (message)->n_##field; at++) {                             \
-                        __auto_type row = (message)->field[at];                                    \
+                        __auto_type(row) = (message)->field[at];                                   \
                                                                                                    \
                         if (is_visible) {                                                          \
                                 (message)->field[at] = (message)->field[n_kept];                   \
-                                (message)->field[n_kept++] = row;                                  \
+                                (message)->field[n_kept++] = (row);                                \
                         }                                                                          \
                 }                                                                                  \
                 if (n_kept < (message)->n_##field && remember((v)->filter, &(message)->n_##field)) \
