@@ -598,7 +598,7 @@ void sim_cluster_check_look(struct sim_cluster_check *c, const struct sim_proces
                 for (size_t i = 0; i < b->n_shards; i++)
                         if (b->shards[i]->number < SHARDS_MAX)
                                 look_at_shard(c, k, b->shards[i]);
-                if (c->n_there[k] > b->n_shards)
+                if (c->n_there[k] > broker_shard_place(b, SHARDS_MAX))
                         look_at_gone(c, k);
                 if (!stepped || c->n_looks % QUEUES_ONE_IN == 0)
                         check_queues(c, k);

@@ -265,6 +265,9 @@ static void look_up(struct sim_keeper *k) {
 }
 
 static void on_looked_up(struct sim_keeper *k, const Drmq__Proto__MetadataResponse *m) {
+        /* A single topic is rejected if there are too few nodes for its replicas. */
+        for (size_t i = 0; i < m->n_topic; i++)
+                k->is_created = k->is_created && !m->topic[i]->error;
         for (size_t i = 0, n = 0; i < m->n_topic && !m->topic[i]->error; i++)
                 for (size_t j = 0; j < m->topic[i]->n_partition && n < N_LANES; j++, n++) {
                         k->lanes[n].id = m->topic[i]->partition[j]->id;

@@ -157,6 +157,9 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                         s->config.clean_bytes_per_second = seed % 7 < 3 ? 4 << 20 : 0;
                         s->config.log_lag_bytes = seed % 5 < 2 ? 0 : 3 << 20;
                 }
+                /* On-demand shards. With five nodes, three are always left to hold them. */
+                if (has(run, SIM_PART_BALANCER) && run->n_servers == 5)
+                        s->config.default_replicas = 3;
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;
