@@ -62,7 +62,8 @@ static void check_replicas(struct problems *p, const json_t *shard) {
                         continue;
                 if (live_flag(progress, "damaged"))
                         add(p, "the replica of shard %lld on node %lld is corrupt", id, node);
-                else if (!live_flag(progress, "active") || !live_flag(progress, "voter") ||
+                else if (!live_flag(progress, "active") ||
+                         (id > 0 && !live_flag(progress, "voter")) || /* shard 0 keeps learners */
                          live_number(progress, "lag_ms") >= LAGGING_MS)
                         add(p, "node %lld is behind in shard %lld", node, id);
         }
