@@ -2,7 +2,6 @@
 
 /* The credentials of a client: from its caller, or from the environment. */
 
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -15,27 +14,6 @@ static const char *variable(const char *name) {
         const char *value = secure_getenv(name);
 
         return value && *value ? value : NULL;
-}
-
-/* A pipe can be read only once, but a program may create several clients. */
-static int read_secret(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
-        static char pipe_path[64], pipe_secret[PASSWORD_BYTES_MAX + 1];
-        static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-        const bool is_descriptor =
-                strncmp(path, "/dev/", 5) == 0 && strlen(path) < sizeof(pipe_path);
-        int r = 0;
-
-        if (!is_descriptor)
-                return password_read(path, ret);
-
-        (void) pthread_mutex_lock(&mutex);
-        if (!streq(path, pipe_path)) {
-                r = password_read(path, pipe_secret);
-                (void) snprintf(pipe_path, sizeof(pipe_path), "%s", r < 0 ? "" : path);
-        }
-        memcpy(ret, pipe_secret, sizeof(pipe_secret));
-        (void) pthread_mutex_unlock(&mutex);
-        return r;
 }
 
 int client_init_login(drmq_client *c) {
@@ -60,7 +38,7 @@ int client_init_login(drmq_client *c) {
         if (!path)
                 return 0;
 
-        r = read_secret(path, secret);
+        r = password_read(path, secret);
         if (r < 0) {
                 (void) snprintf(secret,
                                 sizeof(secret),

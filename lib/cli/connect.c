@@ -38,17 +38,47 @@ int connect_other(const char *address, drmq_client **ret) {
         return r;
 }
 
-/* Asks once per process, if a user is given without a password. */
-static int ask_for_password(drmq_client *c) {
-        static char password[PASSWORD_BYTES_MAX + 1];
-        const char *user = getenv("DRMQ_USER"), *file = getenv("DRMQ_PASSWORD_FILE");
+/* A password or token that can be obtained only once, although a tool may create several clients. */
+static char secret[PASSWORD_BYTES_MAX + 1];
+
+static bool has_user(void) {
+        const char *user = getenv("DRMQ_USER");
+
+        return user && *user;
+}
+
+/* Reads the secret if it comes from a pipe, or asks for a missing password. libdrmq reads ordinary files. */
+static int obtain_secret(void) {
+        const char *variable = has_user() ? "DRMQ_PASSWORD_FILE" : "DRMQ_TOKEN_FILE";
+        const char *path = getenv(variable);
         int r;
 
-        if (!user || !*user || (file && *file) || (!password[0] && !prompt_is_possible()))
+        if (secret[0])
                 return 0;
-        if (!password[0] && prompt_password(password, "Password for %s: ", user) < 0)
-                return -EACCES;
-        r = drmq_client_set_login(c, user, password);
+        if (!path || !*path) {
+                if (!has_user() || !prompt_is_possible())
+                        return 0;
+                return prompt_password(secret, "Password for %s: ", getenv("DRMQ_USER")) < 0
+                               ? -EACCES
+                               : 0;
+        }
+        if (!streq(path, "/dev/stdin") && strncmp(path, "/dev/fd/", strlen("/dev/fd/")) != 0)
+                return 0;
+
+        r = password_read(path, secret);
+        if (r < 0)
+                return log_error_errno(-EACCES, "Cannot read %s: %s", path, password_error(r));
+        (void) unsetenv(variable);
+        return 0;
+}
+
+static int use_secret(drmq_client *c) {
+        int r;
+
+        if (!secret[0])
+                return 0;
+        r = has_user() ? drmq_client_set_login(c, getenv("DRMQ_USER"), secret)
+                       : drmq_client_set_token(c, secret);
         return r < 0 ? connect_error(c, r, "Cannot log in") : 0;
 }
 
@@ -59,6 +89,10 @@ static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **re
         int r;
 
         assert(ret);
+
+        r = obtain_secret();
+        if (r < 0)
+                return r;
 
         r = drmq_client_new(brokers, &c);
         if (r == -ENOTUNIQ)
@@ -79,7 +113,7 @@ static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **re
         if (r < 0 && r != -EPROTOTYPE)
                 return connect_error(c, r, "Cannot use TLS");
 
-        r = ask_for_password(c);
+        r = use_secret(c);
         if (r < 0)
                 return r;
 
