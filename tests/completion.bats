@@ -57,7 +57,7 @@ has() { # LINES... — are what there is on standard input
 }
 
 @test "bash: verbs, options and their values" {
-        bash_completes 'drmqctl to' | has top topics
+        bash_completes 'drmqctl to' | has tokens top topics
         bash_completes 'drmqctl topics de' | has delete describe
         bash_completes 'drmq-recv --exit' | has --exit-at-end
         bash_completes 'drmq-send --compress=z' | has zstd
@@ -104,7 +104,7 @@ has() { # LINES... — are what there is on standard input
         fish_completes 'drmq-recv uni' | has unicorns universe
         fish_completes 'drmq-send nu' | has numbers
         fish_completes 'drmqctl topics describe univ' | has universe
-        fish_completes 'drmqctl to' | has top topics
+        fish_completes 'drmqctl to' | has tokens top topics
         fish_completes 'drmqctl topics de' | has delete describe
         fish_completes 'drmqctl config show topics.p' | has topics.partitions
         fish_completes 'drmq-recv --exit' | has --exit-at-end

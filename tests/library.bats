@@ -266,6 +266,6 @@ has_messages() { # TOPIC N
                 ! read -r so target <"$page" || [ "$so" != .so ] || page=$root/usr/share/man/$target
                 grep -qx "\.Nm $name\( ,\)\?" "$page"
         done
-        [ "$(find "$man3" -name 'drmq_*.3' -printf '%f\n' | sed 's/\.3$//' | grep -vxE 'drmq_(client|producer|consumer|member|message|operation|ordered|admin)' |
+        [ "$(find "$man3" -name 'drmq_*.3' -printf '%f\n' | sed 's/\.3$//' | grep -vxE 'drmq_(client|producer|consumer|member|message|operation|ordered|admin|access)' |
                 sort)" = "$(functions)" ]
 }
