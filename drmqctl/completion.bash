@@ -5,7 +5,7 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --produce --consume --requests --connections --timeout"
 
         case $prev in
         --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
@@ -43,7 +43,7 @@ _drmqctl() {
                 _drmq_folders
                 return
                 ;;
-        --user | --topic | --group | --expires | --label)
+        --user | --topic | --group | --expires | --label | --produce | --consume | --requests | --connections)
                 return
                 ;;
         --ca | --cert | --cert-key | --password-file | --token-file)
@@ -61,13 +61,14 @@ _drmqctl() {
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --expires= --label= \
+                        --produce= --consume= --requests= --connections= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics clean scrub top shell topics offsets groups dlq whoami users acl tokens log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics clean scrub top shell topics offsets groups dlq whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume
@@ -101,6 +102,9 @@ _drmqctl() {
                 ;;
         tokens)
                 _drmq_offer list create revoke
+                ;;
+        quota)
+                _drmq_offer list set remove
                 ;;
         dlq)
                 _drmq_offer list show redrive purge

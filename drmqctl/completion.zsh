@@ -50,6 +50,10 @@ _arguments -C -s -S \
         '*--group=[acl allow, revoke\: groups; repeatable]:pattern: ' \
         '--expires=[tokens create\: expire after TIME (default never)]:time: ' \
         '--label=[tokens create\: a note for tokens list]:text: ' \
+        '--produce=[quota set\: bytes in, such as 10M/s, or none]:limit: ' \
+        '--consume=[quota set\: bytes out, such as 10M/s, or none]:limit: ' \
+        '--requests=[quota set\: requests, such as 500/s, or none]:limit: ' \
+        '--connections=[quota set\: connections, or none]:limit: ' \
         '--timeout=[give up after TIME (default 30s)]:time: ' \
         '(-h --help)'{-h,--help}'[show this help]' \
         '--version[show the version]' \
@@ -84,6 +88,8 @@ first)
                 'users:list, add, passwd, role, remove'
                 'acl:list, allow, revoke'
                 'tokens:list, create, revoke'
+                'quota:list, set, remove'
+                'connections:list who is connected, on all nodes'
                 'log:dump, verify, salvage, accept-loss'
                 'config:show, set, unset'
                 'help:show the options of a verb, with an example'
@@ -198,6 +204,16 @@ rest)
                                 'list:list permission rules'
                                 'allow:grant rights on topics or groups'
                                 'revoke:take rights away'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        quota)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list quotas'
+                                'set:limit a user on each node'
+                                'remove:remove all quotas of a user'
                         )
                         _describe verb verbs
                 fi

@@ -97,6 +97,11 @@ void quota_done(struct broker *b) {
                 account_free(CONTAINER_OF(n, struct quota_account, by_user));
 }
 
+/* A fetch can still wait after its connection has logged in as somebody else. */
+static bool is_idle(const struct quota_account *a) {
+        return a->n_conns == 0 && list_is_empty(&a->buckets[QUOTA_CONSUME].waiting);
+}
+
 /* I2: only the accounts of users who no longer exist are freed. */
 static void sweep_accounts(struct broker *b) {
         if (b->auth->accounts.n_nodes < 2 * auth_state(b)->users.n_nodes)
@@ -104,7 +109,7 @@ static void sweep_accounts(struct broker *b) {
         MAP_FOREACH(&b->auth->accounts, n) {
                 struct quota_account *a = CONTAINER_OF(n, struct quota_account, by_user);
 
-                if (a->n_conns == 0 && !find_user(a))
+                if (is_idle(a) && !find_user(a))
                         account_free(a);
         }
 }
