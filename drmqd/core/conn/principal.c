@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "auth/scram.h"
 #include "drmqd/core/conn/principal.h"
 
 #include <inttypes.h>
@@ -19,10 +20,22 @@ void principal_set(struct principal *p,
         (void) snprintf(p->name, sizeof(p->name), "%s", name);
 }
 
+/* Changes with the password, and is never 0. */
+static uint64_t password_stamp(const uint8_t *verifier) {
+        return le64_load(verifier + offsetof(struct scram_verifier, stored_key_256)) | 1;
+}
+
 void principal_set_user(struct principal *p, const struct access_user *u, const char *method) {
         principal_set(p, PRINCIPAL_USER, u->name, method);
         p->user_id = u->id;
         p->n_revocations = u->n_revocations;
+        if (strncmp(method, "SCRAM-", 6) == 0 || streq(method, "PLAIN"))
+                p->password_stamp = password_stamp(u->verifier);
+}
+
+void principal_expect_password(struct principal *p,
+                               const uint8_t verifier[static ACCESS_VERIFIER_BYTES]) {
+        p->next_password_stamp = password_stamp(verifier);
 }
 
 void conn_init_principal(struct conn *c) {
@@ -71,6 +84,9 @@ static const struct access_user *valid_user(const struct conn *c) {
         const struct access_token *t;
 
         if (!u || u->id != p->user_id || u->n_revocations != p->n_revocations)
+                return NULL;
+        if (p->password_stamp != 0 && p->password_stamp != password_stamp(u->verifier) &&
+            p->next_password_stamp != password_stamp(u->verifier))
                 return NULL;
         if (p->token_id == 0)
                 return u;

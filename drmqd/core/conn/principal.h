@@ -11,7 +11,8 @@
  *
  *  I1  Rights are looked up for each request, so a change takes effect as soon as it is applied.
  *  I2  A connection whose user is removed, loses a right or has its token revoked is closed. That also
- *      ends its long polls and its group memberships.
+ *      ends its long polls and its group memberships. So is one that logged in with a password that has
+ *      changed, unless it made the change itself.
  */
 
 #include "state/access.h"
@@ -34,6 +35,8 @@ struct principal {
         char name[USER_NAME_MAX + 1];    /* "anonymous", a user, "uid:NUMBER" or "metrics-token" */
         uint64_t user_id, n_revocations; /* PRINCIPAL_USER: as they were at the login */
         uint64_t token_id;               /* 0: it did not log in with a token */
+        uint64_t password_stamp;         /* of the password that it logged in with; 0: none */
+        uint64_t next_password_stamp;    /* of the password that it has asked to set */
 };
 
 /* What a client may do now. Valid until the next entry is applied. */
@@ -49,6 +52,9 @@ void principal_set(struct principal *p,
                    const char *name,
                    const char *method);
 void principal_set_user(struct principal *p, const struct access_user *u, const char *method);
+/* Keeps the login valid if the password changes to this struct scram_verifier. */
+void principal_expect_password(struct principal *p,
+                               const uint8_t verifier[static ACCESS_VERIFIER_BYTES]);
 /* Gives a new connection the identity of its transport. */
 void conn_init_principal(struct conn *c);
 

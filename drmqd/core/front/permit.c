@@ -89,6 +89,16 @@ void permit_deny(struct conn *c,
 
 /* Decisions */
 
+/* The connection that changes its own password stays open, so that it gets the response. */
+static void keep_login(struct conn *c, const struct permit_row *row, const void *message) {
+        const Drmq__Proto__AccessChangeRequest *q = message;
+
+        if (row->descriptor == &drmq__proto__access_change_request__descriptor &&
+            q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD &&
+            q->verifier.len == ACCESS_VERIFIER_BYTES && streq(q->user, c->principal.name))
+                principal_expect_password(&c->principal, q->verifier.data);
+}
+
 /* Sets k->error. */
 static void decide(struct check *k, const struct permit_row *row, const void *message) {
         k->what = row->what;
@@ -192,6 +202,7 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         decide(&k, row, message);
         if (k.error == DRMQ_ERROR_NONE) {
                 request_release_conn(r);
+                keep_login(r->conn, row, message);
                 audit(r->conn, row, message);
                 return true;
         }
@@ -223,9 +234,10 @@ enum drmq_error permit_forwarding(struct conn *c,
                 k.error = DRMQ_ERROR_NOT_LEADER;
         else
                 decide(&k, row, message);
-        if (k.error == DRMQ_ERROR_NONE)
+        if (k.error == DRMQ_ERROR_NONE) {
+                keep_login(c, row, message);
                 audit(c, row, message);
-        else
+        } else
                 explain(&k, row, text);
         return k.error;
 }
