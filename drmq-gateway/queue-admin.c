@@ -230,6 +230,16 @@ static int set_paused(struct http_request *q, drmq_client *c, bool on) {
         if (http_query_allow(q, "") < 0 || http_json(q, "") < 0)
                 return -EINVAL;
         r = drmq_group_pause(c, q->group, q->topic, on);
+        if (r == -ENOENT) {
+                /* The group is also not found if the caller may not see the topic. */
+                json_t *problem = http_problem(404, drmq_client_error(c));
+                const struct drmq_topic_info *topic;
+
+                r = drmq_topic_describe(c, q->topic, &topic);
+                if (!http_is_denial(r))
+                        return http_reply_problem(q, problem);
+                json_decref(problem);
+        }
         return r < 0 ? r : http_reply_json(q, 200, json_pack("{sb}", "paused", on));
 }
 

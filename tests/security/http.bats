@@ -1,0 +1,293 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Logins and permissions over HTTP. The gateway uses the Unix socket, on which its own uid is an administrator.
+# shellcheck disable=SC2154,SC2030,SC2031 # set by the helpers; each test has its own $url
+
+load ../lib/access
+load ../lib/tls
+load ../gateway/gateway
+
+setup_file() {
+        tls_setup
+        start_drmqd "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem"
+        drmqctl config set auth.anonymous none
+        add_user nobody
+        add_user app
+        drmqctl acl allow app read,write,manage --topic 'orders*' --group 'g*'
+        seq 9 | drmq-send orders
+        drmq-send secrets hidden
+        drmq-recv secrets -g spies -n 1
+        start_gateway
+}
+
+teardown_file() { stop_gateway && stop_drmqd; }
+teardown() { stop_gateway other; }
+
+call() { http "$2" "$3" -u "$1:the secret of $1" "${@:4}"; } # USER METHOD PATH [CURL OPTION]...
+live() { timeout 30 perl "$BATS_TEST_DIRNAME/../gateway/live-client.pl" "$url" 3>&-; }
+
+# A route, its status for a user without rules and for one with them, and a body. "open" needs no login.
+# A user without rules gets listings that name no topic and no group. The rows run in order.
+rows() {
+        cat <<'EOF'
+GET /health open 200
+OPTIONS /health open 200
+GET /openapi.json open 200
+POST /session open 204 {"user":"app","password":"the secret of app"}
+GET /session 200 200
+DELETE /session 204 204
+GET /cluster/status 200 200
+GET /admin/assignment-plan 200 200
+GET /admin/balance 200 200
+GET /admin/topic-usage 200 200
+GET /metrics 200 200
+GET /live 101 101
+GET /topics 200 200
+GET /consumer-groups 200 200
+POST /topics/{topic} 403 201
+POST /topics/{topic}/produce 403 200 [{"value":"a"},{"value":"b"},{"value":"c"},{"value":"d"}]
+GET /topics/{topic} 403 200
+GET /topics/{topic}/usage 403 200
+GET /topics/{topic}/partitions/{partition} 403 200
+GET /topics/{topic}/partitions/{partition}/consume 403 200
+GET /topics/{topic}/partitions/{partition}/stream 403 200
+PATCH /topics/{topic}/settings 403 204 {"retention_ms":86400000}
+POST /consumer-groups/{group}/topics/{topic}/receive 403 200
+POST /consumer-groups/{group}/topics/{topic}/extend 403 200 {"lease":"LEASE","lease_ms":60000}
+POST /consumer-groups/{group}/topics/{topic}/ack 403 200 {"lease":"LEASE"}
+POST /consumer-groups/{group}/topics/{topic}/nack 403 200 {"lease":"LEASE","reject":true}
+GET /consumer-groups/{group}/topics/{topic}/partitions/{partition}/messages/{offset} 403 200
+GET /consumer-groups/{group}/topics/{topic}/dead-letters 403 200
+POST /consumer-groups/{group}/topics/{topic}/dead-letters/redrive 403 200
+POST /consumer-groups/{group}/topics/{topic}/pause 403 200
+POST /consumer-groups/{group}/topics/{topic}/resume 403 200
+POST /consumer-groups/{consumer_group}/register 403 200 {"consumer_id":"m","topics":["orders-2"]}
+POST /consumer-groups/{consumer_group}/heartbeat 403 200 {"consumer_id":"m"}
+GET /consumer-groups/{consumer_group} 403 200
+POST /consumer-groups/{consumer_group}/leave 403 204 {"consumer_id":"m"}
+POST /consumer-groups/{consumer_group}/topics/{topic}/partitions/{partition}/commit 403 200 {"offset":1}
+GET /consumer-groups/{consumer_group}/topics/{topic}/partitions/{partition}/commit 403 200
+POST /topics/{topic}/purge 403 200
+DELETE /topics/{topic} 403 204
+EOF
+}
+
+# try [CURL OPTION]...: makes the request of the current row. Of an endless response, only the status is read.
+try() {
+        local line
+        case $path in
+        /live) set -- "$@" -H 'Connection: Upgrade' -H 'Upgrade: websocket' -H 'Sec-WebSocket-Version: 13' \
+                -H 'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==' ;;&
+        /live | */stream)
+                exec 7< <(exec curl -sNv --noproxy '*' -m 30 -o /dev/null "$@" "$url$path" 2>&1 3>&-)
+                while read -r line <&7 && [[ $line != '< HTTP'* ]]; do :; done
+                kill $! 2>/dev/null || true
+                code=${line:11:3} body=
+                ;;
+        *) http "$method" "$path" ${data:+-d "$data"} "$@" ;;
+        esac
+}
+
+is_rejected() { # STATUS PATTERN
+        replies "$1" || return
+        [[ $path == /live || $path == */stream ]] && return
+        [[ $body =~ $2 && $(<"$reply.headers") == *application/problem+json* ]] || replies "a problem with $2"
+}
+
+@test "every route has a row" {
+        diff <(drmq-gateway --list-routes | sort) <(rows | cut -d' ' -f1,2 | sort)
+}
+
+@test "every route, for anonymous, a wrong password, no permission and permission" {
+        local method path without with data n=0 failed=0
+        for n in {0..9}; do add_user "guess$n"; done # each may fail five times in a row
+
+        while read -r method path without with data; do
+                path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
+                path=${path/'{partition}'/0} path=${path/'{offset}'/0} n=$((n + 1))
+                if [[ $data == *LEASE* ]]; then
+                        call app POST /consumer-groups/g1/topics/orders-2/receive
+                        data=${data/LEASE/$(jq -r '.messages[0].lease' "$reply")}
+                fi
+                if [ "$without" = open ]; then
+                        try && replies "$with" && try -u app:wrong && replies "$with"
+                else
+                        try && is_rejected 401 'User anonymous may not .*HTTP Basic' &&
+                                try -u "guess$((n % 10)):wrong" && is_rejected 401 'wrong user name or password' &&
+                                try -u 'nobody:the secret of nobody' &&
+                                if [ "$without" = 403 ]; then
+                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition)'
+                                else
+                                        replies "$without" && [[ ! $body =~ orders|secrets|spies ]]
+                                fi &&
+                                try -u 'app:the secret of app' && replies "$with" && [[ ! $body =~ secrets|spies ]]
+                fi || { echo "^ $method $path" >&2 && failed=1; }
+        done < <(rows)
+        [ "$failed" = 0 ]
+}
+
+@test "a rejection has a challenge, and is logged with the caller's address" {
+        http GET /topics
+        problem 401
+        [ "$(header WWW-Authenticate | cut -d' ' -f1 | xargs)" = 'Basic Bearer' ]
+        for value in 'Basic !' 'Basic OnA=' 'Digest x' 'Bearer wrong'; do
+                http GET /topics -H "Authorization: $value"
+                problem 401
+        done
+
+        start_gateway_as other
+        call app POST /topics/secrets/produce -d '{"value":"x"}' --interface 127.0.0.7 -H 'X-Forwarded-For: 10.0.0.1'
+        problem 403 'User app may not write to topic "secrets"'
+        grep -qF 'POST /topics/secrets/produce by user app (127.0.0.7)' "$BATS_FILE_TMPDIR/other/log"
+}
+
+@test "guessing is throttled by address, and the cache does not reveal the right password" {
+        add_user target
+        start_gateway_as other
+        call target GET /session
+        guess() {
+                http GET /session -u "target:guess-$RANDOM" --interface 127.0.0.8
+                [ "$code" = 429 ] && call target GET /session --interface 127.0.0.8 && [ "$code" = 429 ]
+        }
+        patience=30 wait_until guess
+        problem 429 'Too many failed logins'
+        [ "$(header Retry-After)" -ge 1 ]
+        call target GET /session
+        replies 200 '.user == "target"'
+        grep -qF 'login by user target (127.0.0.8)' "$BATS_FILE_TMPDIR/other/log"
+        run ! grep -q guess- "$BATS_FILE_TMPDIR/other/log"
+}
+
+@test "a revoked token ends its stream, its long poll and its live feed" {
+        local token pids=() out=$BATS_TEST_TMPDIR
+        add_user viewer
+        drmqctl acl allow viewer read,write --topic orders
+        token="Bearer $(drmqctl tokens create viewer)"
+        start_gateway_as other
+        curl -sN --noproxy '*' -m 30 -H "Authorization: $token" "$url/topics/orders/partitions/0/stream?offset=0" >"$out/stream" 3>&- &
+        pids+=($!)
+        curl -s --noproxy '*' -m 30 -H "Authorization: $token" "$url/topics/orders/partitions/0/consume?offset=end&wait=1m" >"$out/poll" 3>&- &
+        pids+=($!)
+        AUTHORIZATION=$token live >"$out/live" &
+        pids+=($!)
+        wait_until grep -q '^id: 8' "$out/stream"
+        wait_until grep -q '"type":"cluster"' "$out/live"
+
+        drmqctl tokens revoke "$(drmqctl tokens list viewer | cut -f1)"
+        drmq-send orders after-revocation
+        wait "${pids[@]}"
+        grep -q '"status":401' "$out/stream"
+        grep -q '"status":401' "$out/poll"
+        [ "$(tail -n 1 "$out/live")" = 'closed 1008' ]
+        run ! grep after-revocation "$out/stream" "$out/poll"
+        http GET /topics -H "Authorization: $token"
+        problem 401 revoked
+}
+
+@test "a changed password, a lost right and a removed user take effect at the next request" {
+        add_user writer
+        drmqctl acl allow writer write --topic orders
+        send() { http POST /topics/orders/produce -d '{"value":"x"}' -u "writer:$1"; }
+        send 'the secret of writer'
+        replies 200
+        echo changed | drmqctl users passwd writer --password-file -
+        send 'the secret of writer'
+        problem 401
+        send changed
+        replies 200
+        drmqctl acl revoke writer write --topic orders
+        send changed
+        problem 403
+        drmqctl acl allow writer write --topic orders
+        send changed
+        replies 200
+        drmqctl users remove writer
+        send changed
+        problem 401
+}
+
+@test "the live feed names only the caller's topics" {
+        local out=$BATS_TEST_TMPDIR/live
+        start_gateway_as other
+        add_user watcher --monitor
+        AUTHORIZATION="Bearer $(drmqctl tokens create watcher)" live >"$out.all" &
+        AUTHORIZATION="Bearer $(drmqctl tokens create app)" live >"$out" &
+        has_rates() { drmq-send secrets x && drmq-send orders x && grep -q '"orders"' "$out" && grep -q '"secrets"' "$out.all"; }
+        patience=20 wait_until has_rates
+        run ! grep secrets "$out"
+}
+
+@test "each user has idempotency keys of its own" {
+        add_user rival
+        drmqctl acl allow rival write --topic orders
+        call rival POST /topics/orders/produce -H 'Idempotency-Key: k' -d '{"value":"first"}'
+        replies 200
+        call app POST /topics/orders/produce -H 'Idempotency-Key: k' -d '{"value":"second"}'
+        replies 200
+        local offset
+        offset=$(jq .offset "$reply")
+        http POST /topics/orders/produce -H 'Idempotency-Key: k' -d '{"value":"second"}' \
+                -H "Authorization: Bearer $(drmqctl tokens create app)"
+        replies 200 ".offset == $offset"
+        call rival POST /topics/orders/produce -H 'Idempotency-Key: k' -d '{"value":"second"}'
+        problem 422
+}
+
+@test "over HTTPS, a session works at every gateway, and callers do not get the gateway's certificate or login" {
+        local first=$url cookie ca=(--cacert "$tls/ca.pem")
+        add_user gateway --admin
+        tls_certificate gateway IP:127.0.0.1
+        DRMQ_USER=gateway DRMQ_PASSWORD_FILE=$(password_file gateway) DRMQ_BROKERS=tls://$(tls_address) start_gateway_as other \
+                --ca "$tls/ca.pem" --cert "$tls/gateway.pem" --cert-key "$tls/gateway.key" \
+                --https-cert "$tls/gateway.pem" --https-key "$tls/gateway.key" --allow-origin https://app.example.org
+        http GET /topics "${ca[@]}"
+        problem 401
+        http GET /health "${ca[@]}"
+        replies 200 '. == {status: "ok"}'
+        call app GET /session "${ca[@]}"
+        replies 200 '.user == "app" and .anonymous == "none" and (.has_session | not)'
+
+        http POST /session "${ca[@]}" -d '{"user":"app"}'
+        problem 400
+        http POST /session "${ca[@]}" -d '{"user":"app","password":"wrong"}'
+        problem 401
+        http POST /session "${ca[@]}" -d '{"user":"app","password":"the secret of app"}'
+        replies 204
+        cookie=$(header Set-Cookie)
+        [[ $cookie == *'; Max-Age=28800; HttpOnly; SameSite=Strict; Secure' ]]
+        cookie=${cookie%%;*}
+        http GET /topics "${ca[@]}" -b "$cookie" -H 'Origin: https://app.example.org'
+        problem 401
+        http DELETE /topics/orders "${ca[@]}" -b "$cookie" -H 'Origin: https://other.example.org'
+        problem 403 origin
+
+        url=$first http GET /session -b "$cookie"
+        replies 200 '.user == "app" and .has_session'
+        http DELETE /session "${ca[@]}" -b "$cookie"
+        replies 204
+        url=$first http GET /session -b "$cookie"
+        problem 401
+        [[ $(header Set-Cookie) == 'drmq_session=; Max-Age=0'* ]]
+}
+
+@test "without a login of its own, the gateway still reports its health" {
+        DRMQ_BROKERS=$(cat "$(drmqd_dir)/address") start_gateway_as other
+        http GET /health
+        replies 200 '.status == "ok" and .leaders_checked == false'
+        call app GET /topics/orders
+        replies 200
+}
+
+@test "more credentials than the cache holds all work, and their connections are bounded" {
+        local args=() token
+        add_user many
+        start_gateway_as other
+        for _ in {1..140}; do
+                token=$(drmqctl tokens create many)
+                args+=(--next -s --noproxy '*' -m 30 -H "Authorization: Bearer $token" "$url/session")
+        done
+        [ "$(curl "${args[@]:1}" "${args[@]}" | grep -c '"user":"many"')" = 280 ]
+        few_connections() { [ "$(drmqctl status --json | jq .connections)" -lt 100 ]; }
+        wait_until few_connections
+}
