@@ -288,6 +288,25 @@ drmq_client *http_client(struct http_request *q) {
         return q->client->client;
 }
 
+int http_check_quota(struct http_request *q, enum drmq_quota quota) {
+        const struct backend *b = backend_of(q);
+        usec_t wait = drmq_client_throttle(b->client, quota);
+
+        wait = MAX(wait, drmq_client_throttle(b->current->client, quota));
+        if (quota == DRMQ_QUOTA_REQUESTS)
+                wait = MAX(wait, usec_sub(b->throttled_usec, now_monotonic_usec()));
+        if (wait == 0)
+                return 0;
+        q->retry_usec = wait;
+        return http_fail(q,
+                         429,
+                         "User %s is over its quota of %s. Nothing was done.",
+                         b->name,
+                         quota == DRMQ_QUOTA_PRODUCE   ? "produced bytes"
+                         : quota == DRMQ_QUOTA_CONSUME ? "consumed bytes"
+                                                       : "requests");
+}
+
 void backend_release(struct http_request *q) {
         q->client = shared_client_unref(q->client);
         q->backend = backend_unref(q->backend);
@@ -300,6 +319,8 @@ static void run_request(struct job *j, drmq_client *c) {
         r = q->work(q, c);
         if (q->status == 0)
                 (void) http_fail_errno(q, r < 0 ? r : -EIO, drmq_client_error(c));
+        q->throttled_usec = now_monotonic_usec();
+        q->throttled_usec += drmq_client_throttle(c, DRMQ_QUOTA_REQUESTS);
         /* A client remembers a denial for a while. */
         j->discards_client = client_is_denied(c);
 }
@@ -308,6 +329,8 @@ static void finish_request(struct job *j, bool has_run) {
         struct http_request *q = CONTAINER_OF(j, struct http_request, job);
 
         q->is_in_pool = false;
+        if (q->backend)
+                q->backend->throttled_usec = MAX(q->backend->throttled_usec, q->throttled_usec);
         if (has_run)
                 server_on_reply(q);
         else

@@ -27,6 +27,7 @@ struct backend {
         drmq_client *client;
         struct shared_client *current; /* for http_client() */
         struct sender *sender;
+        usec_t throttled_usec; /* until when its clients in the pools are over the quota of requests */
 
         /* These belong to caller.c. */
         bool is_verified;

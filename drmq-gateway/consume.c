@@ -259,7 +259,8 @@ static int start_reading(struct http_request *q, enum format format) {
         q->userdata = d;
         q->on_free = reader_free;
 
-        if (http_query_allow(q, format == FORMAT_EVENTS ? "offset" : "offset limit wait") < 0 ||
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 ||
+            http_query_allow(q, format == FORMAT_EVENTS ? "offset" : "offset limit wait") < 0 ||
             http_query_uint(q, "limit", 1, format == FORMAT_RAW ? 1 : LIMIT_MAX, &d->limit) < 0 ||
             http_query_duration(q, "wait", WAIT_MAX_USEC, &d->wait_usec) < 0 ||
             parse_start(d, &from, &value) < 0 || subscribe(d, from, value) < 0)

@@ -93,6 +93,7 @@ struct http_request {
         unsigned status; /* 0 until the reply */
         bool has_headers, is_dispatched, is_suspended, is_in_pool, has_bad_path;
         struct job job;
+        usec_t throttled_usec; /* from the job, for the backend */
         http_work_t work;
         struct list in_watched;
         http_wakeup_t on_wakeup;
@@ -163,6 +164,8 @@ int http_reply_problem(struct http_request *q, json_t *problem);
 /* The non-blocking client for this request, on the event loop. It is shared with other requests: never
  * call anything on it that waits (see "On the caller's loop" in drmq.h). */
 drmq_client *http_client(struct http_request *q);
+/* Replies with 429 if the brokers would now delay the caller because of @quota. */
+int http_check_quota(struct http_request *q, enum drmq_quota quota);
 /* Continues in a pool thread. Returns 0, or a negative errno if the queue is full. */
 int http_work(struct http_request *q, http_work_t work);
 

@@ -114,7 +114,9 @@ static int produce(struct http_request *q) {
         q->userdata = p;
         q->on_free = produce_free;
 
-        r = produce_parse(p);
+        r = http_check_quota(q, DRMQ_QUOTA_PRODUCE);
+        if (r >= 0)
+                r = produce_parse(p);
         if (r < 0)
                 return r;
         if (key)

@@ -83,7 +83,7 @@ static int receive(struct http_request *q) {
         const char *name = NULL;
         int r;
 
-        if (http_query_allow(q, "") < 0 ||
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 || http_query_allow(q, "") < 0 ||
             http_json(q, "max_messages lease_ms wait_ms max_attempts consumer_id") < 0 ||
             http_json_uint(q, "max_messages", 1, DRMQ_RECEIPTS_MAX, &n_max) < 0 ||
             http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0 ||

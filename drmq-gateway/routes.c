@@ -90,6 +90,8 @@ static int call(struct http_request *q, const struct route *route) {
 }
 
 int routes_run(struct http_request *q) {
+        if (http_check_quota(q, DRMQ_QUOTA_REQUESTS) < 0)
+                return -EAGAIN;
         return q->route->handle ? q->route->handle(q) : http_work(q, q->route->work);
 }
 

@@ -234,6 +234,30 @@ is_rejected() { # STATUS PATTERN
         problem 422
 }
 
+@test "a user over a quota gets 429 with Retry-After, and others do not" {
+        local quota large=$BATS_TEST_TMPDIR/large
+        jq -nc --arg value "$(head -c 60000 /dev/urandom | base64 -w0)" '{value: $value}' >"$large"
+        call app POST /topics/orders-large/produce -d "@$large"
+        replies 200
+        is_throttled() { call "$@" && [ "$code" = 429 ]; }
+
+        for quota in 'produce 10K/s' 'consume 10K/s' 'requests 1/s'; do
+                case ${quota% *} in
+                produce) set -- POST /topics/orders-large/produce -d "@$large" ;;
+                consume) set -- GET '/topics/orders-large/partitions/0/consume?limit=1' ;;
+                requests) set -- GET /topics ;;
+                esac
+                add_user "${quota% *}"
+                drmqctl acl allow "${quota% *}" read,write --topic orders-large
+                drmqctl quota set "${quota% *}" "--${quota% *}" "${quota#* }"
+                patience=30 wait_until is_throttled "${quota% *}" "$@"
+                problem 429 "User ${quota% *} is over its quota of ${quota% *}"
+                [ "$(header Retry-After)" -ge 1 ]
+                call app "$@"
+                replies 200
+        done
+}
+
 @test "over HTTPS, a session works at every gateway, and callers do not get the gateway's certificate or login" {
         local first=$url cookie ca=(--cacert "$tls/ca.pem")
         add_user gateway --admin
