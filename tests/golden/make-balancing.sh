@@ -17,11 +17,13 @@ drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket
         >"$work/log" 2>&1 &
 pid=$!
 trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
-timeout 60 sh -c 'until drmqctl leader; do sleep 0.1; done' >/dev/null 2>&1
+mkfifo "$work/pause"
+await() { timeout 60 bash -c "until $1; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1; }
+await 'drmqctl leader'
 
 drmqctl balance pause
 drmqctl transfer-leader 1 --to 1
-timeout 60 sh -c 'until drmqctl balance | grep -q pinned; do sleep 0.1; done' >/dev/null 2>&1
+await 'drmqctl balance | grep -q pinned'
 kill "$pid"
 wait "$pid"
 tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/stopped.tar.gz"
