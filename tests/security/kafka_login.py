@@ -12,7 +12,8 @@ def login(user):
 
 
 def consume(user, topic, group):
-    consumer = KafkaConsumer(topic, group_id=group, auto_offset_reset="earliest", consumer_timeout_ms=60000, **login(user))
+    consumer = KafkaConsumer(topic, group_id=group, auto_offset_reset="earliest", consumer_timeout_ms=60000,
+                             **login(user))
     value = next(consumer).value
     consumer.commit()
     consumer.close()
