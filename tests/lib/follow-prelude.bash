@@ -13,6 +13,10 @@ export PKG_CONFIG_PATH=$libraries/pkgconfig PKG_CONFIG_SYSROOT_DIR=$DESTDIR
 
 sudo() { "$@"; }
 
+# The page runs as root, which can use the node's socket without the group.
+usermod() { :; }
+newgrp() { :; }
+
 # There is no network.
 apt-get() { :; }
 
@@ -38,7 +42,8 @@ apt() { # install PACKAGE...
         done
 }
 
-# Checks that the unit was installed. To start a packaged node, runs the unit's command without systemd.
+# Checks that the unit was installed. To start a packaged node, runs the unit's command without systemd, with the
+# setting that the package's postinst writes.
 systemctl() { # VERB... UNIT
         local unit=${*: -1} type=service file command
 
@@ -50,7 +55,7 @@ systemctl() { # VERB... UNIT
 
         read -ra command < <(sed -n "s/%i/${unit#*@}/g; s/^ExecStart=//p" "$DESTDIR/$file")
         mkdir -p /run/drmq
-        "$DESTDIR${command[0]}" "${command[@]:1}" --data-dir "$TMPDIR/$unit" >&2 &
+        "$DESTDIR${command[0]}" "${command[@]:1}" --data-dir "$TMPDIR/$unit" --set auth.initial_anonymous=none >&2 &
         until drmqctl status >/dev/null 2>&1; do
                 kill -0 $!
         done

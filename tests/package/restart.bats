@@ -64,3 +64,19 @@ called() { # LINE...
                 rm "$BATS_TEST_TMPDIR/root$file"
         done
 }
+
+@test "postinst makes new clusters require a login only at the first installation, and keeps a changed file" {
+        configure() { # [PREVIOUS VERSION]
+                DPKG_ROOT=$BATS_TEST_TMPDIR/root sh "$BATS_TEST_DIRNAME/../../debian/drmq.postinst" configure "$@"
+        }
+        file=$BATS_TEST_TMPDIR/root/etc/drmq/drmq.conf.d/10-new-clusters.conf
+
+        configure 0.1.0
+        [ ! -e "$file" ]
+        (umask 077 && configure)
+        grep -qx initial_anonymous=none "$file"
+        [ "$(stat -c %a "$file" "${file%/*}" | xargs)" = '644 755' ]
+        echo '# mine' >"$file"
+        configure
+        [ "$(<"$file")" = '# mine' ]
+}

@@ -7,6 +7,7 @@ load machine
 
 setup_file() {
         install_drmq
+        remove_package_defaults
 }
 
 teardown() {

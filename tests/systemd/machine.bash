@@ -12,6 +12,8 @@ fi
 load ../lib/drmq
 
 patience=30
+# A first installation of the package writes this file, which makes new clusters require a login over TCP.
+package_defaults=/etc/drmq/drmq.conf.d/10-new-clusters.conf
 
 # Installs the packages, or with DRMQ_INSTALL=make the current build. Both install below /usr.
 install_drmq() {
@@ -23,8 +25,13 @@ install_drmq() {
         fi
 }
 
-# Stops all units of DRMQ, and deletes their configuration, drop-ins, data and journal. After a failure, prints the
-# journal first.
+# Makes the machine like one that was upgraded from the first release, where new clusters need no login.
+remove_package_defaults() {
+        rm -f "$package_defaults"
+}
+
+# Stops all units of DRMQ, and deletes their configuration, drop-ins, data and journal. The package's defaults stay. After
+# a failure, prints the journal first.
 reset_machine() {
         [ -n "${BATS_TEST_COMPLETED:-}" ] || journal -n 40 -o short-precise --no-hostname
         find /etc/systemd/system -name 'drmq*@*' -prune -exec rm -r {} +
@@ -33,7 +40,7 @@ reset_machine() {
         systemctl -q stop 'drmqd@*'
         systemctl reset-failed
         systemctl daemon-reload
-        find /etc/drmq -type f -delete
+        find /etc/drmq -type f ! -path "$package_defaults" -delete
         rm -rf /var/lib/drmq/* /var/lib/drmq-backups /var/lib/{,private/}drmq-worker
         journalctl --sync
         journalctl -q --rotate --vacuum-size=1
@@ -94,15 +101,22 @@ is_healthy() {
         drmqctl status >/dev/null 2>&1
 }
 
-# Starts node1, node2 and node3 as one cluster, and sets $DRMQ_BROKERS. The first start must not wait for the others.
-start_cluster() {
+# Configures node1, node2 and node3 as one cluster, with the secret that docs/cluster.md creates.
+configure_cluster() {
         local n
 
+        head -c 32 /dev/urandom | base64 | install -o drmq -m 600 /dev/stdin /etc/drmq/secret
         for n in 1 2 3; do
                 configure "node$n" '[node]' "id=$n" "listen=127.0.0.1:909$n" \
-                        '[cluster]' peers=1:127.0.0.1:9091,2:127.0.0.1:9092,3:127.0.0.1:9093
+                        '[cluster]' peers=1:127.0.0.1:9091,2:127.0.0.1:9092,3:127.0.0.1:9093 secret_file=/etc/drmq/secret
         done
+}
+
+# Starts that cluster, and sets $DRMQ_BROKERS to addresses that need no login. The first start must not wait for the others.
+start_cluster() {
+        configure_cluster
         export DRMQ_BROKERS=127.0.0.1:9091,127.0.0.1:9092,127.0.0.1:9093
+        [ ! -e "$package_defaults" ] || DRMQ_BROKERS=/run/drmq/node1.sock,/run/drmq/node2.sock,/run/drmq/node3.sock
         systemctl start drmqd@node1
         wait_until has_property drmqd@node1 StatusText 'Waiting for other nodes*'
         systemctl start drmqd@node2 drmqd@node3

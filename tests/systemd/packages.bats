@@ -53,6 +53,47 @@ build_next_version() {
         drmq-snapshot verify /var/lib/drmq-backups/node1/*
 }
 
+@test "after a first installation the group drmq uses the socket, and TCP needs a login" {
+        install_drmq
+        useradd --groups drmq member
+        systemctl start drmqd@node1
+        cd /tmp
+
+        sudo -u member drmq-send orders first
+        sudo -u member drmqctl topics create accounts
+        sudo -u member drmqctl status
+        run -6 sudo -u member drmqctl config set auth.anonymous admin
+
+        run_timeout drmq-recv -b 127.0.0.1:9092 orders -e
+        expect 6
+        says 'Log in with DRMQ_USER.*drmqctl users add'
+        curl -sSf --noproxy '*' http://127.0.0.1:9092/health
+
+        echo 'a long password' >"$BATS_TEST_TMPDIR/password"
+        drmqctl users add billing --password-file "$BATS_TEST_TMPDIR/password"
+        drmqctl acl allow billing read --topic orders
+        [ "$(all_of orders -b 127.0.0.1:9092 --user billing --password-file "$BATS_TEST_TMPDIR/password")" = first ]
+}
+
+@test "neither an upgrade nor a first installation over existing data changes who may connect" {
+        install_drmq
+        remove_package_defaults
+        systemctl start drmqd@node1
+        drmq-send -b 127.0.0.1:9092 orders before
+
+        cd "$BATS_TEST_TMPDIR"
+        build_next_version
+        dpkg -i ./*.deb
+        [ ! -e "$package_defaults" ]
+        drmq-send -b 127.0.0.1:9092 orders upgraded
+
+        dpkg --purge drmq libdrmq-dev libdrmq0
+        install_drmq
+        [ -e "$package_defaults" ]
+        systemctl start drmqd@node1
+        [ "$(all_of orders -b 127.0.0.1:9092 | xargs)" = 'before upgraded' ]
+}
+
 # upgrade_under_load BROKERS NODE... - each unit must get a new process, and no message may be lost, repeated or failed.
 upgrade_under_load() {
         local unit units=("${@:2}" drmq-worker@billing) n
@@ -88,6 +129,7 @@ upgrade_under_load() {
         install_drmq
         systemctl start drmqd@node1
         upgrade_under_load unix:/run/drmq/node1.sock drmqd@node1
+        run -6 drmq-send -b 127.0.0.1:9092 orders anonymous
 }
 
 @test "an upgrade of three nodes under load loses nothing" {

@@ -171,10 +171,7 @@ expect_one_error() { # PATTERN
 @test "the worker waits for a new cluster of local nodes, and it and the tools work while one node hangs" {
         systemctl stop drmqd@node1
         rm -r /var/lib/drmq/node1
-        for n in 1 2 3; do
-                configure "node$n" '[node]' "id=$n" "listen=127.0.0.1:909$n" \
-                        '[cluster]' peers=1:127.0.0.1:9091,2:127.0.0.1:9092,3:127.0.0.1:9093
-        done
+        configure_cluster
         override "$unit" RestartSec=100ms
         worker 'cat >>billed; echo >>billed'
         systemctl start drmqd@node{1,2} "$unit"
@@ -201,7 +198,7 @@ expect_one_error() { # PATTERN
         rm -r /var/lib/drmq/node3
         configure node3 '[node]' listen=127.0.0.1:9094
         systemctl start drmqd@node3
-        wait_until drmqctl -b 127.0.0.1:9094 status
+        wait_until drmqctl -b /run/drmq/node3.sock status
         run -2 drmq-send orders misdirected
         systemctl kill --signal=STOP drmqd@node3
         run -5 drmq-send --timeout 1s orders misdirected

@@ -2,7 +2,10 @@
 /* The first entries of a cluster, from who founded it: birth-record.h. */
 #include "drmqd/core/cluster/birth-record.h"
 
+#include <syslog.h>
+
 #include "base/alloc.h"
+#include "base/messages.h"
 #include "raft/membership.h"
 #include "state/state.h"
 
@@ -27,6 +30,40 @@ birth_record_find(const struct birth_record *b, uint64_t node_id, uint64_t incar
                 if (b->members[i].node_id == node_id && b->members[i].incarnation == incarnation)
                         return b->members + i;
         return NULL;
+}
+
+static const char *const anonymous_texts[] = {
+        [ANONYMOUS_ADMIN] = "",
+        [ANONYMOUS_DATA] = "data",
+        [ANONYMOUS_NONE] = "none",
+};
+
+const char *birth_record_anonymous(const struct birth_record *b) {
+        return anonymous_texts[b->anonymous];
+}
+
+bool birth_record_parse_anonymous(struct birth_record *b, const char *text) {
+        for (unsigned i = ANONYMOUS_ADMIN; i <= ANONYMOUS_NONE; i++)
+                if (streq(text, anonymous_texts[i])) {
+                        b->anonymous = (enum anonymous_access) i;
+                        return true;
+                }
+        return false;
+}
+
+void birth_record_restrict(struct birth_record *b,
+                           enum anonymous_access value,
+                           const struct tracer *tracer) {
+        /* An older founder would ignore the field, and its first entries would differ. */
+        if (b->feature_level >= FEATURE_LEVEL_ACCESS)
+                b->anonymous = value;
+        else if (value != ANONYMOUS_ADMIN)
+                trace(tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_OPEN_ACCESS,
+                      /* fields= */ NULL,
+                      "Ignoring auth.initial_anonymous, because the new cluster's feature level "
+                      "has no logins. Anonymous clients are administrators");
 }
 
 static bool has_labels(const struct birth_record *b) {
@@ -65,6 +102,9 @@ static int write_membership(const struct birth_record *b, uint64_t shard, struct
 }
 
 static void write_cluster(const struct birth_record *b, struct byte_writer *w) {
+        /* This comes first, because auth_scan_log() looks only at an entry's first operation. */
+        if (b->anonymous != ANONYMOUS_ADMIN)
+                cluster_write_setting(w, ANONYMOUS_KEY, birth_record_anonymous(b));
         for (size_t i = 0; i < b->n_members; i++)
                 cluster_write_node(w,
                                    b->members[i].node_id,

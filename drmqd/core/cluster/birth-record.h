@@ -7,11 +7,13 @@
  * construction:
  *
  *     index 1, term 1   membership: who votes, who learns
- *     index 2, term 1   shard 0 only: the nodes, the shards, the feature level
+ *     index 2, term 1   shard 0 only: the nodes, the shards, the feature level, auth.anonymous
  *
  * A node that is alone is born in the same way.
  */
 
+#include "base/trace.h"
+#include "drmqd/core/node/config.h"
 #include "log/datadir.h"
 #include "state/cluster.h"
 
@@ -32,6 +34,7 @@ struct birth_record {
         uint8_t cluster_id[16];
         int64_t time_ms; /* append time of the first entries */
         uint64_t feature_level;
+        enum anonymous_access anonymous; /* ANONYMOUS_ADMIN: the setting is not logged */
         size_t n_members;
         struct birth_member members[BIRTH_MEMBERS_MAX]; /* ascending by id */
 };
@@ -40,6 +43,15 @@ struct birth_record {
 bool birth_record_is_valid(const struct birth_record *b);
 const struct birth_member *
 birth_record_find(const struct birth_record *b, uint64_t node_id, uint64_t incarnation);
+
+/* The record's auth.anonymous as text, which is empty if the record does not set it. */
+const char *birth_record_anonymous(const struct birth_record *b);
+/* The reverse. Returns false if @text is not such a value. */
+bool birth_record_parse_anonymous(struct birth_record *b, const char *text);
+/* Applies auth.initial_anonymous, or warns if the record's feature level is too low for it. */
+void birth_record_restrict(struct birth_record *b,
+                           enum anonymous_access value,
+                           const struct tracer *tracer);
 
 /**
  * birth_settle() - make the directory of a founder

@@ -65,6 +65,8 @@ struct birth {
         bool is_over;
         const struct node_labels *labels;
         bool auto_join;
+        enum anonymous_access anonymous;
+        bool has_secret;
         usec_t found_usec;       /* I6: not before this */
         struct asked member;     /* I6: a member that is not listed */
         uint64_t provisional_id; /* 0: this node has its ID */
@@ -163,6 +165,7 @@ static void found(struct birth *b) {
         while (cluster_id_is_null(record->cluster_id));
         record->time_ms = clock_now_ms(b->clock);
         record->feature_level = common_level(b);
+        birth_record_restrict(record, b->anonymous, b->tracer);
         for (size_t i = 0; i < b->n_nodes; i++) {
                 struct birth_member *m = record->members + record->n_members++;
 
@@ -215,7 +218,14 @@ static void found_if_all_agree(struct birth *b) {
                 }
         }
 
-        if (my_id(b) == b->nodes[0] && io_now(b->io) < b->found_usec)
+        if (b->anonymous != ANONYMOUS_ADMIN && !b->has_secret && b->n_nodes > 1 &&
+            my_id(b) == b->nodes[0])
+                wait_for(b,
+                         "Node %" PRIu64 " cannot bootstrap a cluster that requires logins "
+                         "(auth.initial_anonymous) without a secret: give all nodes the same "
+                         "cluster.secret_file, and restart them",
+                         my_id(b));
+        else if (my_id(b) == b->nodes[0] && io_now(b->io) < b->found_usec)
                 wait_for(b,
                          "All nodes are up: node %" PRIu64
                          " will bootstrap the cluster unless an existing one contacts it",
@@ -374,7 +384,7 @@ static bool record_unpack(const Drmq__Proto__BirthRecord *m, struct birth_record
                                 "%s",
                                 m->member[i]->address);
         }
-        return birth_record_is_valid(ret);
+        return birth_record_parse_anonymous(ret, m->anonymous) && birth_record_is_valid(ret);
 }
 
 /* I5. Return: whether it is the cluster that others belong to, too. */
@@ -652,6 +662,8 @@ int birth_new(const struct birth_config *config,
         b->leader.birth = b->member.birth = b;
         b->labels = config->labels;
         b->auto_join = config->auto_join;
+        b->anonymous = config->anonymous;
+        b->has_secret = config->has_secret;
         b->address = mem_strdup(config->address);
         b->nodes = new0(uint64_t, config->n_nodes + 1);
         b->asked = new0(struct asked, config->n_nodes + 1);

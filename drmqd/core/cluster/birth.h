@@ -52,6 +52,8 @@ struct birth_config {
         const char *address;              /* that we advertise */
         const struct node_labels *labels; /* borrows */
         bool auto_join;                   /* I6 */
+        enum anonymous_access anonymous;  /* auth.initial_anonymous */
+        bool has_secret;
         bool wants_id; /* none is configured, and the directory has only the default */
                        /* --peers, ourselves among them is fine; or --join, without numbers */
         const struct broker_peer *nodes; /* borrows until return */

@@ -26,7 +26,7 @@
 
 /* ---- Being born ---- */
 
-static int be_born_alone(struct broker *b) {
+static int be_born_alone(struct broker *b, enum anonymous_access anonymous) {
         _cleanup_(mem_freep) struct birth_record *record = new0(struct birth_record, 1);
         const struct node_identity *id = datadir_identity(b->datadir);
         struct node_identity founder;
@@ -38,6 +38,7 @@ static int be_born_alone(struct broker *b) {
         memcpy(record->cluster_id, founder.cluster_id, sizeof(record->cluster_id));
         record->time_ms = io_wall_ms(b->io);
         record->feature_level = b->feature_level;
+        birth_record_restrict(record, anonymous, b->tracer);
         record->n_members = 1;
         record->members[0].node_id = id->node_id;
         record->members[0].incarnation = identity_incarnation(id);
@@ -127,6 +128,7 @@ int cluster_note_record(struct broker *b) {
         _cleanup_(mem_freep) struct birth_record *record = NULL;
         _cleanup_(state_freep) struct state *state = NULL;
         struct shard_log *log = broker_metadata(b)->log;
+        const struct cluster_setting *anonymous;
         int r;
 
         if (shard_log_first_index(log) != 1 || shard_log_written_index(log) < 2)
@@ -145,6 +147,9 @@ int cluster_note_record(struct broker *b) {
         memcpy(record->cluster_id, id->cluster_id, sizeof(record->cluster_id));
         record->time_ms = state->time_ms;
         record->feature_level = state->cluster.feature_level;
+        anonymous = cluster_setting(&state->cluster, ANONYMOUS_KEY);
+        if (anonymous && !birth_record_parse_anonymous(record, anonymous->value))
+                return 0;
         MAP_FOREACH(&state->cluster.nodes, i) {
                 const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
                 struct birth_member *m = record->members + record->n_members++;
@@ -167,6 +172,7 @@ static void on_lost(struct io_timer *t, void *userdata);
 static void on_tell_again(struct io_timer *t, void *userdata);
 
 int cluster_open(struct broker *b, const struct broker_config *config, char **reterr_what) {
+        const enum anonymous_access anonymous = (enum anonymous_access) config->initial_anonymous;
         int r;
 
         r = drive_new(b, &b->drive);
@@ -180,7 +186,7 @@ int cluster_open(struct broker *b, const struct broker_config *config, char **re
         b->feature_level = config->feature_level > 0 ? config->feature_level : FEATURE_LEVEL_MAX;
 
         if (!b->has_peers) {
-                r = cluster_is_unborn(b) ? be_born_alone(b) : 0;
+                r = cluster_is_unborn(b) ? be_born_alone(b, anonymous) : 0;
                 if (r >= 0)
                         peers_set_cluster(b->peers, datadir_identity(b->datadir)->cluster_id);
                 return r;
@@ -198,6 +204,8 @@ int cluster_open(struct broker *b, const struct broker_config *config, char **re
                         .address = b->advertise,
                         .labels = &b->labels,
                         .auto_join = config->auto_join,
+                        .anonymous = anonymous,
+                        .has_secret = config->secret != NULL,
                         .wants_id =
                                 config->node_id == 0 && datadir_identity(b->datadir)->node_id == 1,
                         .nodes = config->nodes,
@@ -248,6 +256,7 @@ void handle_birth(struct request *r) {
                 record.cluster_id = answer.cluster_id;
                 record.time_ms = b->birth_record->time_ms;
                 record.feature_level = (uint32_t) b->birth_record->feature_level;
+                record.anonymous = (char *) birth_record_anonymous(b->birth_record);
                 record.member = pointers;
                 record.n_member = b->birth_record->n_members;
                 for (size_t i = 0; i < record.n_member; i++) {

@@ -113,7 +113,9 @@ struct broker_config {
         usec_t gossip_interval_usec;
         uint64_t gossip_fanout;
         uint64_t anonymous; /* enum anonymous_access */
-        uint32_t uid;       /* of the daemon: like root, an administrator on the Unix socket */
+        /* The cluster-wide auth.anonymous of a cluster that this node bootstraps. */
+        uint64_t initial_anonymous;
+        uint32_t uid; /* of the daemon: like root, an administrator on the Unix socket */
         /* The user that is created if the cluster has no administrator. NULL password: none is. */
         const char *admin_user, *admin_password;
         const char *metrics_token; /* NULL: none */
