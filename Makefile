@@ -154,6 +154,8 @@ help:
 	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
+	@echo 'make check-containers     the image under runc, the compose file and the Kubernetes manifests; needs root and'
+	@echo '                          micromamba; DRMQ_PREBUILT=1 puts the current build into the image'
 	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
 	@echo 'make check-long           the crash tests, the simulator, the sanitizers and the fuzzers at full volume'
 	@echo 'make check-threads        the library in several threads, under the thread sanitizer'
@@ -174,7 +176,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -402,6 +404,15 @@ deps-systemd: deps-check
 	@tests/lib/deps.sh systemd
 check-systemd: deps-systemd $(if $(from_build),product,deb)
 	$(call run_tests,$(systemd_suites),DRMQ_INSTALL='$(DRMQ_INSTALL)')
+
+# See "What was tested" in docs/containers.md.
+.PHONY: check-containers
+check-containers: deps-check product $(if $(DRMQ_PREBUILT),dashboard)
+	@tests/lib/deps.sh containers
+	@tests/lib/promtool.sh --fetch prometheus >/dev/null
+	@tests/containers/fetch-tools.sh build/containers
+	$(quiet)$(test_environment) tests/containers/build-image.sh build/containers
+	$(quiet)$(test_environment) tests/containers/run.sh $(or $(TESTS),$(sort $(wildcard tests/containers/*.bats)))
 
 # CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
 check-long: deps-more all

@@ -11,6 +11,9 @@ rule_files:
 scrape_configs:
   # The alert rules select this job name.
   - job_name: drmq
+    # If the cluster requires a login, use the token in the nodes' auth.metrics_token_file.
+    # authorization:
+    #   credentials_file: /etc/prometheus/drmq-token
     static_configs:
       # List every node by its client address, not through a load balancer. Add one such entry for each cluster.
       - targets: ["node1.example.com:9092", "node2.example.com:9092", "node3.example.com:9092"]

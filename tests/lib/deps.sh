@@ -7,6 +7,7 @@
 #   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
 #   dashboard   what bundles the dashboard        browser   what lints it and tests it
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
+#   containers   what `make check-containers` needs in addition to check
 set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
@@ -23,6 +24,7 @@ deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
         nftables user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+containers=(buildah mmdebstrap runc umoci)
 systemd=(systemd-container dbus libnss-systemd sudo)
 
 only_check=
@@ -40,8 +42,9 @@ for arg in "$@"; do
         package) packages+=("${package[@]}") ;;
         more) packages+=("${more[@]}") ;;
         systemd) packages+=("${systemd[@]}") ;;
+        containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|interop|systemd..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|interop|systemd|containers..." >&2
                 exit 2
                 ;;
         esac
