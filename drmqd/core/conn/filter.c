@@ -186,7 +186,7 @@ static void add_ticket(struct filter *f, struct conn *c, Drmq__Proto__MetadataRe
         if (f->text)
                 (void) snprintf(f->text,
                                 TICKET_NAME_BYTES,
-                                "ticket/%s/%" PRId64 "/%s",
+                                "ticket/%s/%" PRId64 "/%.32s", /* the name is uid:NUMBER */
                                 c->principal.kind == PRINCIPAL_OWNER ? "owner" : "local",
                                 io_wall_ms(b->io) + TICKET_LIFETIME_MS,
                                 c->principal.name);
