@@ -60,7 +60,7 @@ teardown_file() { runtime_teardown; }
 
 @test "the gateway is healthy, serves the dashboard, and needs the caller's login" {
         wait_until exec_json gateway "$(jq '.services.gateway.healthcheck.test[1:]' "$work/compose.json")"
-        curl -sSf http://gateway:8080/main.js >/dev/null
+        curl -sSf http://gateway:8080/dashboard/main.js >/dev/null
         [ "$(curl -s -o /dev/null -w '%{http_code}' http://gateway:8080/topics)" = 401 ]
         curl -sSf -u "admin:$(<"$secrets/admin-password")" http://gateway:8080/topics | grep '"name":"numbers"'
 }
