@@ -548,6 +548,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.secret_bytes = s->secret.n;
         b.must_have_secret = s->is_open;
         b.verifies_nodes = tls_context_config(s->certificates.nodes)->ca_file != NULL;
+        b.verifies_clients = c->tls.requires_certificate;
         s->tracer = (struct tracer){
                 .emit = on_trace,
                 .on_progress = on_progress,

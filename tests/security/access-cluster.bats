@@ -6,6 +6,7 @@
 load ../lib/drmq
 load ../lib/cluster
 load ../lib/access
+load ../lib/tls
 
 setup() {
         cluster_setup
@@ -14,13 +15,16 @@ setup() {
 teardown() { cluster_teardown; }
 
 socket_of() { echo "unix:$cluster/$1/socket"; }
-start_secured() {
+start_open() { # [OPTION]...
         # Each node gets a socket in its own folder.
         # shellcheck disable=SC2016
         printf '#!/bin/sh\nexec drmqd "$@" --listen "unix:$XDG_RUNTIME_DIR/socket"\n' >"$BATS_TEST_TMPDIR/drmqd"
         chmod +x "$BATS_TEST_TMPDIR/drmqd"
         export CLUSTER_DRMQD=$BATS_TEST_TMPDIR/drmqd
-        cluster_start 3 --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret"
+        cluster_start 3 --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret" "$@"
+}
+start_secured() {
+        start_open
         export DRMQ_BROKERS
         DRMQ_BROKERS=$(socket_of "$(cluster_follower 0)")
         add_user billing
@@ -65,6 +69,91 @@ start_secured() {
 
         cluster_node_start 2
         [ "$(as billing drmq-recv orders -n 1 --from beginning)" = first ]
+}
+
+@test "a node that missed the closing of the cluster waits for a leader before it serves anyone" {
+        local started
+
+        start_open
+        drmq-send orders first
+        cluster_until 20 grep -rqa first "$(cluster_data 3)"
+        [ "$(drmq-recv -b "$(cluster_address 3)" orders -n 1 --from beginning)" = first ]
+        cluster_kill 3 TERM
+        DRMQ_BROKERS=$(socket_of 1)
+        drmqctl config set auth.anonymous none
+        cluster_kill 1
+        cluster_kill 2
+
+        # Without a leader it cannot tell this cluster from an open one, whose messages it must serve in the end.
+        started=$SECONDS
+        cluster_node_start 3
+        TCP=$(cluster_address 3)
+        wait_until as anonymous drmqctl nodes
+        as anonymous drmqctl topics list | grep -q orders
+        [ $((SECONDS - started)) -ge 4 ]
+
+        cluster_kill 3
+        cluster_node_start 1
+        cluster_node_start 2
+        drmqctl topics create later
+        cluster_node_start 3
+        never_serves_anonymous
+}
+
+# Asks from the start of a node until the request is denied.
+never_serves_anonymous() {
+        local deadline=$((SECONDS + 60))
+
+        while [ "$SECONDS" -lt "$deadline" ]; do
+                run as anonymous drmqctl topics delete orders --yes --timeout 200ms
+                [ "$status" -ne 0 ] || return
+                [ "$status" -ne 6 ] || break
+        done
+        [ "$status" -eq 6 ] && drmqctl topics describe orders
+}
+
+@test "a node that is rebuilt, and one that joins, are never open" {
+        start_secured
+        DRMQ_BROKERS=$(socket_of 1)
+        cluster_kill 3
+        cluster_wipe 3
+        cluster_node_start 3
+        TCP=$(cluster_address 3)
+        never_serves_anonymous
+
+        cluster_add_node 4
+        drmqctl node add 4 "$(cluster_address 4)"
+        cluster_node_start 4 --join "$(cluster_address 1)" --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret"
+        TCP=$(cluster_address 4)
+        never_serves_anonymous
+}
+
+@test "a required client certificate closes the plain port to all but nodes and the socket's tickets" {
+        local node
+
+        tls_setup
+        tls_certificate billing
+        start_open
+        add_user billing
+        drmqctl acl allow billing read,write --topic orders
+        for node in 1 2 3; do
+                cluster_kill "$node" TERM
+                # shellcheck disable=SC2154 # set by the helpers
+                printf '%s\n' "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem" \
+                        --set tls.require_client_certificate=yes >>"$cluster/$node/options"
+        done
+        for node in 1 2 3; do cluster_node_start "$node"; done
+
+        for node in 1 2 3; do
+                wait_until drmqctl -b "$(socket_of "$node")" status
+                drmq-send -b "$(socket_of "$node")" orders "$node"
+        done
+        TCP=$(cluster_address 1)
+        denied anonymous 'requires a client certificate' drmq-recv orders -e
+        denied billing 'requires a client certificate' drmq-recv orders -e
+        curl -fsS --noproxy '*' "http://$TCP/health"
+        [ "$(drmq-recv -b "tls://$(tls_address "$cluster/1/log")" --ca "$tls/ca.pem" --cert "$tls/billing.pem" \
+                --cert-key "$tls/billing.key" orders -n 3 --from beginning | xargs)" = "1 2 3" ]
 }
 
 @test "a cluster without a secret cannot be closed, because anyone could pose as a node" {

@@ -199,6 +199,40 @@ all_rejected() {
                 for my $s (@s) { 1 while sysread $s, my $rest, 100 }' "$address" drmq-send "${secure[@]}" "$topic" hello
 }
 
+# Return: when the node has closed the connection.
+send_raw() { # PERL EXPRESSION
+        # shellcheck disable=SC2016 # Perl
+        timeout 60 perl -MIO::Socket::INET -e '
+                $SIG{PIPE} = "IGNORE";
+                my $s = IO::Socket::INET->new($ARGV[0]) or die;
+                print $s eval $ARGV[1];
+                1 while sysread $s, my $rest, 100' "$address" "$1"
+}
+
+@test "a handshake is limited in size and time, and does not run on the thread of Raft" {
+        local pid stalled trace=$BATS_TEST_TMPDIR/trace
+
+        start_own node --set limits.idle=1h
+        pid=$(cat "$(drmqd_dir "$own")/pid")
+        # Records of 16 KiB with the beginning of a ClientHello of 128 KiB.
+        send_raw '"\x16\x03\x01\x40\x00\x01\x02\x00\x00" . "x" x 16380 . ("\x16\x03\x01\x40\x00" . "x" x 16384) x 5'
+        wait_until grep -q 'its TLS handshake is too large' "$log"
+
+        send_raw '"\x16\x03\x01\x10\x00\x01"' 3>&- &
+        stalled=$!
+        strace -f -e trace=sendto -xx -s 6 -o "$trace" -p "$pid" 2>"$trace.log" 3>&- &
+        child=$!
+        wait_until grep -q attached "$trace.log"
+        drmq-send "${secure[@]}" "$topic" hello
+        kill "$child"
+        wait "$child" || true
+        # The threads that have sent a ServerHello.
+        run awk '/"\\x16\\x03\\x03\\x..\\x..\\x02"/ { print $1 }' "$trace"
+        [ -n "$output" ]
+        [ "$(grep -cx "$pid" <<<"$output")" -eq 0 ]
+        wait "$stalled"
+}
+
 @test "mistakes in a client's options are reported" {
         local pattern options
 

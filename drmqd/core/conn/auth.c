@@ -10,6 +10,9 @@
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/route.h"
 
+/* How long a node that has started waits to hear of a leader before it trusts its own replica. */
+#define LEADER_WAIT_USEC (5 * USEC_PER_SEC)
+
 static_assert(sizeof(struct scram_verifier) == ACCESS_VERIFIER_BYTES, "the state stores it");
 static_assert(AUTH_PROOF_BYTES == ACCESS_HASH_BYTES, "the state stores it");
 static_assert(SCRAM_NAME_MAX == USER_NAME_MAX, "every user can log in");
@@ -33,6 +36,7 @@ int auth_new(struct broker *b, const struct broker_config *config) {
         a->own_uid = config->uid;
         a->is_reachable = config->must_have_secret;
         a->has_secret = config->secret != NULL;
+        a->requires_certificate = config->verifies_clients;
         if (a->has_secret && derive_ticket_key(a, config->secret, config->secret_bytes) < 0)
                 return -ENOMEM;
 
@@ -111,7 +115,8 @@ enum anonymous_access auth_anonymous(const struct broker *b) {
 }
 
 bool auth_is_open(const struct broker *b) {
-        return b->auth->is_reachable && auth_anonymous(b) != ANONYMOUS_NONE;
+        return b->auth->is_reachable && !b->auth->requires_certificate &&
+               auth_anonymous(b) != ANONYMOUS_NONE;
 }
 
 bool auth_is_in_use(const struct broker *b) {
@@ -122,8 +127,30 @@ bool auth_is_in_use(const struct broker *b) {
 bool auth_may_be_stale(const struct broker *b) {
         const struct shard *s = broker_find_shard(b, SHARD_METADATA);
 
-        return !b->auth->is_current && s && s->raft &&
-               !(shard_is_alone(s) && (shard_is_writable(s) || s->has_failed));
+        if (b->auth->is_current || !s)
+                return false;
+        /* Without Raft, the log is corrupt and has been applied only in part. */
+        return !s->raft || !(shard_is_alone(s) && (shard_is_writable(s) || s->has_failed));
+}
+
+static bool is_joining(const struct broker *b) {
+        const struct node_identity *id = datadir_identity(b->datadir);
+        const struct cluster_node *self =
+                cluster_node(&broker_metadata_state(b)->cluster, id->node_id);
+
+        return !self || self->incarnation != identity_incarnation(id);
+}
+
+/* Only a cluster with a secret can be closed. A member that finds no leader ends up serving what it has,
+ * because a cluster without access control relies on that. */
+bool auth_may_have_missed_start(const struct broker *b) {
+        const struct shard *s = broker_find_shard(b, SHARD_METADATA);
+        const struct auth *a = b->auth;
+
+        if (!a->has_secret || !s || !s->raft)
+                return false;
+        return is_joining(b) || raft_leader(s->raft) != 0 || a->serving_usec == 0 ||
+               io_now(b->io) < a->serving_usec + LEADER_WAIT_USEC;
 }
 
 bool auth_lacks_first_admin(const struct broker *b) {
@@ -172,6 +199,8 @@ void auth_settle(struct broker *b) {
         const uint64_t version = auth_state(b)->version;
         struct auth *a = b->auth;
 
+        if (a->serving_usec == 0 && b->stage == BROKER_SERVING)
+                a->serving_usec = io_now(b->io);
         if (a->is_reachable && b->stage == BROKER_SERVING)
                 warn_if_open(b);
         if (a->seen_version == version && a->seen_anonymous == anonymous)

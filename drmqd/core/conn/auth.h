@@ -36,6 +36,7 @@ struct auth {
         uint32_t own_uid;
         bool is_reachable; /* from other machines */
         bool has_secret;
+        bool requires_certificate;            /* see conn_lacks_certificate() */
         uint8_t ticket_key[AUTH_PROOF_BYTES]; /* derived from the cluster secret */
         uint8_t local_key[AUTH_PROOF_BYTES];  /* random; never leaves the node */
         bool has_metrics_token;
@@ -46,6 +47,7 @@ struct auth {
         bool is_current;      /* shard 0 has been up to date at some time since the start */
         bool log_has_changes; /* at the start, unapplied entries concerned access */
         bool has_warned;      /* that the node is open */
+        usec_t serving_usec;  /* when it began to serve; 0: not yet */
         uint64_t seen_version;
         enum anonymous_access seen_anonymous;
 
@@ -74,6 +76,8 @@ bool auth_is_open(const struct broker *b);
 bool auth_is_in_use(const struct broker *b);
 /* Whether this node's replica of shard 0 may be missing changes from before the node started. */
 bool auth_may_be_stale(const struct broker *b);
+/* Whether a node that may be stale must assume that the cluster was secured without its knowledge. */
+bool auth_may_have_missed_start(const struct broker *b);
 /* Whether the configured first administrator still has to be created. */
 bool auth_lacks_first_admin(const struct broker *b);
 

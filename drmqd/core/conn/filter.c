@@ -76,6 +76,13 @@ static bool sees_group_on(const struct view *v, const char *group, uint64_t part
                grants_group_rights(&v->grants, group, tp->topic->name) != 0;
 }
 
+bool filter_shows_group(struct conn *c, const char *group, uint64_t partition_id) {
+        const struct view v = { .state = broker_metadata_state(c->broker),
+                                .grants = conn_grants(c) };
+
+        return v.grants.rights & RIGHT_DESCRIBE || sees_group_on(&v, group, partition_id);
+}
+
 static bool mark_topic(const struct view *v, Drmq__Proto__Topic *t) {
         const unsigned rights = grants_rights(&v->grants, RESOURCE_TOPIC, t->name);
 
@@ -112,6 +119,20 @@ static bool sees_member(const struct view *v, const Drmq__Proto__OrderedMember *
 
 static void filter_members(const struct view *v, Drmq__Proto__OrderedGroupsResponse *m) {
         KEEP_ROWS(v, m, member, member, sees_member(v, member));
+        if (!m->next_group[0] || sees(v, RESOURCE_GROUP, m->next_group))
+                return;
+
+        /* The next page begins at the first group that the client may see. */
+        for (struct map_node *n = map_find_ge(&v->state->ordered.by_name, m->next_group); n;
+             n = map_next(n)) {
+                const char *name = CONTAINER_OF(n, struct ordered_group, by_name)->name;
+
+                if (sees(v, RESOURCE_GROUP, name)) {
+                        set_string(v->filter, &m->next_group, name);
+                        return;
+                }
+        }
+        set_string(v->filter, &m->next_group, "");
 }
 
 static void filter_readers(const struct view *v, Drmq__Proto__PartitionStatus *p) {
@@ -179,7 +200,7 @@ static void add_ticket(struct filter *f, struct conn *c, Drmq__Proto__MetadataRe
         const struct broker *b = c->broker;
 
         if (!c->stream->is_local || c->principal.has_logged_in || !b->auth->has_secret ||
-            m->n_node < 2 || auth_anonymous(b) == ANONYMOUS_ADMIN)
+            m->n_node < 2 || (!auth_is_in_use(b) && !b->auth->requires_certificate))
                 return;
 
         f->text = mem_alloc(TICKET_NAME_BYTES + TICKET_PASSWORD_BYTES);

@@ -21,3 +21,6 @@ struct filter {
 /* @message is the response of @type. Return: 0; -ENOMEM: the message must not be sent. */
 int filter_apply(struct filter *f, struct conn *c, uint16_t type, const void *message);
 void filter_undo(struct filter *f);
+
+/* For a handler that puts the name of a group into the cursor of a listing. */
+bool filter_shows_group(struct conn *c, const char *group, uint64_t partition_id);

@@ -109,6 +109,11 @@ grants_of(enum access_role role, unsigned rights, const struct access_user *u) {
         };
 }
 
+bool conn_lacks_certificate(const struct conn *c) {
+        return c->broker->auth->requires_certificate && c->stream && !c->stream->is_local &&
+               !c->stream->is_encrypted;
+}
+
 struct grants conn_grants(struct conn *c) {
         const enum anonymous_access anonymous = auth_anonymous(c->broker);
         const struct access_user *u;
@@ -128,7 +133,7 @@ struct grants conn_grants(struct conn *c) {
                 u = valid_user(c);
                 return u ? grants_of(u->role, 0, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
-                if (anonymous == ANONYMOUS_NONE)
+                if (anonymous == ANONYMOUS_NONE || conn_lacks_certificate(c))
                         break;
                 return grants_of(anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_USER,
                                  RIGHT_READ | RIGHT_WRITE,

@@ -59,6 +59,12 @@ void principal_expect_password(struct principal *p,
 void conn_init_principal(struct conn *c);
 
 struct grants conn_grants(struct conn *c);
+/* Whether the node requires a client certificate, and the client came by plain TCP. A cluster node needs
+ * such a port for the other nodes, so the port accepts only them, tickets and the metrics token. */
+bool conn_lacks_certificate(const struct conn *c);
+#define LACKS_CERTIFICATE                                                                          \
+        "This node requires a client certificate (tls.require_client_certificate); use its "       \
+        "tls:// address"
 /* I2. It is also true for an anonymous client that is no longer admitted. */
 bool conn_has_lost_rights(struct conn *c);
 /* For the journal: "10.0.0.1:4711", or "local" on a Unix socket. */

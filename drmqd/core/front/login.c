@@ -370,15 +370,24 @@ static const char *find_mechanism(const char *name) {
         return NULL;
 }
 
+#define SCRAM_TICKET "n,,n=" TICKET_PREFIX
+
+static bool starts_with(ProtobufCBinaryData data, const char *prefix) {
+        return data.len >= strlen(prefix) && memcmp(data.data, prefix, strlen(prefix)) == 0;
+}
+
+static bool needs_certificate(const struct broker *b, const Drmq__Proto__LoginRequest *q) {
+        if (streq(q->mechanism, "TOKEN"))
+                return !is_metrics_token(b->auth, q->data);
+        return !streq(q->mechanism, "SCRAM-SHA-256") || !starts_with(q->data, SCRAM_TICKET);
+}
+
 /* The other logins also work without a quorum. */
 static bool depends_on_users(const struct broker *b, const Drmq__Proto__LoginRequest *q) {
-        static const char owner[] = "n,,n=" TICKET_PREFIX "owner/";
-
         if (streq(q->mechanism, "TOKEN"))
                 return !is_metrics_token(b->auth, q->data);
         if (streq(q->mechanism, "SCRAM-SHA-256"))
-                return q->data.len < strlen(owner) ||
-                       memcmp(q->data.data, owner, strlen(owner)) != 0;
+                return !starts_with(q->data, SCRAM_TICKET "owner/");
         return !streq(q->mechanism, "ANONYMOUS");
 }
 
@@ -406,6 +415,11 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
                 fail(r,
                      DRMQ_ERROR_NOT_PERMITTED,
                      "Unknown login mechanism; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or TOKEN");
+                return;
+        }
+        if (conn_lacks_certificate(c) && needs_certificate(r->broker, q)) {
+                audit_failed_login(c, "", mechanism, "no client certificate");
+                fail(r, DRMQ_ERROR_NOT_PERMITTED, LACKS_CERTIFICATE);
                 return;
         }
         if (depends_on_users(r->broker, q) && await_users(r))

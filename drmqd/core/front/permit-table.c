@@ -262,9 +262,25 @@ static void check_group_fetch(struct check *k, const void *message) {
                 need_group_id(k, le64_get(rows[i].partition_id), le64_get(rows[i].group_id));
 }
 
-static void check_group_settle(struct check *k, const void *message) {
+static void check_group_hold(struct check *k, const void *message) {
         (void) message;
         need_settling(k, k->table.data, k->table.size);
+}
+
+/* A failure report ends up in a dead letter. It names a group on the shard of the rows that still exist. */
+static void check_group_settle(struct check *k, const void *message) {
+        const struct settle_row *rows = (const struct settle_row *) k->table.data;
+        const Drmq__Proto__GroupSettleRequest *q = message;
+        uint64_t partition_id = 0;
+
+        need_settling(k, k->table.data, k->table.size);
+        if (q->n_failure == 0)
+                return;
+        for (size_t i = 0; partition_id == 0 && i < k->table.size / sizeof(*rows); i++)
+                if (state_topic_partition(metadata(k), le64_get(rows[i].partition_id)))
+                        partition_id = le64_get(rows[i].partition_id);
+        for (size_t i = 0; partition_id != 0 && i < q->n_failure; i++)
+                need_group_id(k, partition_id, q->failure[i]->group_id);
 }
 
 static void check_group_leave(struct check *k, const void *message) {
@@ -594,8 +610,8 @@ static const struct permit_row rows[_FRAME_TYPE_MAX] = {
                 MESSAGE(group_join), check_group_join, NULL },
         [FRAME_GROUP_FETCH] = { "group_fetch", "consume", ROLE_USER, false, NULL, check_group_fetch, NULL },
         [FRAME_GROUP_SETTLE] = { "group_settle", "acknowledge messages", ROLE_USER, false,
-                NULL, check_group_settle, NULL },
-        [FRAME_GROUP_HOLD] = { "group_hold", "hold leases", ROLE_USER, false, NULL, check_group_settle, NULL },
+                MESSAGE(group_settle), check_group_settle, NULL },
+        [FRAME_GROUP_HOLD] = { "group_hold", "hold leases", ROLE_USER, false, NULL, check_group_hold, NULL },
         [FRAME_GROUP_LEAVE] = { "group_leave", "leave groups", ROLE_USER, false,
                 MESSAGE(group_leave), check_group_leave, NULL },
         [FRAME_GROUPS] = { "groups", "list groups", ROLE_USER, false, MESSAGE(groups), check_groups, NULL },

@@ -49,7 +49,12 @@ static void report_denial(const struct check *k, const char *operation, char *te
         audit_denial(k->conn, operation, what);
         describe_denial(k, is_named, what, sizeof(what));
 
-        if (p->kind == PRINCIPAL_ANONYMOUS || p->kind == PRINCIPAL_NOBODY)
+        if (p->kind == PRINCIPAL_ANONYMOUS && conn_lacks_certificate(k->conn))
+                (void) snprintf(text,
+                                PERMIT_TEXT_MAX,
+                                "User anonymous may not %s. " LACKS_CERTIFICATE,
+                                what);
+        else if (p->kind == PRINCIPAL_ANONYMOUS || p->kind == PRINCIPAL_NOBODY)
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
@@ -133,31 +138,30 @@ static void explain(const struct check *k, const struct permit_row *row, char *t
                 (void) snprintf(text, PERMIT_TEXT_MAX, "%s", drmq_error_text(k->error));
 }
 
-/* A node that is joining has no idea yet whether the cluster uses access control. */
-static bool is_joining(const struct broker *b) {
-        const struct node_identity *id = datadir_identity(b->datadir);
-        const struct cluster_node *self =
-                cluster_node(&broker_metadata_state(b)->cluster, id->node_id);
-
-        return b->has_peers && (!self || self->incarnation != identity_incarnation(id));
-}
-
 bool permit_must_wait(struct conn *c) {
         return auth_may_be_stale(c->broker) && c->principal.kind != PRINCIPAL_OWNER &&
-               c->principal.kind != PRINCIPAL_METRICS && auth_is_in_use(c->broker);
+               c->principal.kind != PRINCIPAL_METRICS &&
+               (auth_is_in_use(c->broker) || auth_may_have_missed_start(c->broker));
 }
 
-static bool must_wait(struct request *r, const struct permit_row *row) {
-        const struct broker *b = r->broker;
+/* These name no topic or group, and an operator needs them most when a node cannot reach the others. */
+static bool is_about_layout(const struct request *r) {
+        return r->type == FRAME_STATUS || r->type == FRAME_NODES || r->type == FRAME_SHARDS ||
+               r->type == FRAME_WATCH || (r->type == FRAME_METADATA && r->frame.header.size == 0);
+}
 
-        if (permit_must_wait(r->conn))
-                return true;
-        return row->check && r->frame.header.size > 0 && auth_may_be_stale(b) && is_joining(b) &&
-               broker_metadata_state(b)->topics.n_nodes > 0 &&
-               r->conn->principal.kind != PRINCIPAL_OWNER;
+static bool must_wait(const struct request *r) {
+        return permit_must_wait(r->conn) && (auth_is_in_use(r->broker) || !is_about_layout(r));
 }
 
 bool permit_await_current(struct request *r, void (*resume)(struct request *r)) {
+        if (!broker_metadata(r->broker)->raft) {
+                request_fail(r,
+                             DRMQ_ERROR_DAMAGED,
+                             "This node cannot check permissions because its log of shard 0 is "
+                             "corrupt. Connect to its Unix socket as root or as the daemon's user");
+                return true;
+        }
         if (r->awaited & AWAITED_IN_VAIN) {
                 request_fail_of(r,
                                 SHARD_METADATA,
@@ -186,7 +190,7 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
 
         if (r->type == FRAME_LOGIN)
                 return true;
-        if (must_wait(r, row) && permit_await_current(r, resume)) /* I3 */
+        if (must_wait(r) && permit_await_current(r, resume)) /* I3 */
                 return false;
 
         k.grants = conn_grants(r->conn);

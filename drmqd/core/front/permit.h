@@ -10,7 +10,8 @@
  *  I2  Before a denial, the node brings its replica of shard 0 up to date, so a rule works on every node
  *      as soon as it is acknowledged. The connection takes no other request meanwhile.
  *  I3  If the cluster uses access control, a node that has started serves only its owner and the metrics
- *      token until its replica of shard 0 has been up to date once.
+ *      token until its replica of shard 0 has been up to date once. A node that cannot know whether the
+ *      cluster does (auth_may_have_missed_start()) also shows anyone the nodes and shards.
  *  I4  Other nodes are trusted. A node checks a request before it forwards it for a client, and filters the
  *      response (conn/filter.h).
  */

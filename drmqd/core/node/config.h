@@ -108,6 +108,7 @@ struct broker_config {
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
         bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
+        bool verifies_clients; /* tls.require_client_certificate */
         bool auto_join;        /* admit new nodes that were not added first */
         uint64_t mesh_nodes;   /* this and the next two: cluster/mesh.h; 0: the default */
         usec_t gossip_interval_usec;

@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -231,8 +232,30 @@ static int listing_point(struct listing *l, Drmq__Proto__GroupsResponse *answer)
         return 0;
 }
 
+/* The next page begins at @n. Its cursor must not name a group that is hidden from @c, which is NULL for
+ * another node. */
+static void
+set_next_position(Drmq__Proto__GroupsResponse *answer, struct conn *c, struct map_node *n) {
+        const uint64_t partition_id = CONTAINER_OF(n, struct position, by_key)->partition_id;
+
+        for (; n; n = map_next(n)) {
+                const struct position *p = CONTAINER_OF(n, struct position, by_key);
+
+                if (p->partition_id != partition_id) {
+                        answer->next_partition_id = p->partition_id;
+                        return;
+                }
+                if (!c || filter_shows_group(c, p->group, p->partition_id)) {
+                        answer->next_partition_id = p->partition_id;
+                        answer->next_group = p->group;
+                        return;
+                }
+        }
+}
+
 /* The positions that groups have committed in single mode. Return: 0; -ENOMEM. */
 static int listing_gather_positions(struct listing *l,
+                                    struct conn *c,
                                     const Drmq__Proto__GroupsRequest *q,
                                     Drmq__Proto__GroupsResponse *answer) {
         const struct state *s = l->shard->state;
@@ -250,8 +273,7 @@ static int listing_gather_positions(struct listing *l,
                 const struct partition *partition = state_partition(s, p->partition_id);
 
                 if (i == LOOKED_AT_MAX || answer->n_position == ROWS_MAX) {
-                        answer->next_partition_id = p->partition_id;
-                        answer->next_group = p->group;
+                        set_next_position(answer, c, n);
                         return 0;
                 }
                 if ((q->group[0] && !streq(q->group, p->group)) ||
@@ -291,7 +313,7 @@ void handle_groups(struct request *r) {
         if (request_await(r, AWAITED_SHARDS, &q->shard, 1, handle_groups))
                 return;
 
-        if (q->positions ? listing_gather_positions(&l, q, &answer) < 0
+        if (q->positions ? listing_gather_positions(&l, r->conn, q, &answer) < 0
                          : listing_gather(&l, q, &answer) < 0 || listing_point(&l, &answer) < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         else

@@ -333,3 +333,121 @@ TEST(every_kafka_api_has_a_row) {
                 ASSERT_TRUE(key == 17 || key == 18 || key == 36);
         }
 }
+
+/* Indirect access */
+
+static void connect_reader(struct broker_client *c, const char *groups) {
+        access_add_user(&f, "reader", ROLE_USER);
+        access_allow(&f, "reader", RESOURCE_TOPIC, "t", RIGHT_READ);
+        access_allow(&f, "reader", RESOURCE_GROUP, groups, RIGHT_READ);
+        broker_client_connect(c, &f.node);
+        ASSERT_EQ(access_log_in(c, "reader", ACCESS_PASSWORD), DRMQ_ERROR_NONE);
+}
+
+static void *call_for(struct broker_client *c,
+                      uint16_t type,
+                      const void *message,
+                      const ProtobufCMessageDescriptor *descriptor) {
+        _cleanup_(broker_reply_freep) struct broker_reply *r =
+                broker_client_wait(c, broker_client_send(c, type, message, NULL, 0, NULL, 0));
+
+        return broker_reply_message(r, type, descriptor);
+}
+
+TEST(a_failure_report_cannot_reach_the_dead_letters_of_another_group) {
+        const void *join = REQUEST(GroupJoin,
+                                   group_join,
+                                   .group = "other",
+                                   .member = 8,
+                                   .name = "m",
+                                   .window = 1,
+                                   ONE(partition,
+                                       GroupJoinPartition,
+                                       group_join_partition,
+                                       .partition_id = ACCESS_PARTITION));
+        struct broker_client c;
+
+        access_fixture_start(&f);
+        ASSERT_EQ(access_call(&f.admin, FRAME_GROUP_JOIN, join), DRMQ_ERROR_NONE);
+        connect_reader(&c, "g");
+        for (uint64_t id = ACCESS_GROUP_ID; id <= ACCESS_GROUP_ID + 1; id++) {
+                const struct operation o = {
+                        .key = FRAME_GROUP_SETTLE,
+                        .message =
+                                REQUEST(GroupSettle,
+                                        group_settle,
+                                        ONE(failure, GroupFailure, group_failure, .group_id = id)),
+                        .table = &settled,
+                        .table_bytes = sizeof(settled),
+                };
+
+                ASSERT_EQ(native_is_denied(&c, &o), id != ACCESS_GROUP_ID);
+        }
+        broker_client_end(&c);
+        access_fixture_done(&f);
+}
+
+/* There are more hidden groups than fit into one response, and "visible" sorts behind them. */
+TEST(the_cursor_of_committed_offsets_names_no_hidden_group) {
+        _cleanup_(message_freep) Drmq__Proto__GroupsResponse *m = NULL;
+        struct broker_client c;
+        char name[32];
+
+        access_fixture_start(&f);
+        for (unsigned i = 0; i <= 4100; i++) {
+                (void) snprintf(name, sizeof(name), "hidden%u", i);
+                ASSERT_EQ(access_call(&f.admin,
+                                      FRAME_POSITION_COMMIT,
+                                      REQUEST(PositionCommit,
+                                              position_commit,
+                                              .group = i == 0 ? "visible" : name,
+                                              ONE(position,
+                                                  Position,
+                                                  position,
+                                                  .partition_id = ACCESS_PARTITION))),
+                          DRMQ_ERROR_NONE);
+        }
+        connect_reader(&c, "visible");
+        m = call_for(&c,
+                     FRAME_GROUPS,
+                     REQUEST(Groups, groups, .shard = 1, .positions = true),
+                     &drmq__proto__groups_response__descriptor);
+        ASSERT_EQ(m->n_position, 0u);
+        ASSERT_EQ(m->next_partition_id, ACCESS_PARTITION);
+        ASSERT_STREQ(m->next_group, "visible");
+        broker_client_end(&c);
+        access_fixture_done(&f);
+}
+
+TEST(the_cursor_of_ordered_groups_names_no_hidden_group) {
+        _cleanup_(message_freep) Drmq__Proto__OrderedGroupsResponse *m = NULL;
+        static char names[1000][8];
+        char *topics[ELEMENTSOF(names)];
+        struct broker_client c;
+
+        for (unsigned i = 0; i < ELEMENTSOF(names); i++) {
+                (void) snprintf(names[i], sizeof(names[i]), "h%u", i);
+                topics[i] = names[i];
+        }
+        access_fixture_start(&f);
+        for (unsigned i = 0; i <= 12; i++)
+                ASSERT_EQ(access_call(&f.admin,
+                                      FRAME_ORDERED_MEMBER,
+                                      REQUEST(OrderedMember,
+                                              ordered_member,
+                                              .action = DRMQ__PROTO__ORDERED_ACTION__ORDERED_JOIN,
+                                              .group = i == 0 ? "visible" : names[i],
+                                              .member = "m",
+                                              .n_topic = ELEMENTSOF(topics),
+                                              .topic = topics)),
+                          DRMQ_ERROR_NONE);
+        connect_reader(&c, "visible");
+        m = call_for(&c,
+                     FRAME_ORDERED_GROUPS,
+                     REQUEST(OrderedGroups, ordered_groups),
+                     &drmq__proto__ordered_groups_response__descriptor);
+        ASSERT_EQ(m->n_member, 0u);
+        ASSERT_STREQ(m->next_group, "visible");
+        broker_client_end(&c);
+        access_fixture_done(&f);
+}
