@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Access control in a cluster of three nodes.
+# shellcheck disable=SC2154,SC2030,SC2031 # set by the helpers, and by run in the shell of each test
 
 load ../lib/drmq
 load ../lib/cluster
@@ -15,13 +16,13 @@ setup() {
 teardown() { cluster_teardown; }
 
 socket_of() { echo "unix:$cluster/$1/socket"; }
-start_open() { # [OPTION]...
+start_open() {
         # Each node gets a socket in its own folder.
         # shellcheck disable=SC2016
         printf '#!/bin/sh\nexec drmqd "$@" --listen "unix:$XDG_RUNTIME_DIR/socket"\n' >"$BATS_TEST_TMPDIR/drmqd"
         chmod +x "$BATS_TEST_TMPDIR/drmqd"
         export CLUSTER_DRMQD=$BATS_TEST_TMPDIR/drmqd
-        cluster_start 3 --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret" "$@"
+        cluster_start 3 --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret"
 }
 start_secured() {
         start_open
@@ -138,7 +139,6 @@ never_serves_anonymous() {
         drmqctl acl allow billing read,write --topic orders
         for node in 1 2 3; do
                 cluster_kill "$node" TERM
-                # shellcheck disable=SC2154 # set by the helpers
                 printf '%s\n' "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem" \
                         --set tls.require_client_certificate=yes >>"$cluster/$node/options"
         done
@@ -154,6 +154,39 @@ never_serves_anonymous() {
         curl -fsS --noproxy '*' "http://$TCP/health"
         [ "$(drmq-recv -b "tls://$(tls_address "$cluster/1/log")" --ca "$tls/ca.pem" --cert "$tls/billing.pem" \
                 --cert-key "$tls/billing.key" orders -n 3 --from beginning | xargs)" = "1 2 3" ]
+}
+
+@test "a Kafka group's offsets on another node obey the client's rules" {
+        start_secured
+        add_user root --admin
+        drmqctl acl allow billing read --group billing
+        drmq-send secrets hidden
+        drmqctl transfer-leader 0 --to 1
+        drmqctl transfer-leader 1 --to 2
+        KAFKA=$(cluster_address 3) timeout 120 /usr/bin/python3 -B "$BATS_TEST_DIRNAME/kafka_forwarded.py"
+}
+
+@test "a restored cluster is still closed, and its users and a new node work" {
+        local node
+
+        start_secured
+        drmq-snapshot create -b "$(socket_of 2)" --to "$BATS_TEST_TMPDIR/backup"
+        for node in 1 2 3; do
+                cluster_kill "$node"
+                cluster_wipe "$node"
+        done
+        drmq-snapshot restore "$BATS_TEST_TMPDIR/backup" --data-dir "$(cluster_data 2)"
+        cluster_node_start 2
+        DRMQ_BROKERS=$(socket_of 2)
+        TCP=$(cluster_address 2)
+        never_serves_anonymous
+
+        drmqctl node add 3 "$(cluster_address 3)"
+        cluster_node_start 3 --join "$TCP" --set "cluster.secret_file=$BATS_TEST_TMPDIR/secret"
+        TCP=$(cluster_address 3)
+        never_serves_anonymous
+        as billing drmq-send orders second
+        [ "$(as billing drmq-recv orders -n 2 --from beginning | xargs)" = "first second" ]
 }
 
 @test "a cluster without a secret cannot be closed, because anyone could pose as a node" {

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Logins and permissions on one node, as a user meets them. tests/unit/broker/test-permit.c covers every request.
+# shellcheck disable=SC2154,SC2030,SC2031 # set by the helpers, and by run in the shell of each test
 
 load ../lib/drmq
 load ../lib/access
