@@ -17,6 +17,7 @@
 #include "log/segment.h"
 #include "log/shard-log.h"
 #include "log/store.h"
+#include "offline/offline.h"
 
 #define CHECKPOINT_PREFIX "checkpoint-"
 
@@ -336,6 +337,29 @@ static void note_head(struct dir_source *d, const struct tool *t) {
         m->token = io_random_u64(d->io);
 }
 
+/* Shard 0 lists the shards that only other nodes have. */
+static int report_omitted_shards(struct dir_source *d, const char *dir) {
+        _cleanup_(offline_node_freep) struct offline_node *node = NULL;
+        const struct state *metadata;
+        int r;
+
+        r = offline_node_open(d->io, dir, &node, /* reterr_what= */ NULL);
+        if (r < 0)
+                return log_error_errno(r, "Cannot read the list of shards in %s: %m", dir);
+        metadata = offline_node_topics(node);
+        if (!metadata)
+                return 0;
+
+        MAP_FOREACH(&metadata->cluster.shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (cluster_shard_is_made(s) &&
+                    snapshot_report_omitted(d->source.contents, s->number))
+                        d->source.lacks_shards = true;
+        }
+        return 0;
+}
+
 int snapshot_source_of_directory(const struct tool *t, struct snapshot_source **ret) {
         _cleanup_(snapshot_source_freep) struct snapshot_source *s = NULL;
         _cleanup_(mem_freep) char *what = NULL;
@@ -371,6 +395,8 @@ int snapshot_source_of_directory(const struct tool *t, struct snapshot_source **
         shards = datadir_shards(d->datadir, &n);
         for (size_t i = 0; r >= 0 && i < n; i++)
                 r = close_shard(d, shards[i]);
+        if (r >= 0)
+                r = report_omitted_shards(d, t->dir);
         if (r < 0)
                 return r;
         r = note_all_files(d);

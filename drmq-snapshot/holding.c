@@ -113,9 +113,41 @@ int held_print_created(const struct held_snapshot *h, enum output_form form) {
         return show(o, form);
 }
 
-/* A node has the messages of the shards that it has a replica of. Return: 1 there are others, logged; 0; negative
- * errno, logged. */
-static int tell_others(drmq_client *c) {
+bool snapshot_report_omitted(const struct manifest *contents, uint64_t shard) {
+        if (manifest_find_shard(contents, shard))
+                return false;
+        log_warning("Node %" PRIu64 " has no replica of shard %" PRIu64
+                    ", so the snapshot omits that shard's messages (see drmqctl shards)",
+                    contents->node_id,
+                    shard);
+        return true;
+}
+
+static int read_contents(drmq_client *c, const char *name, struct manifest **ret) {
+        _cleanup_(mem_freep) uint8_t *text = NULL;
+        size_t n_text = 0, n_allocated = 0, n_read;
+        const size_t n_step = (size_t) 2 << 20;
+        int r;
+
+        do {
+                if (n_text > MANIFEST_BYTES_MAX || !grow(text, n_allocated, n_text + n_step))
+                        return log_error_errno(-ENOMEM, "Cannot read the table of contents: %m");
+                r = drmq_snapshot_read(
+                        c, name, /* file= */ 0, n_text, text + n_text, n_step, &n_read);
+                if (r < 0)
+                        return connect_error(c, r, "Cannot read the table of contents");
+                n_text += n_read;
+        } while (n_read == n_step);
+
+        r = manifest_parse(text, n_text, ret, /* reterr_line= */ NULL);
+        if (r < 0)
+                return log_error_errno(r, "The node sent an invalid table of contents: %m");
+        return 0;
+}
+
+/* Names the cluster's shards that are not in the snapshot. Only its contents can tell, because replicas
+ * move while it is created. Return: 1 there are some, logged; 0; negative errno, logged. */
+static int report_omitted_shards(drmq_client *c, const struct manifest *contents) {
         const struct drmq_shard_view *views;
         uint64_t node_id;
         size_t n;
@@ -128,28 +160,21 @@ static int tell_others(drmq_client *c) {
                 return connect_error(c, r, "Cannot list the shards");
         r = 0;
         for (size_t i = 0; i < n; i++)
-                if (!views[i].role[0] && !views[i].is_being_made) {
-                        log_warning(
-                                "Node %" PRIu64 " has no replica of shard %" PRIu64
-                                ", so the snapshot omits that shard's messages (see drmqctl shards)",
-                                node_id,
-                                views[i].shard);
+                if (!views[i].is_being_made && snapshot_report_omitted(contents, views[i].shard))
                         r = 1;
-                }
         return r;
 }
 
 int held_create(const struct tool *t) {
         _cleanup_(disconnectp) drmq_client *c = NULL;
+        _cleanup_(manifest_freep) struct manifest *contents = NULL;
+        _cleanup_(mem_freep) char *name = NULL;
         const struct drmq_snapshot_info *info;
-        int r, lacks;
+        int r;
 
         r = connect_node(t, &c);
         if (r != 0)
                 return r;
-        lacks = tell_others(c);
-        if (lacks < 0)
-                return lacks;
         r = drmq_snapshot_create(c, t->name, /* is_temporary= */ false, &info);
         if (r == -ECANCELED)
                 return log_error_errno(
@@ -166,7 +191,14 @@ int held_create(const struct tool *t) {
                         .n_bytes = info->n_bytes,
                 },
                 t->form);
-        return r == 0 && lacks > 0 ? EXIT_PARTLY : r;
+        if (r < 0)
+                return r;
+
+        name = mem_strdup(info->name);
+        r = name ? read_contents(c, name, &contents) : log_oom();
+        if (r >= 0)
+                r = report_omitted_shards(c, contents);
+        return r > 0 ? EXIT_PARTLY : r;
 }
 
 int list_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
@@ -285,28 +317,6 @@ static const struct snapshot_source_ops node_source_ops = {
         .free = node_source_free,
 };
 
-static int read_contents(struct node_source *n) {
-        _cleanup_(mem_freep) uint8_t *text = NULL;
-        size_t n_text = 0, n_allocated = 0, n_read;
-        const size_t n_step = (size_t) 2 << 20;
-        int r;
-
-        do {
-                if (n_text > MANIFEST_BYTES_MAX || !grow(text, n_allocated, n_text + n_step))
-                        return log_error_errno(-ENOMEM, "Cannot read the table of contents: %m");
-                r = drmq_snapshot_read(
-                        n->client, n->name, /* file= */ 0, n_text, text + n_text, n_step, &n_read);
-                if (r < 0)
-                        return connect_error(n->client, r, "Cannot read the table of contents");
-                n_text += n_read;
-        } while (n_read == n_step);
-
-        r = manifest_parse(text, n_text, &n->source.contents, /* reterr_line= */ NULL);
-        if (r < 0)
-                return log_error_errno(r, "The node sent an invalid table of contents: %m");
-        return 0;
-}
-
 int snapshot_source_of_node(const struct tool *t, struct snapshot_source **ret) {
         _cleanup_(snapshot_source_freep) struct snapshot_source *s = NULL;
         const struct drmq_snapshot_info *info;
@@ -322,10 +332,6 @@ int snapshot_source_of_node(const struct tool *t, struct snapshot_source **ret) 
         r = connect_node(t, &n->client);
         if (r != 0)
                 return r;
-        r = tell_others(n->client);
-        if (r < 0)
-                return r;
-        s->lacks_shards = r > 0;
         r = drmq_snapshot_create(n->client, t->name, /* is_temporary= */ true, &info);
         if (r == -ECANCELED)
                 return log_error_errno(
@@ -336,9 +342,12 @@ int snapshot_source_of_node(const struct tool *t, struct snapshot_source **ret) 
         n->name = mem_strdup(info->name);
         if (!n->name)
                 return log_error_errno(-ENOMEM, "Cannot read the snapshot: %m");
-        r = read_contents(n);
+        r = read_contents(n->client, n->name, &s->contents);
+        if (r >= 0)
+                r = report_omitted_shards(n->client, s->contents);
         if (r < 0)
                 return r;
+        s->lacks_shards = r > 0;
 
         *ret = TAKE_PTR(s);
         return 0;

@@ -8,11 +8,13 @@
  *  I2  Nothing but the unverified archive is deleted before the new backup's name is synced.
  *  I3  The new backup is never deleted, even if the clock has been set back.
  *  I4  A backup is deleted only if it is known to be of the same cluster and node as the new one.
+ *  I5  The newest backup of each shard is kept. A replica may have moved to a node without backups.
  */
 
 #include <dirent.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -72,38 +74,60 @@ static int is_backup(const struct dirent *entry) {
         return fnmatch(BACKUP_PATTERN, entry->d_name, 0) == 0;
 }
 
+/* The state of a pass over the backups, from the newest to the oldest. */
 struct origin_check {
         const struct manifest *own;
+        uint64_t shards[MANIFEST_SHARDS_MAX]; /* that the backups so far contain */
+        size_t n_shards;
+        /* Of the last backup that was read: */
         bool is_same;
+        uint64_t new_shard; /* one that no newer backup contains; 0: none */
 };
+
+static void note_shards(struct origin_check *check, const struct manifest *m) {
+        for (const struct manifest_shard *s = m->shards; s < m->shards + m->n_shards; s++) {
+                size_t i = 0;
+
+                while (i < check->n_shards && check->shards[i] != s->shard)
+                        i++;
+                if (i < check->n_shards)
+                        continue;
+                check->new_shard = s->shard;
+                if (check->n_shards < ELEMENTSOF(check->shards))
+                        check->shards[check->n_shards++] = s->shard;
+        }
+}
 
 static int compare_origin(void *userdata, const struct manifest *m) {
         struct origin_check *check = userdata;
 
         check->is_same = m->node_id == check->own->node_id &&
                          memcmp(m->cluster_id, check->own->cluster_id, sizeof(m->cluster_id)) == 0;
+        if (check->is_same)
+                note_shards(check, m);
         return -EALREADY; /* The rest of the archive is not needed. */
 }
 
-/* Returns 1 if the backup has the cluster and node of @own, and 0 if it does not or is unreadable (I4).
- * Logs all results except 1. */
-static int is_own_backup(const char *dir, const char *name, const struct manifest *own) {
+/* Returns 1 if the backup has the cluster and node of the new one, and 0 if it does not or is unreadable
+ * (I4). Logs all results except 1. */
+static int is_own_backup(const char *dir, const char *name, struct origin_check *check) {
         static const struct archive_events events = { .on_contents = compare_origin };
         _cleanup_(mem_freep) char *path = mem_asprintf("%s/%s", dir, name);
-        struct origin_check check = { .own = own };
         int r;
 
         if (!path)
                 return log_oom();
-        r = archive_in_read(path, &events, &check, /* progress= */ NULL, /* ret= */ NULL);
+        check->is_same = false;
+        check->new_shard = 0;
+        r = archive_in_read(path, &events, check, /* progress= */ NULL, /* ret= */ NULL);
         if (r == -ECANCELED)
                 return r;
-        if (!check.is_same)
+        if (!check->is_same)
                 log_warning("Keeping %s, because %s. Delete it when you no longer need it.",
                             path,
                             r == -EALREADY ? "it is a backup of another cluster or node"
                                            : "its cluster and node cannot be read");
-        return check.is_same;
+        return check->is_same;
 }
 
 static int delete_oldest(int dir_fd,
@@ -111,10 +135,12 @@ static int delete_oldest(int dir_fd,
                          const char *new_name,
                          const struct manifest *own,
                          uint64_t n_keep) {
+        struct origin_check check = { .own = own };
         struct dirent **entries;
         uint64_t n_kept = 1; /* I3 */
         int n, r = 0;
 
+        note_shards(&check, own);
         n = scandirat(dir_fd, ".", &entries, is_backup, alphasort);
         if (n < 0)
                 return log_error_errno(-errno, "Cannot list %s: %m", dir);
@@ -122,12 +148,19 @@ static int delete_oldest(int dir_fd,
                 const char *name = entries[n]->d_name;
                 const int is_own = r == -ECANCELED || streq(name, new_name)
                                            ? 0
-                                           : is_own_backup(dir, name, own);
+                                           : is_own_backup(dir, name, &check);
 
                 if (is_own < 0)
                         r = is_own;
                 else if (is_own > 0 && n_kept++ >= n_keep) {
-                        if (unlinkat(dir_fd, name, 0) < 0)
+                        if (check.new_shard != 0) /* I5 */
+                                log_warning("Keeping %s/%s, because no newer backup here contains "
+                                            "shard %" PRIu64 ". Delete it when another node's "
+                                            "backups cover that shard.",
+                                            dir,
+                                            name,
+                                            check.new_shard);
+                        else if (unlinkat(dir_fd, name, 0) < 0)
                                 r = log_error_errno(-errno, "Cannot delete %s/%s: %m", dir, name);
                         else
                                 log_info("Deleted the old backup %s/%s", dir, name);

@@ -31,6 +31,9 @@ struct snapshot_source_ops {
 struct snapshot_source *snapshot_source_free(struct snapshot_source *s);
 DEFINE_CLEANUP(struct snapshot_source *, snapshot_source_free)
 
+/* Returns true, and logs a warning, if the snapshot does not contain the shard. */
+bool snapshot_report_omitted(const struct manifest *contents, uint64_t shard);
+
 /* Return: 0; EXIT_USAGE or a negative errno, logged. */
 int snapshot_source_of_node(const struct tool *t, struct snapshot_source **ret);
 int snapshot_source_of_directory(const struct tool *t, struct snapshot_source **ret);
