@@ -28,12 +28,13 @@ static json_t *shard_to_json(const struct drmq_shard_view *s) {
                 if (member_is_in_sync(m))
                         append_id(in_sync, m->node_id);
         }
-        for (size_t i = 0; i < s->n_nodes; i++)
+        /* Shard 0 has no target: it is on every node, and its record lists only the first nodes. */
+        for (size_t i = 0; s->shard != 0 && i < s->n_nodes; i++)
                 append_id(target, s->nodes[i]);
-        /* A node without a replica knows only the target. Shard 0 has none: it is on every node. */
+        /* A node without a replica knows only the target. */
         if (s->n_members == 0)
                 (void) json_array_extend(replicas, target);
-        if (s->n_nodes == 0)
+        if (json_array_size(target) == 0)
                 (void) json_array_extend(target, replicas);
         return json_pack("{sI sI so so so so so}",
                          "shard",

@@ -4,11 +4,13 @@
 #
 # Joining without "drmqctl node add", and roles at bootstrap.
 
-load ../lib/drmq
-load ../lib/cluster
+load ../gateway/gateway
 
 setup() { cluster_setup; }
-teardown() { cluster_teardown; }
+teardown() {
+        stop_gateway
+        cluster_teardown
+}
 
 says() { cluster_until 30 grep -q "$2" "$cluster/$1/log"; }
 node_field() { drmqctl nodes --json | jq -r "select(.node == $1) | .$2"; }
@@ -108,3 +110,38 @@ start_without_id() { # DIRECTORY
         voters_are 1 '[1,3]'
         run ! grep 'Shard 1 is changing' "$cluster"/*/log
 }
+
+@test "nodes join a closed cluster over encrypted links, get replicas, and are healthy with fewer voters" {
+        local node options=(--set "cluster.secret_file=$BATS_TEST_TMPDIR/secret" --set log.segment_size=1M) racks=(- a a b a c)
+
+        (umask 077 && head -c 32 /dev/urandom | base64 >"$BATS_TEST_TMPDIR/secret" && echo 'a long password' >"$BATS_TEST_TMPDIR/password")
+        for node in 1 2 3; do cluster_add_node "$node"; done
+        for node in 1 2 3; do
+                cluster_node_start "$node" --peers "$(cluster_peers_of "$node")" "${options[@]}" --set "node.rack=${racks[node]}"
+        done
+        cluster_ask
+        drmqctl topics create numbers --partitions 3 --replicas 3
+        seq 100 | drmq-send numbers --partition 0
+        drmqctl users add ops --admin --password-file "$BATS_TEST_TMPDIR/password"
+        export DRMQ_USER=ops DRMQ_PASSWORD_FILE=$BATS_TEST_TMPDIR/password
+        drmqctl config set auth.anonymous none
+        drmqctl config set cluster.auto_join yes
+
+        for node in 4 5; do
+                cluster_add_node "$node"
+                cluster_node_start "$node" --join "$(cluster_address 1)" "${options[@]}" --set "node.rack=${racks[node]}"
+        done
+        # Rack a must not hold half of the voters, and rack c gets a replica of every shard.
+        cluster_until 40 has_voters_and_replicas
+        cluster_wait_healthy
+        says 5 'over an encrypted link'
+        run -6 env -u DRMQ_USER -u DRMQ_PASSWORD_FILE drmqctl -b "$(cluster_address 5)" balance pause
+        drmq-recv -b "$(cluster_address 5)" numbers -e | cmp - <(seq 100)
+
+        start_gateway
+        cluster_until 30 plans_no_move
+}
+has_voters_and_replicas() {
+        drmqctl shards --json | jq -se 'map(select(.votes == "yes")) | group_by(.shard) | all(map(.node) | length == 3 and contains([3, 5]))'
+}
+plans_no_move() { curl -sf --noproxy '*' -m 20 -u 'ops:a long password' "$url/admin/assignment-plan" | jq -e '.moves == []'; }

@@ -69,4 +69,16 @@ await scenario("topics", async (page) => {
   assert.ok(await button(dialog, "Delete").isDisabled());
   await page.keyboard.type("notes\n");
   await shows(main, /No topics yet/);
+
+  await button(page, "Create topic").click();
+  await dialog.getByLabel("Name").fill("pair");
+  await dialog.getByRole("spinbutton", { name: /^Replicas/ }).fill("2");
+  await dialog.getByRole("combobox").selectOption("distinct");
+  await button(dialog, "Create").click();
+  await shows(dialog, /needs as many racks/);
+  await dialog.getByRole("combobox").selectOption("any");
+  await button(dialog, "Create").click();
+  await page.getByRole("link", { name: "Partitions" }).click();
+  await shows(region(page, "Partitions"), /2 of 2/);
+  await shell("drmqctl topics delete pair --yes");
 });
