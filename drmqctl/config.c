@@ -167,9 +167,18 @@ static void respell_size(char *value) {
         *to = 0;
 }
 
+/* Whether the setting takes away the rights of the client that makes it. */
+static bool restricts_caller(drmq_client *c, const char *key, const char *value) {
+        const struct drmq_caller_info *caller;
+
+        return streq(key, "auth.anonymous") && !streq(value, "admin") &&
+               drmq_caller(c, &caller) >= 0 && streq(caller->name, "anonymous");
+}
+
 int config_set(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const struct drmq_user_info *users;
+        bool is_restricted;
         size_t n_users;
         int r;
 
@@ -182,9 +191,18 @@ int config_set(char **args, size_t n_args, void *userdata) {
         }
 
         respell_size(args[1]);
+        is_restricted = restricts_caller(v->client, args[0], args[1]);
         r = drmq_config_set(v->client, args[0], args[1]);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot set %s", args[0]);
+        if (is_restricted) {
+                log_warning(
+                        "auth.anonymous is now %s, so further administration needs a login or a "
+                        "node's Unix socket. A node that sets this key in its own configuration "
+                        "keeps its value",
+                        args[1]);
+                return EXIT_DONE;
+        }
         /* This waits until the node has applied the setting, so that it issues a ticket for the others. */
         if (streq(args[0], "auth.anonymous"))
                 (void) drmq_users_list(v->client, /* user= */ NULL, &users, &n_users);

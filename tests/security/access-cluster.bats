@@ -196,6 +196,14 @@ never_serves_anonymous() {
         says 'cluster.secret_file'
 }
 
+@test "an anonymous client that closes the cluster is told so, without a denial" {
+        cluster_start 1
+        run_timeout drmqctl config set auth.anonymous none
+        expect 0
+        says '^drmqctl: auth.anonymous is now none, so further administration needs a login'
+        [[ $stderr != *'may not'* ]]
+}
+
 @test "users wait for feature level 7" {
         cluster_start 1 --set cluster.feature_level=6
         run_timeout drmqctl users add early --no-password
