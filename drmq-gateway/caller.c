@@ -60,7 +60,7 @@ static const char *host_of(const struct http_request *q, char dest[static HOST_B
 /* ---- The journal ---- */
 
 static const char *printable(char *dest, size_t n, const char *text) {
-        (void) snprintf(dest, n, "%s", text);
+        (void) snprintf(dest, n, "%.*s", (int) n - 1, text);
         for (char *p = dest; *p; p++)
                 if (*p < ' ' || *p > '~')
                         *p = '?';
