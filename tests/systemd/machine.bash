@@ -116,7 +116,7 @@ configure_cluster() {
 start_cluster() {
         configure_cluster
         export DRMQ_BROKERS=127.0.0.1:9091,127.0.0.1:9092,127.0.0.1:9093
-        [ ! -e "$package_defaults" ] || DRMQ_BROKERS=/run/drmq/node1.sock,/run/drmq/node2.sock,/run/drmq/node3.sock
+        [ ! -e "$package_defaults" ] || DRMQ_BROKERS=unix:/run/drmq/node1.sock,unix:/run/drmq/node2.sock,unix:/run/drmq/node3.sock
         systemctl start drmqd@node1
         wait_until has_property drmqd@node1 StatusText 'Waiting for other nodes*'
         systemctl start drmqd@node2 drmqd@node3

@@ -63,6 +63,8 @@ build_next_version() {
         sudo -u member drmqctl topics create accounts
         sudo -u member drmqctl status
         run -6 sudo -u member drmqctl config set auth.anonymous admin
+        drmqctl users add "uid:$(id -u member)" --admin --no-password
+        sudo -u member drmqctl config set log.max_age 7d
 
         run_timeout drmq-recv -b 127.0.0.1:9092 orders -e
         expect 6
