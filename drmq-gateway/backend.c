@@ -259,8 +259,8 @@ struct backends *backends_free(struct backends *all) {
         sd_event_source_disable_unref(all->sweep);
         /* A request releases its backend later, when the server is freed. */
         for (struct backend *b; (b = list_pop(&all->list, struct backend, link));) {
-                b->n_refs++;
-                backend_uncache(b);
+                b->n_refs += !b->is_cached;
+                b->is_cached = false;
                 b->sender = sender_free(b->sender);
                 b->all = NULL;
                 backend_unref(b);

@@ -217,12 +217,11 @@ int caller_log_in(struct http_request *q,
                 return next(q);
 
         if (!b->login) {
-                r = throttle(q, host_of(q, host), credential);
-                if (r >= 0 && start_login(b, host) < 0)
-                        r = http_fail(q, 503, "Too many logins are in progress.");
-                if (r < 0) {
+                if (throttle(q, host_of(q, host), credential) >= 0 && start_login(b, host) < 0)
+                        (void) http_fail(q, 503, "Too many logins are in progress.");
+                if (!b->login) {
                         backend_uncache(b);
-                        return r;
+                        return -EBUSY;
                 }
         }
         q->after_login = next;
