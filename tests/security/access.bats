@@ -281,31 +281,48 @@ END
         drmqctl log dump "$(drmqd_dir)/data" --shard 0 | grep -q 'set user billing'
 }
 
-@test "a node does not open when the entry that closed it is corrupt" {
-        local dir file
+# read_with_corrupt TEXT: corrupts the entry of shard 0 that contains the text, and reads anonymously.
+read_with_corrupt() {
+        local dir file owner
 
-        dir=$(drmqd_dir corrupt)
-        start_drmqd_as corrupt
-        export DRMQ_BROKERS=unix:$dir/socket
-        drmq-send orders first
-        drmqctl users add someone --no-password
-        drmqctl config set auth.anonymous none
+        dir=$(drmqd_dir "corrupt$BATS_TEST_NUMBER")
         drmqctl topics create later
         drmqctl topics create last
         kill -KILL "$(cat "$dir/pid")"
         timeout 30 tail -s 0.02 --pid="$(cat "$dir/pid")" -f /dev/null
-        file=$(grep -rla auth.anonymous "$dir/data")
-        printf X | dd of="$file" bs=1 conv=notrunc status=none seek="$(grep -oba auth.anonymous "$file" | cut -d : -f 1)"
+        file=$(grep -rla "$1" "$dir/data")
+        printf X | dd of="$file" bs=1 conv=notrunc status=none seek="$(grep -oba "$1" "$file" | cut -d : -f 1)"
 
         XDG_RUNTIME_DIR=$dir drmqd --node "corrupt-$$" --data-dir "$dir/data" --port 0 --listen "unix:$dir/socket" >"$dir/log" 2>&1 3>&- &
         echo $! >"$dir/pid"
         disown
         run wait_until drmq-recv orders -n 1 --from beginning
-        local owner=$status
+        owner=$status
         TCP=$(sed -n 's/.*Listening on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$dir/log")
         run --separate-stderr as anonymous drmq-recv orders -n 1 --from beginning
-        stop_drmqd corrupt
+        stop_drmqd "corrupt$BATS_TEST_NUMBER"
         [ "$owner" -eq 0 ]
+}
+
+start_to_corrupt() {
+        start_drmqd_as "corrupt$BATS_TEST_NUMBER"
+        DRMQ_BROKERS=unix:$(drmqd_dir "corrupt$BATS_TEST_NUMBER")/socket
+        drmq-send orders first
+}
+
+@test "a node does not open when the entry that closed it is corrupt" {
+        start_to_corrupt
+        drmqctl users add someone --no-password
+        drmqctl config set auth.anonymous none
+        read_with_corrupt auth.anonymous
         expect 1
         says 'cannot check permissions'
+}
+
+@test "a node without access control still serves anyone when shard 0 is corrupt" {
+        start_to_corrupt
+        drmqctl topics create unlucky
+        read_with_corrupt unlucky
+        expect 0
+        [ "$output" = first ]
 }
