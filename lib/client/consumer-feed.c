@@ -129,23 +129,30 @@ int source_choose(struct source *s, bool is_other) {
         return 0;
 }
 
-void subscription_return_to_rack(struct subscription *sub) {
+bool subscription_return_to_rack(struct subscription *sub) {
         struct consumer *k = sub->consumer;
+        bool is_waiting = false;
 
         if (k->config.read_from != CONSUMER_READ_ANY || !k->config.rack[0])
-                return;
+                return false;
         LIST_FOREACH(&sub->sources, s, struct source, of_topic) {
                 const uint64_t *replicas;
                 const size_t n = roster_replicas(k->roster, s->shard, &replicas);
 
                 if (!s->feed || s->feed->node_id == 0 ||
-                    roster_node_is_in_rack(k->roster, s->feed->node_id, k->config.rack) ||
-                    source_pick_near(s, replicas, n) == 0)
+                    roster_node_is_in_rack(k->roster, s->feed->node_id, k->config.rack))
                         continue;
-                source_leave_fetch(s);
-                s->feed = NULL;
-                source_place(s);
+                if (source_pick_near(s, replicas, n) != 0) {
+                        source_leave_fetch(s);
+                        s->feed = NULL;
+                        source_place(s);
+                        continue;
+                }
+                for (size_t i = 0; i < n; i++)
+                        if (roster_node_is_in_rack(k->roster, replicas[i], k->config.rack))
+                                is_waiting = true;
         }
+        return is_waiting;
 }
 
 size_t source_n_choices(const struct source *s) {

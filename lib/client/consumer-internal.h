@@ -259,8 +259,9 @@ int source_choose(struct source *s, bool is_other);
 void source_move(struct source *s);
 /* How many nodes it may be read from. */
 size_t source_n_choices(const struct source *s);
-/* Moves the sources that had to leave the consumer's rack back to it, if a replica there works. */
-void subscription_return_to_rack(struct subscription *sub);
+/* Moves the sources that had to leave the consumer's rack back to it, if a replica there works.
+ * Returns true if one there is still failing. A connection to it is then being attempted. */
+bool subscription_return_to_rack(struct subscription *sub);
 /* Whether it is read from one node only, which has a replica. */
 bool source_keeps_node(const struct source *s);
 /* Nodes come and go: all sources whose node cannot be reached move. */

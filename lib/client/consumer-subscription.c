@@ -86,12 +86,18 @@ static usec_t subscription_pause(const struct subscription *s, usec_t usec) {
                    CONSUMER_METADATA_MAX_USEC);
 }
 
+/* How soon a reader looks again at a failed replica in its own rack. */
+#define RACK_RETRY_USEC (5 * USEC_PER_SEC)
+
 static void subscription_read(struct subscription *s) {
+        const struct consumer_config *config = &s->consumer->config;
+        usec_t pause_usec;
+
         s->state = SUBSCRIPTION_READING;
         s->was_read = true;
-        if (!s->wanted && !s->consumer->config.stop_at_end)
-                subscription_wait(s, subscription_pause(s, CONSUMER_METADATA_USEC));
-        subscription_return_to_rack(s);
+        pause_usec = subscription_return_to_rack(s) ? RACK_RETRY_USEC : CONSUMER_METADATA_USEC;
+        if ((!s->wanted || config->rack[0]) && !config->stop_at_end)
+                subscription_wait(s, subscription_pause(s, pause_usec));
         consumer_pump(s->consumer);
 }
 

@@ -342,6 +342,7 @@ node_view(struct node *n, struct node_view *v, Drmq__Proto__MetadataResponse *m)
                 drmq__proto__node__init(&v->nodes[i]);
                 v->ids[i] = v->nodes[i].id = n->cluster[i].id;
                 v->nodes[i].address = n->cluster[i].address;
+                v->nodes[i].rack = (char *) (i == 1 ? "b" : "a");
                 v->node_pointers[i] = &v->nodes[i];
         }
         for (unsigned i = 0; i < NODE_SHARDS_MAX; i++) {

@@ -962,6 +962,45 @@ TEST(a_reader_leaves_a_replica_that_fell_silent) {
         }
 }
 
+TEST(a_reader_returns_to_its_rack_after_a_failure) {
+        for (uint64_t seed = 1; seed <= 4; seed++) {
+                struct consumer_config config = CONSUMER_CONFIG_DEFAULT;
+                const uint32_t partition = 0;
+                struct node *near;
+                struct run t;
+
+                run_begin(&t, seed, 3);
+                near = &t.s.nodes[1];
+                (void) node_topic_add(t.s.nodes, "a", 1);
+                fill(&t, "a", 0, 10);
+                config.rack[0] = 'b';
+                ASSERT_OK(consumer_new(t.s.roster, &config, &t.consumer));
+                ASSERT_OK(consumer_subscribe(
+                        t.consumer, "a", &partition, seed % 2, CONSUMER_FROM_BEGINNING, 0));
+                while (consumer_subscription_result(t.consumer, "a") == -EINPROGRESS)
+                        cluster_run(&t.s, USEC_PER_MSEC);
+                ASSERT_OK(take(&t, USEC_PER_SEC));
+                ASSERT_GT(near->n_fetch, 0);
+
+                sim_port_unlisten(sim_process_port(near->process));
+                LIST_FOREACH(&near->conns, c, struct node_conn, link)
+                        node_conn_free(c);
+                fill(&t, "a", 0, 10);
+                ASSERT_OK(take(&t, 5 * USEC_PER_SEC));
+                ASSERT_EQ(t.n_taken, 200);
+
+                near->n_fetch = 0;
+                node_listen(near);
+                ASSERT_OK(take(&t, 35 * USEC_PER_SEC));
+                ASSERT_GT(near->n_fetch, 0);
+                fill(&t, "a", 0, 10);
+                node_wake_parked(near);
+                ASSERT_OK(take(&t, 5 * USEC_PER_SEC));
+                ASSERT_EQ(t.n_taken, 300);
+                run_end(&t);
+        }
+}
+
 /* It was stopped before anybody came to it: no connection breaks, for there is none. */
 TEST(a_reader_waits_for_no_replica_that_hangs) {
         for (uint64_t seed = 1; seed <= 20; seed++) {
