@@ -98,7 +98,7 @@ void permit_deny(struct conn *c,
 static void keep_login(struct conn *c, const struct permit_row *row, const void *message) {
         const Drmq__Proto__AccessChangeRequest *q = message;
 
-        if (row->descriptor == &drmq__proto__access_change_request__descriptor &&
+        if (q && row->descriptor == &drmq__proto__access_change_request__descriptor &&
             q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD &&
             q->verifier.len == ACCESS_VERIFIER_BYTES && streq(q->user, c->principal.name))
                 principal_expect_password(&c->principal, q->verifier.data);
