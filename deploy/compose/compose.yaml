@@ -36,6 +36,7 @@ services:
     environment:
       <<: *node-environment
       DRMQ_NODE_ID: "1"
+      DRMQ_NODE_RACK: a
       DRMQ_NODE_ADVERTISE: drmq1:9092
       DRMQ_NODE_ADVERTISE_ON: host:19092=127.0.0.1:19091
     ports: ["127.0.0.1:19091:19092"]
@@ -46,6 +47,7 @@ services:
     environment:
       <<: *node-environment
       DRMQ_NODE_ID: "2"
+      DRMQ_NODE_RACK: b
       DRMQ_NODE_ADVERTISE: drmq2:9092
       DRMQ_NODE_ADVERTISE_ON: host:19092=127.0.0.1:19092
     ports: ["127.0.0.1:19092:19092"]
@@ -56,6 +58,7 @@ services:
     environment:
       <<: *node-environment
       DRMQ_NODE_ID: "3"
+      DRMQ_NODE_RACK: c
       DRMQ_NODE_ADVERTISE: drmq3:9092
       DRMQ_NODE_ADVERTISE_ON: host:19092=127.0.0.1:19093
     ports: ["127.0.0.1:19093:19092"]

@@ -52,6 +52,7 @@ teardown_file() { runtime_teardown; }
 }
 
 @test "the administrator from the secret file logs in, and nobody else gets in" {
+        wait_until as_admin drmqctl topics create numbers --replicas 3 --rack-aware
         seq 1000 | as_admin drmq-send numbers
         run -6 drmq-recv -b drmq1 numbers -e
         run -6 drmq-recv -b drmq1 numbers -e --user admin --password-file "$secrets/grafana-password"
