@@ -198,7 +198,7 @@ expect_one_error() { # PATTERN
         rm -r /var/lib/drmq/node3
         configure node3 '[node]' listen=127.0.0.1:9094
         systemctl start drmqd@node3
-        wait_until drmqctl -b /run/drmq/node3.sock status
+        wait_until drmqctl -b unix:/run/drmq/node3.sock status
         run -2 drmq-send orders misdirected
         systemctl kill --signal=STOP drmqd@node3
         run -5 drmq-send --timeout 1s orders misdirected
