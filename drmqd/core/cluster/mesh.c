@@ -273,14 +273,22 @@ static void on_change(void *userdata, uint64_t node_id, bool is_up) {
                       is_up ? "Node %" PRIu64 " is up"
                             : "Node %" PRIu64 " is down: other nodes cannot reach it",
                       node_id);
-        trace(b->tracer,
-              LOG_NOTICE,
-              is_up ? DRMQ_MESSAGE_PEER_UP : DRMQ_MESSAGE_PEER_DOWN,
-              FIELDS(FIELD_PEER(n->address)),
-              "Node %" PRIu64 " at %s is %s, according to other nodes",
-              node_id,
-              n->address,
-              is_up ? "up" : "down");
+        if (is_up)
+                trace(b->tracer,
+                      LOG_NOTICE,
+                      DRMQ_MESSAGE_PEER_UP,
+                      FIELDS(FIELD_PEER(n->address)),
+                      "Node %" PRIu64 " at %s is up, according to other nodes",
+                      node_id,
+                      n->address);
+        else
+                trace(b->tracer,
+                      LOG_NOTICE,
+                      DRMQ_MESSAGE_PEER_DOWN,
+                      FIELDS(FIELD_PEER(n->address)),
+                      "Node %" PRIu64 " at %s is down, according to other nodes",
+                      node_id,
+                      n->address);
 }
 
 static const struct gossip_events gossip_events = {

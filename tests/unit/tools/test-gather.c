@@ -26,7 +26,7 @@ static struct node {
 } nodes[N_NODES + 1];
 static size_t n_nodes, n_shards;
 
-int drmq_client_new(const char *brokers, drmq_client **ret) {
+int connect_other(const char *brokers, drmq_client **ret) {
         static drmq_client clients[N_NODES + 1];
         uint64_t id;
 
@@ -122,7 +122,7 @@ static struct gathering *gather(void) {
         struct gathering *g;
         drmq_client *c;
 
-        ASSERT_OK(drmq_client_new("1", &c));
+        ASSERT_OK(connect_other("1", &c));
         ASSERT_OK(gathering_new(c, /* only_shard= */ NULL, &g));
         return g;
 }
@@ -199,7 +199,7 @@ TEST(one_shard_without_a_leader_here_says_nothing_of_another_one) {
         ASSERT_STREQ(why, "shard 1 has no leader");
         gathering_free(g);
 
-        ASSERT_OK(drmq_client_new("1", &c));
+        ASSERT_OK(connect_other("1", &c));
         ASSERT_OK(gathering_new(c, &led, &g));
         ASSERT_EQ(g->n_shards, 1);
         ASSERT_EQ(g->shards[0].leader_node_id, 2);

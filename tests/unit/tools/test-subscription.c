@@ -87,7 +87,7 @@ int drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topi
         return r < 0 ? r : is_there(name) ? 0 : -ENOENT;
 }
 
-int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
+int drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
         static const char *const names[] = { "a1", "a2", "a3", "later" };
         static struct drmq_topic_info info[ELEMENTSOF(names)];
 
