@@ -92,6 +92,11 @@ raw() {
         seq 1 | drmq-send "$topic"
         drmq-recv "$topic" -g me -n 1
         drmq-recv "$topic" -g alone --single -n 1
+        # The quota metrics have samples only for a user who has a quota and has connected.
+        echo secret >"$BATS_TEST_TMPDIR/password"
+        drmqctl users add limited --admin --password-file "$BATS_TEST_TMPDIR/password"
+        drmqctl quota set limited --produce 10M/s --connections 10
+        DRMQ_USER=limited DRMQ_PASSWORD_FILE=$BATS_TEST_TMPDIR/password drmq-send "$topic" hello
         drmqctl metrics | metric_families >"$BATS_TEST_TMPDIR/says"
         # A node alone has no links, and nobody who lags: cluster-three.bats looks at their labels.
         metric_families_of_page | sed -E 's/^(drmq_(member|link)[a-z_]* [a-z]+):.*/\1/' >"$BATS_TEST_TMPDIR/page"

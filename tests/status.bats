@@ -69,7 +69,7 @@ is_healthy_somewhere() {
         ((reported > actual * 3 / 4 && reported < actual * 5 / 4))
 
         drmqctl status | sed '/^$/,$d' | cut -f 1 | paste -sd , | diff - <(
-                echo 'State,Node,Node id,Address,Version,Cluster id,Process,Up for,Ready after,Data,Disk free,Disk size,Memory,Connections,Topics,Partitions,Durable,Auto-create,Snapshots,Held for them,Resident memory'
+                echo 'State,Node,Node id,Address,Version,Cluster id,Process,Up for,Ready after,Data,Disk free,Disk size,Memory,Connections,Topics,Partitions,Durable,Auto-create,Snapshots,Held for them,Resident memory,Anonymous,Open to the network'
         )
 
         cluster_kill 2
