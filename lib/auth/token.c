@@ -22,9 +22,9 @@ uint64_t token_id(const void *text, size_t n) {
         if (n != TOKEN_TEXT_BYTES - 1 || strncmp(p, PREFIX, strlen(PREFIX)) != 0)
                 return 0;
         for (size_t i = 0; i < 16; i++) {
-                const char *digit = memchr(digits, p[strlen(PREFIX) + i], 16);
+                const char *digit = strchr(digits, p[strlen(PREFIX) + i]);
 
-                if (!digit)
+                if (!digit || !*digit)
                         return 0;
                 id = id << 4 | (uint64_t) (digit - digits);
         }

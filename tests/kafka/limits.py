@@ -58,6 +58,7 @@ def many_groups():
     """The node would need minutes for this request."""
     admin = Connection()
     admin.start("delete", groups=["none"] * 400000)
-    until(lambda: b'drmq_kafka_requests_total{api="DeleteGroups"} 1\n' in subprocess.check_output(["drmqctl", "metrics"]))
+    sample = b'drmq_kafka_requests_total{api="DeleteGroups"} 1\n'
+    until(lambda: sample in subprocess.check_output(["drmqctl", "metrics"]))
     assert Connection().commit("g", "wide", {0: 1}) == [0]
     assert not select.select([admin.socket], [], [], 0)[0]

@@ -68,7 +68,8 @@ rejected() {
 
         (
                 run_timeout drmqctl "$@" topics list
-                expect "${expected:-6}" && says "$pattern"
+                expect "${expected:-6}"
+                says "$pattern"
         ) 3>&- &
         rejections+=($!)
 }

@@ -91,7 +91,7 @@ bool kafka_replica_is_in_sync(const struct kafka_call *call,
                            io_now(call->broker->io),
                            m.match_index,
                            shard_log_last_index(s->log),
-                           /* written_bytes= */ 0,
+                           /* n_bytes= */ 0,
                            &lag);
                 return m.is_active && lag.usec < CLUSTER_LAG_USEC_MAX &&
                        !member_set_has(&s->damaged, &m.member);
