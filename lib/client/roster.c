@@ -914,8 +914,10 @@ void roster_on_refused(struct roster *c,
         if (!s)
                 return; /* whoever waits looks again by himself, within his time */
         s->wanted_usec = io_now(c->io);
+        /* A node that has just joined can name the leader before it lists any node. The request
+         * would then return to the same node, so the metadata must be fetched again. */
         if (s->state != SHARD_LOST && s->leader != 0 && l->node_id != 0 &&
-            s->leader != l->node_id) {
+            s->leader != l->node_id && !roster_is_alone(c)) {
                 c->has_news = true; /* it is another one meanwhile */
                 roster_plan(c);
                 return;
