@@ -611,8 +611,9 @@ static int salvage_entry(struct salvage *s,
                         continue; /* groups are told anew */
                 if (!state_partition(messages, slice->partition_id))
                         continue; /* deleted since */
-                if (slice->base_offset < next || slice->base_offset > OFFSET_MAX ||
+                if (slice->base_offset < next ||
                     batch_view_init(slice->batch, slice->batch_bytes, &v) != 0 ||
+                    slice->base_offset >= OFFSET_MAX - (uint64_t) v.last_offset_delta ||
                     batch_verify(&v) < 0) {
                         s->sums.n_lost_batches++;
                         s->sums.n_lost_places++;

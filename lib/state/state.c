@@ -484,7 +484,8 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
         if (r < 0)
                 return r;
 
-        if (slice->base_offset < partition->next_offset || slice->base_offset > OFFSET_MAX)
+        if (slice->base_offset < partition->next_offset ||
+            slice->base_offset >= OFFSET_MAX - (uint64_t) v.last_offset_delta)
                 return -EBADMSG; /* I3 */
         partition->next_offset = slice->base_offset + (uint64_t) v.last_offset_delta + 1;
         partition->n_batches++;
@@ -906,7 +907,7 @@ static int decode_partitions(struct state *s, struct byte_reader *b) {
                 p->n_batches = byte_reader_uleb(b);
                 p->n_bytes = byte_reader_uleb(b);
                 p->last_append_ms = (int64_t) byte_reader_le64(b);
-                if (p->first_offset > p->next_offset || p->next_offset > 2 * OFFSET_MAX)
+                if (p->first_offset > p->next_offset || p->next_offset > OFFSET_MAX)
                         return -EBADMSG;
         }
 

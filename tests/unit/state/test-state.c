@@ -295,6 +295,22 @@ TEST(offsets_and_sums_follow_the_batches) {
 
 /* ---- The log's start ---- */
 
+TEST(no_batch_ends_past_the_highest_offset) {
+        _cleanup_(state_freep) struct state *s = new_state(), *again = NULL;
+        struct byte_writer bytes;
+        struct writer w;
+
+        writer_init(&w);
+        ASSERT_EQ(produce(s, &w, 1, OFFSET_MAX - 2, -1, -1, -1, 3), -EBADMSG);
+        ASSERT_OK(produce(s, &w, 1, OFFSET_MAX - 2, -1, -1, -1, 2));
+        ASSERT_EQ(produce(s, &w, 1, OFFSET_MAX, -1, -1, -1, 1), -EBADMSG);
+
+        bytes = bytes_of(s);
+        again = state_of(&bytes, s);
+        ASSERT_EQ(state_partition(again, 1)->next_offset, OFFSET_MAX);
+        byte_writer_done(&bytes);
+}
+
 static void op_log_start(struct writer *w, uint64_t last_index, uint64_t n) {
         byte_writer_u8(&w->body, ADMIN_LOG_START);
         byte_writer_uleb(&w->body, last_index);
