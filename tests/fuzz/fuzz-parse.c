@@ -2,7 +2,7 @@
 
 /*
  * Any bytes as a size, a time, a position, a list of addresses and a secret. A rejected text leaves
- * the result alone, and an accepted address can be printed in a form that parse_address() reads.
+ * the result alone, and an accepted address can be printed in a form that is read back the same.
  */
 
 #include "auth/auth.h"
@@ -37,6 +37,19 @@ static void fuzz_numbers(const char *text) {
         }
 }
 
+/* Only a list may have "tls://": parse_address() keeps schemes out of stored addresses. */
+static void check_printed_tls(const struct address *a, const char *printed) {
+        _cleanup_(address_done) struct address single = {};
+        struct address *again;
+        size_t n;
+
+        assert(parse_address(printed, 1, &single) == -EINVAL);
+        assert(parse_address_list(printed, 1, &again, &n) == 0);
+        assert(n == 1 && again->is_tls && again->port == a->port);
+        assert(again->host && a->host && streq(again->host, a->host));
+        address_array_free(again, n);
+}
+
 static void fuzz_addresses(const char *text) {
         struct address *list = NULL;
         size_t n = 0;
@@ -54,7 +67,12 @@ static void fuzz_addresses(const char *text) {
 
                 if (list[i].host && streq(list[i].host, "unix"))
                         continue; /* with its port, "unix:9092", it reads as a path */
-                assert(printed && parse_address(printed, 1, &again) == 0);
+                assert(printed);
+                if (list[i].is_tls) {
+                        check_printed_tls(list + i, printed);
+                        continue;
+                }
+                assert(parse_address(printed, 1, &again) == 0);
                 assert(again.port == list[i].port);
                 if (list[i].path)
                         assert(again.path && streq(again.path, list[i].path));
