@@ -119,6 +119,7 @@ struct node {
         struct node_leader hints; /* where it refuses; id 0: what it says */
         bool refuses_rows;        /* each batch by itself, without a hint */
         bool is_paused, is_dead;
+        bool lists_no_nodes;     /* it has joined, but has not applied shard 0 yet */
         uint64_t visible_offset; /* it has come so far; UINT64_MAX: it has all */
         bool is_sound;           /* what is damaged is so on the others */
         unsigned n_refused, n_streams;
@@ -355,7 +356,7 @@ node_view(struct node *n, struct node_view *v, Drmq__Proto__MetadataResponse *m)
                 v->shard_pointers[i] = &v->shards[i];
         }
         m->node = v->node_pointers;
-        m->n_node = n->n_nodes;
+        m->n_node = n->lists_no_nodes ? 0 : n->n_nodes;
         m->shard = v->shard_pointers;
         m->n_shard = NODE_SHARDS_MAX;
 }

@@ -1351,6 +1351,26 @@ TEST(a_call_follows_the_hint_of_its_first_answer) {
         run_end(&t);
 }
 
+TEST(a_call_leaves_a_new_node_that_names_the_leader_but_lists_no_nodes) {
+        struct run t;
+        struct asked a;
+
+        run_begin(&t, 1, 1); /* node 3 */
+        t.s.nodes[2].lists_no_nodes = true;
+        t.s.nodes[2].says[0].id = 0;
+        ask(&t, &a, 5 * USEC_PER_SEC);
+        cluster_run(&t.s, 100 * USEC_PER_MSEC);
+        t.s.nodes[2].says[0].id = 1;
+        cluster_run(&t.s, USEC_PER_SEC);
+        t.s.nodes[2].lists_no_nodes = false;
+        cluster_run(&t.s, 2 * USEC_PER_SEC);
+        ASSERT_EQ(a.n_done, 1);
+        ASSERT_OK(a.result);
+        ASSERT_LT(t.s.nodes[2].n_refused, 50);
+        call_done(&a.call);
+        run_end(&t);
+}
+
 static void ask_anybody(struct run *t, struct asked *a) {
         Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
 
