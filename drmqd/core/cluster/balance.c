@@ -285,14 +285,29 @@ static uint64_t disk_use(const struct planner *p, uint32_t node) {
         return n->disk_bytes > 0 ? DISK_FULL - share_of_disk(n, p->tallies[node].free_bytes) : 0;
 }
 
-/* Whether the target's disk would end up well filled, and more than @gap fuller than the source's. */
-static bool overfills(const struct planner *p, const struct balance_move *m, uint64_t gap) {
-        const uint64_t n_bytes = p->shards[m->shard].n_bytes;
-        const uint64_t added = share_of_disk(p->nodes + m->to, n_bytes);
+/* Whether the target's disk would end up well filled, and its use above @limit. */
+static bool fills_above(const struct planner *p, const struct balance_move *m, uint64_t limit) {
+        const uint64_t added = share_of_disk(p->nodes + m->to, p->shards[m->shard].n_bytes);
         const uint64_t use = disk_use(p, m->to) + added;
 
-        return added >= FILL_SHARD && use > FILL_HIGH &&
-               use + share_of_disk(p->nodes + m->from, n_bytes) > disk_use(p, m->from) + gap;
+        return added >= FILL_SHARD && use > FILL_HIGH && use > limit;
+}
+
+/* Whether the target's disk would end up well filled, and more than @gap fuller than the source's. */
+static bool overfills(const struct planner *p, const struct balance_move *m, uint64_t gap) {
+        const uint64_t freed = share_of_disk(p->nodes + m->from, p->shards[m->shard].n_bytes);
+        const uint64_t limit = disk_use(p, m->from) + gap;
+
+        return fills_above(p, m, limit - MIN(limit, freed));
+}
+
+static uint64_t lowest_disk_use(const struct planner *p) {
+        uint64_t use = DISK_FULL;
+
+        for (uint32_t i = 0; i < p->n_nodes; i++)
+                if (is_available(p->nodes + i) && p->nodes[i].disk_bytes > 0)
+                        use = MIN(use, disk_use(p, i));
+        return use;
 }
 
 /* How far the shard's size is from the one that evens out the bytes together with the counts. */
@@ -314,8 +329,11 @@ static unsigned fewest_replicas(const struct planner *p) {
         return n;
 }
 
+/* A target is compared with the emptiest disk as well as with the source. Otherwise a replica that
+ * even_disks() took off a disk could return to it by way of a third node. */
 static bool even_counts(struct planner *p) {
         struct balance_move m = { .reason = BALANCE_COUNT };
+        const uint64_t use_max = lowest_disk_use(p) + FILL_GAP;
         const int64_t fewest = fewest_replicas(p);
         int64_t change = -2; /* that a move must reach */
         struct choice c = {};
@@ -331,7 +349,8 @@ static bool even_counts(struct planner *p) {
                                 continue;
                         for (m.to = 0; m.to < p->n_nodes; m.to++) {
                                 if (count_change(p, &m) > change || !can_take(p, s, m.to) ||
-                                    rack_change(p, &m) > 0 || overfills(p, &m, FILL_GAP))
+                                    rack_change(p, &m) > 0 || overfills(p, &m, FILL_GAP) ||
+                                    fills_above(p, &m, use_max))
                                         continue;
                                 change = count_change(p, &m);
                                 /* A follower is preferred, because its move needs no new leader. */

@@ -140,6 +140,13 @@ static void assert_even(const struct sample *x, bool is_by_rack) {
                                 ASSERT_LE(counts[a], counts[b] + 1);
 }
 
+/* Two statements, because the order in which operands are evaluated depends on the compiler's options. */
+static uint64_t random_magnitude(struct random *r, uint64_t limit, unsigned n_shifts) {
+        const uint64_t value = random_below(r, limit);
+
+        return value >> random_below(r, n_shifts);
+}
+
 TEST(any_cluster_reaches_a_fixed_point_by_permitted_moves) {
         unsigned n_seen[_BALANCE_REASON_MAX] = {};
 
@@ -157,14 +164,12 @@ TEST(any_cluster_reaches_a_fixed_point_by_permitted_moves) {
                 }
                 for (uint64_t i = random_below(r, 25); i > 0; i--) {
                         struct balance_shard *s = x->shards + x->n_shards;
+                        const uint64_t n_bytes = random_magnitude(r, 100 * GIB, 12);
 
-                        add_shards(x,
-                                   1,
-                                   (unsigned) random_between(r, 1, 5),
-                                   random_below(r, 100 * GIB) >> random_below(r, 12));
+                        add_shards(x, 1, (unsigned) random_between(r, 1, 5), n_bytes);
                         s->is_pinned = random_chance(r, 1, 8);
                         s->has_leader = !random_chance(r, 1, 12);
-                        s->load = random_below(r, 100 * MIB) >> random_below(r, 20);
+                        s->load = random_magnitude(r, 100 * MIB, 20);
                 }
                 (void) settle_by(x, seed % 2 ? SIZE_MAX : 1);
                 for (size_t i = 0; i < ELEMENTSOF(n_seen); i++)
@@ -332,6 +337,31 @@ TEST(a_small_disk_holds_fewer_bytes) {
         add_shards(x, 25, 3, 10 * GIB);
         (void) settle(x);
         ASSERT_GE(x->nodes[0].free_bytes, 80 * GIB);
+}
+
+/* Node 0 is relieved by node 1, whose count is then evened out with node 2, which is almost as full as
+ * node 0. Pinned shards make up the counts. */
+TEST(a_replica_does_not_return_to_a_full_disk_by_way_of_a_third_node) {
+        static const unsigned n_pinned[] = { 0, 3, 2 }, free_gib[] = { 300, 600, 350 };
+        struct sample *x = start(1, 3, 0);
+
+        add_shards(x, 1, 1, 2 * GIB);
+        x->shards[0].nodes[0] = x->shards[0].holders[0] = 0;
+        for (uint32_t node = 0; node < 3; node++) {
+                for (unsigned i = 0; i < n_pinned[node]; i++) {
+                        struct balance_shard *s = x->shards + x->n_shards;
+
+                        add_shards(x, 1, 1, 0);
+                        s->nodes[0] = s->holders[0] = node;
+                        s->is_pinned = true;
+                }
+                x->nodes[node].free_bytes = free_gib[node] * GIB;
+        }
+        /* On a disk this large the shard is too small to matter. */
+        x->nodes[2].disk_bytes *= 10;
+        x->nodes[2].free_bytes *= 10;
+        (void) settle(x);
+        ASSERT_FALSE(balance_is_wanted(x->shards, 0));
 }
 
 TEST(leaders_are_evened_out_by_load_and_pins_stay) {
