@@ -33,6 +33,12 @@ scenario() {
 }
 
 @test "graphs follow the load, an election is drawn, and the page recovers from outages" {
+        # The scenario counts shards and replicas, and the first test has left a shard with two replicas.
+        stop_gateway
+        cluster_teardown
+        rm -r "${cluster:?}"/[0-9]*
+        cluster_start 3
+        start_gateway
         scenario cluster
 }
 
