@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What an HTTP caller presents to log in. These parsers run before any login, and do no I/O. The brokers
+/* The credentials of an HTTP caller. These parsers run before any login, and do no I/O. The brokers
  * decide whether a credential is valid. */
 
 #include <stddef.h>

@@ -21,7 +21,7 @@ struct node_record {
         uint64_t disk_bytes, free_bytes, reserve_bytes;
 };
 
-/* What a shard's leader reported last. */
+/* The latest report from a shard's leader. */
 struct shard_record {
         struct map_node by_number;
         uint64_t number;

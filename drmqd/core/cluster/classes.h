@@ -40,7 +40,7 @@ enum class_step {
         CLASS_BLOCKED, /* there is no shard, and none can be added now */
 };
 
-/* What class @k needs next to hold @n_partitions in all. @up: the nodes that are up. */
+/* The next step for class @k to hold @n_partitions in all. @up: the nodes that are up. */
 enum class_step class_next_step(const struct cluster *c,
                                 struct shard_class k,
                                 uint64_t n_partitions,

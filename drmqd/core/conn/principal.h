@@ -4,7 +4,7 @@
 /*
  * Who is at the other end of a connection, and what that client may do. A connection starts with the
  * identity of its transport: the uid on a Unix socket, the user that a client certificate names, or
- * anonymous. A login (front/login.h) replaces that identity for good, even if the login fails.
+ * anonymous. A login (front/login.h) permanently replaces that identity, even if the login fails.
  *
  * front/permit.h checks every struct request with these functions. A protocol calls them itself only for
  * what it reads directly from the state, or to reject a part of a request instead of all of it.
@@ -39,7 +39,7 @@ struct principal {
         uint64_t next_password_stamp;    /* of the password that it has asked to set */
 };
 
-/* What a client may do now. Valid until the next entry is applied. */
+/* A client's current rights. Valid until the next entry is applied. */
 struct grants {
         bool is_admitted; /* false: it may only log in */
         enum access_role role;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What each type of request needs. Only permit.c uses it. A new type needs a row in permit-table.c, and one
+/* The rights for each request type. Only permit.c uses it. A new type needs a row in permit-table.c, and one
  * in tests/unit/broker/test-permit.c. */
 
 #include "drmqd/core/conn/request.h"

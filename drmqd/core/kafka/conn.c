@@ -63,7 +63,7 @@ static size_t call_bytes(const struct kafka_call *call) {
                call->reply_bytes + call->response.n_bytes - call->response.records_bytes;
 }
 
-/* I3. What a request costs is known only after it has been accepted, so it is charged regardless of
+/* I3. A request's cost is known only after it has been accepted, so it is charged regardless of
  * the limit. Returns whether @n_bytes are too many for a budget of which others use @used_bytes. */
 static bool is_overdrawn(const struct budget *b, size_t used_bytes, size_t n_bytes) {
         return n_bytes > SMALL_ANSWER_BYTES && used_bytes > b->limit_bytes + OVERDRAFT_BYTES_MAX;

@@ -46,7 +46,7 @@ struct broker_listener {
 
 #define ANONYMOUS_KEY "auth.anonymous"
 
-/* What a client may do without a login. */
+/* The rights of a client without a login. */
 enum anonymous_access {
         ANONYMOUS_ADMIN, /* everything */
         ANONYMOUS_DATA,  /* read and write all topics, in any group */

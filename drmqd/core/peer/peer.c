@@ -28,7 +28,7 @@
 #define HEARS_MAX 1024u
 /* One that was removed, and has been told, is looked for so often, and then let be. */
 #define PEER_TOLD_MAX 5u
-/* A CONTROL lane that is not needed stays for so many pings: the other node may learn that later. */
+/* Pings for which an unneeded CONTROL lane stays open, because the peer may learn of it later. */
 #define IDLE_PINGS_MAX 10u
 #define FEATURE_LEVEL_BULK_PING 7u
 
