@@ -289,6 +289,7 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 
 # A part of a tool, whose nodes the test makes up.
 $(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
+$(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
 $(B)/bin/drmq-gateway $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)

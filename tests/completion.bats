@@ -49,6 +49,7 @@ has() { # LINES... — are what there is on standard input
 @test "bash: topics that there are" {
         bash_completes 'drmq-recv uni' | has unicorns universe
         bash_completes 'drmq-send ' | has numbers unicorns universe
+        bash_completes 'drmq-bench recv --consumers 2 nu' | has numbers
         bash_completes 'drmqctl topics describe nu' | has numbers
         bash_completes 'drmqctl --json topics delete unicorns univ' | has universe
         local brokers=$DRMQ_BROKERS
@@ -97,6 +98,7 @@ has() { # LINES... — are what there is on standard input
         [ "$(zsh_completes 'drmq-send --partitioner=mur')" = 'drmq-send --partitioner=murmur2 ' ]
         [ "$(zsh_completes 'drmqd --check')" = 'drmqd --check-config ' ]
         [ "$(zsh_completes 'drmq-snapshot ins')" = 'drmq-snapshot inspect ' ]
+        [ "$(zsh_completes 'drmq-bench recv nu')" = 'drmq-bench recv numbers ' ]
 }
 
 @test "fish: topics, verbs, options" {
@@ -111,4 +113,5 @@ has() { # LINES... — are what there is on standard input
         fish_completes 'drmq-send -z l' | has lz4
         fish_completes 'drmqd --check' | has --check-config
         fish_completes 'drmq-snapshot ins' | has inspect
+        fish_completes 'drmq-bench queue nu' | has numbers
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The help of each verb of drmqctl and drmq-snapshot. No daemon runs.
+# The help of each verb of drmqctl, drmq-snapshot and drmq-bench. No daemon runs.
 
 load lib/drmq
 
@@ -45,6 +45,10 @@ check_verbs() {
 
 @test "drmq-snapshot: every verb has its own help, with an example that is accepted" {
         check_verbs drmq-snapshot 6
+}
+
+@test "drmq-bench: every verb has its own help, with an example that is accepted" {
+        check_verbs drmq-bench 5
 }
 
 @test "the help of a verb has only its own options, as that verb uses them" {

@@ -41,6 +41,16 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
         denied anonymous 'User anonymous may not' drmq-snapshot create --to "$BATS_TEST_TMPDIR/backup.tar.zst"
 }
 
+@test "drmq-bench logs in on each of its TLS connections, and reports a denial" {
+        drmqctl topics create orders-bench
+        run_timeout drmq-bench latency orders-bench -n 10 --producers 2 --json -b "tls://$(tls_address)" --ca "$tls/ca.pem" \
+                --user billing --password-file "$(password_file billing)"
+        expect 0
+        [ "$(jq .messages <<<"$output")" -eq 10 ]
+        drmqctl topics delete --yes orders-bench
+        denied billing 'User billing may not' drmq-bench send secrets -n 1
+}
+
 @test "a user produces and consumes within its rules, and creates topics by writing" {
         as billing drmq-send orders-eu hello
         [ "$(as billing drmq-recv orders-eu -e)" = hello ]

@@ -1,0 +1,291 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The verbs and options, and their defaults. */
+
+#include "drmq-bench/plan.h"
+
+#include "base/parse.h"
+#include "cli/connect.h"
+#include "cli/rate.h"
+#include "cli/verbs.h"
+
+#define MESSAGE_BYTES_MAX (UINT64_C(8) << 20)
+#define CONNECTIONS_MAX 10000u
+#define IN_FLIGHT_MAX 1000000u
+#define MEMBER_WINDOW_MAX 65536u
+#define WINDOW_BYTES_DEFAULT (UINT64_C(4) << 20)
+#define WINDOW_BYTES_MAX (UINT64_C(512) << 20)
+#define INTERVAL_MIN_USEC (10 * USEC_PER_MSEC)
+
+enum {
+        ARG_PRODUCERS = OPTION_LONG(0),
+        ARG_CONSUMERS,
+        ARG_SIZE,
+        ARG_RATE,
+        ARG_IN_FLIGHT,
+        ARG_DURATION,
+        ARG_WARMUP,
+        ARG_INTERVAL,
+        ARG_LINGER,
+        ARG_BATCH,
+        ARG_NODE,
+        ARG_BATCH_ACKS,
+        ARG_DEADLINE,
+        ARG_PROGRESS,
+        ARG_NO_PROGRESS,
+        ARG_JSON,
+        ARG_TABLE,
+        ARG_TIMEOUT,
+};
+
+static const struct option_spec options[] = {
+        { ARG_SIZE, "size", "SIZE", "the size of a message (default 100)", true },
+        { ARG_PRODUCERS, "producers", "N", "send on N connections (default 1)", true },
+        { ARG_CONSUMERS, "consumers", "N", "receive on N connections", true },
+        { ARG_RATE, "rate", "RATE", "send on a fixed schedule, such as 5000/s", true },
+        { ARG_IN_FLIGHT, "in-flight", "N", "allow N unacknowledged messages per connection", true },
+        { ARG_WARMUP, "warmup", "TIME", "run for TIME before measuring", true },
+        { ARG_LINGER, "linger", "TIME", "wait up to TIME for a batch to fill", true },
+        { ARG_BATCH, "batch", "SIZE", "the maximum size of a batch (default 256K)", true },
+        { ARG_NODE, "node", "ID", "read from this node", true },
+        { ARG_BATCH_ACKS, "batch-acks", NULL, "acknowledge once per poll, not per message", true },
+        { ARG_DEADLINE,
+          "deadline",
+          "TIME",
+          "count acknowledgements within TIME (default 1s)",
+          true },
+        { 'n', "count", "N", "stop after N messages", false },
+        { ARG_DURATION, "duration", "TIME", "stop after TIME", false },
+        { ARG_INTERVAL, "interval", "TIME", "also report the rate of each period of TIME", false },
+        { ARG_PROGRESS,
+          "progress",
+          NULL,
+          "show progress, even if stderr is not a terminal",
+          false },
+        { ARG_NO_PROGRESS, "no-progress", NULL, "do not show progress", false },
+        { ARG_JSON, "json", NULL, "print the result as one JSON object", false },
+        { ARG_TABLE, "table", NULL, "print units, even in a pipe", false },
+        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        OPTIONS_TLS,
+        OPTIONS_LOGIN,
+        { ARG_TIMEOUT,
+          "timeout",
+          "TIME",
+          "give up after TIME without progress (default 30s)",
+          false },
+        OPTIONS_COMMON,
+};
+
+#define SENDING_OPTIONS ARG_SIZE, ARG_RATE, ARG_IN_FLIGHT, ARG_LINGER, ARG_BATCH
+
+static const int send_options[] = { SENDING_OPTIONS, ARG_PRODUCERS, ARG_WARMUP, 0 };
+static const int recv_options[] = { ARG_CONSUMERS, ARG_NODE, 0 };
+static const int latency_options[] = { SENDING_OPTIONS, ARG_PRODUCERS, ARG_WARMUP,
+                                       ARG_CONSUMERS,   ARG_NODE,      0 };
+static const int queue_options[] = { ARG_CONSUMERS, ARG_IN_FLIGHT, ARG_BATCH_ACKS, 0 };
+static const int failover_options[] = { SENDING_OPTIONS, ARG_DEADLINE, 0 };
+
+static const struct verb verbs[] = {
+        [WORKLOAD_SEND] = { "send",
+                            "TOPIC",
+                            1,
+                            1,
+                            send_options,
+                            "measure throughput and the time to acknowledgement",
+                            .example = "send bench --producers 200 --in-flight 1 --size 50",
+                            .details =
+                                    "Runs for 10 seconds by default. The messages stay in the topic." },
+        [WORKLOAD_RECV] = { "recv",
+                            "TOPIC",
+                            1,
+                            1,
+                            recv_options,
+                            "measure how fast a topic is read",
+                            .example = "recv bench",
+                            .details =
+                                    "Each consumer reads the whole topic. Fill it with send first." },
+        [WORKLOAD_LATENCY] = { "latency",
+                               "TOPIC",
+                               1,
+                               1,
+                               latency_options,
+                               "measure the time from publish to delivery",
+                               .example = "latency bench --rate 5000/s",
+                               .details =
+                                       "Sends 1000 messages per second for 10 seconds by default. With --consumers, the members of a temporary group receive them." },
+        [WORKLOAD_QUEUE] = { "queue",
+                             "TOPIC",
+                             1,
+                             1,
+                             queue_options,
+                             "measure how fast a group acknowledges a topic",
+                             .example = "queue bench --consumers 8 --in-flight 100",
+                             .details =
+                                     "The members of a temporary group share the messages that are in the topic. Fill it with send first." },
+        [WORKLOAD_FAILOVER] = { "failover",
+                                "TOPIC",
+                                1,
+                                1,
+                                failover_options,
+                                "measure stalls while you stop nodes; check for loss",
+                                .example = "failover bench --duration 10min",
+                                .details =
+                                        "Sends 1000 messages per second for a minute by default, and then reads them back. It does not stop any node itself." },
+};
+
+static const struct program program = {
+        .name = "drmq-bench",
+        .usage = "[OPTION]... VERB TOPIC",
+        .summary =
+                "Measure the throughput and latency of a cluster. Use a topic that holds\nnothing else.",
+        .options = options,
+        .n_options = ELEMENTSOF(options),
+        .verbs = verbs,
+        .n_verbs = ELEMENTSOF(verbs),
+};
+
+static int parse_positive_duration(const struct options *o, const char *value, usec_t *ret) {
+        const int r = options_duration(o, value, ret);
+
+        if (r >= 0 && *ret == 0)
+                return options_error(o, "Option --%s must be longer than 0", o->current->name);
+        return r;
+}
+
+static int parse_option(const struct options *o, int id, const char *value, struct plan *p) {
+        switch (id) {
+        case ARG_SIZE:
+                return options_size(o, value, 0, MESSAGE_BYTES_MAX, &p->size);
+        case ARG_PRODUCERS:
+                return options_uint(o, value, 1, CONNECTIONS_MAX, &p->n_producers);
+        case ARG_CONSUMERS:
+                return options_uint(o, value, 1, CONNECTIONS_MAX, &p->n_consumers);
+        case ARG_RATE:
+                return options_rate(o, value, &p->rate);
+        case ARG_IN_FLIGHT:
+                return options_uint(o, value, 1, IN_FLIGHT_MAX, &p->in_flight);
+        case ARG_WARMUP:
+                return options_duration(o, value, &p->warmup_usec);
+        case ARG_LINGER:
+                return options_duration(o, value, &p->linger_usec);
+        case ARG_BATCH:
+                return options_size(o, value, 1024, MESSAGE_BYTES_MAX, &p->batch_bytes);
+        case ARG_NODE:
+                return options_uint(o, value, 1, UINT32_MAX, &p->node_id);
+        case ARG_BATCH_ACKS:
+                p->acks_in_batches = true;
+                return 0;
+        case ARG_DEADLINE:
+                return parse_positive_duration(o, value, &p->deadline_usec);
+        case 'n':
+                return options_uint(o, value, 1, INT64_MAX, &p->count);
+        case ARG_DURATION:
+                return parse_positive_duration(o, value, &p->duration_usec);
+        case ARG_INTERVAL:
+                return parse_positive_duration(o, value, &p->interval_usec);
+        case ARG_PROGRESS:
+        case ARG_NO_PROGRESS:
+                p->progress = id == ARG_PROGRESS ? PROGRESS_ALWAYS : PROGRESS_NEVER;
+                return 0;
+        case ARG_JSON:
+        case ARG_TABLE:
+                p->form = id == ARG_JSON ? OUTPUT_JSON : OUTPUT_TABLE;
+                return 0;
+        case 'b':
+                p->brokers = value;
+                return 0;
+        case ARG_TIMEOUT:
+                return parse_positive_duration(o, value, &p->timeout_usec);
+        default:
+                assert(false);
+                return -EINVAL;
+        }
+}
+
+static void set_defaults(const struct options *o, struct plan *p) {
+        const enum workload w = p->workload;
+
+        p->is_shared = w == WORKLOAD_QUEUE || (w == WORKLOAD_LATENCY && p->n_consumers > 0);
+        if (p->n_consumers == 0 && w != WORKLOAD_SEND && w != WORKLOAD_FAILOVER)
+                p->n_consumers = 1;
+        if (w == WORKLOAD_RECV || w == WORKLOAD_QUEUE)
+                return;
+
+        p->n_producers = MAX(p->n_producers, UINT64_C(1));
+        if (p->rate == 0 &&
+            (w == WORKLOAD_FAILOVER || (w == WORKLOAD_LATENCY && p->in_flight == 0)))
+                p->rate = 1000;
+        if (p->in_flight == 0)
+                p->in_flight =
+                        MAX(WINDOW_BYTES_DEFAULT / MAX(p->size, UINT64_C(100)) / p->n_producers,
+                            UINT64_C(1));
+        if (!options_has(o, ARG_LINGER) && w == WORKLOAD_SEND && p->rate == 0 && p->in_flight > 1)
+                p->linger_usec = 5 * USEC_PER_MSEC;
+        if (!options_has(o, ARG_DURATION) && !options_has(o, 'n'))
+                p->duration_usec = w == WORKLOAD_FAILOVER ? USEC_PER_MINUTE : 10 * USEC_PER_SEC;
+}
+
+static int check(const struct options *o, const struct plan *p) {
+        static const int exclusive[][2] = { { ARG_JSON, ARG_TABLE },
+                                            { ARG_PROGRESS, ARG_NO_PROGRESS },
+                                            { ARG_WARMUP, 'n' } };
+
+        for (size_t i = 0; i < ELEMENTSOF(exclusive); i++)
+                if (options_exclude(o, exclusive[i][0], exclusive[i][1]) < 0)
+                        return -EINVAL;
+        if (!topic_name_is_valid(p->topic))
+                return options_error(
+                        o, "'%s' is not a valid topic name: " TOPIC_NAME_RULE, p->topic);
+        if (p->size < STAMP_BYTES &&
+            (p->workload == WORKLOAD_LATENCY || p->workload == WORKLOAD_FAILOVER))
+                return options_error(
+                        o, "%s needs a --size of at least %u bytes", p->verb, STAMP_BYTES);
+        if (p->is_shared && p->node_id > 0)
+                return options_error(
+                        o, "--node cannot be used with --consumers: a group reads from the leader");
+        if (p->workload == WORKLOAD_QUEUE && p->in_flight > MEMBER_WINDOW_MAX)
+                return options_error(
+                        o, "queue allows an --in-flight of at most %u", MEMBER_WINDOW_MAX);
+        if (p->n_producers > 0 && p->in_flight * p->size > WINDOW_BYTES_MAX)
+                return options_error(o, "--in-flight times --size must not exceed 512M");
+        if (p->interval_usec < INTERVAL_MIN_USEC)
+                return options_error(o, "Option --interval must be at least 10ms");
+        return 0;
+}
+
+int plan_parse(int argc, char **argv, struct plan *ret) {
+        struct plan p = {
+                .size = 100,
+                .count = COUNT_UNLIMITED,
+                .duration_usec = USEC_INFINITY,
+                .interval_usec = USEC_INFINITY,
+                .deadline_usec = USEC_PER_SEC,
+                .timeout_usec = CONNECT_TIMEOUT_USEC,
+                .progress = PROGRESS_ON_TERMINAL,
+        };
+        const struct verb *verb;
+        const char *value;
+        struct options o;
+        size_t n_args;
+        char **args;
+        int id, r;
+
+        options_init(&o, &program, argc, argv);
+        while ((id = options_next(&o, &value)) > 0) {
+                r = parse_option(&o, id, value, &p);
+                if (r < 0)
+                        return r;
+        }
+        if (id < 0)
+                return id;
+        r = verbs_find(&o, &verb, &args, &n_args);
+        if (r < 0)
+                return r;
+
+        p.workload = (enum workload)(verb - verbs);
+        p.verb = verb->name;
+        p.topic = args[0];
+        set_defaults(&o, &p);
+        *ret = p;
+        return check(&o, &p);
+}
