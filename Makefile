@@ -166,6 +166,8 @@ help:
 	@echo 'make COVERAGE=1 coverage  all tests, then what they reach of each file'
 	@echo 'make lint, make format    rules of the house; formatting applied'
 	@echo 'make bench                what tests/bench holds, to build/bench'
+	@echo 'make bench-peers          DRMQ against Redis, RabbitMQ, NATS and beanstalkd; needs micromamba;'
+	@echo '                          ROWS= and BENCH_FLAGS= are described in tests/bench/README.md'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
 	@echo 'make dist                 the source tarball, build/drmq-$(VERSION).tar.gz'
 	@echo 'make install              DESTDIR= PREFIX=$(PREFIX)'
@@ -311,7 +313,12 @@ $(B)/bench/%: $(B)/obj/tests/bench/%.o $(test_lib) $(core_lib) $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
-.PHONY: bench
+# drmq-bench's load generator, with the protocols of other brokers.
+$(B)/bench/bench-peer: $(call objects,$(sort $(wildcard tests/bench/peers/*.c)) $(addprefix drmq-bench/,load.c plan.c report.c samples.c))
+
+.PHONY: bench bench-peers
+bench-peers: $(addprefix $(B)/bin/,$(tools)) $(B)/bench/bench-peer
+	$(quiet)tests/bench/peers.sh $(BENCH_FLAGS) $(ROWS)
 bench: all $(filter-out $(optional_benches),$(benches)) soaker
 
 include drmq-gateway/web/dashboard.mk
@@ -480,7 +487,7 @@ fuzz: deps-more fuzzers
 # ---- Lint: each script of tests/lint holds one rule of the house ----
 
 .PHONY: lint format
-sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/unit/*/*.[ch]))
+sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/bench/peers/*.[ch] tests/unit/*/*.[ch]))
 
 lint: dashboard-checkers all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Members of a consumer group that share what is in a topic, each a process of its own.
+ * Puts consumer groups into states whose memory groups.sh measures.
  *
- *     bench-group BROKERS TOPIC GROUP MEMBERS N batched|singly|scattered
+ *     bench-group BROKERS TOPIC GROUP MEMBERS N scattered
  *     bench-group BROKERS TOPIC GROUP 1 N groups
  *
- * batched: what a poll gives is acknowledged by one call; singly: each message by a call of its own.
- * Prints how many seconds it took from the first message until N messages were acknowledged and
- * answered, and how many came more than once. scattered: every other message is acknowledged and the
- * members keep the rest, so that N acknowledgements are as many ranges; ends with stdin.
+ * scattered: each member is a process. They acknowledge every other message and keep the rest, so that N
+ * acknowledgements are as many ranges. Prints a line when N are answered, and ends with stdin.
  *
  * groups: so many groups, GROUP-1 to GROUP-N, each of which acknowledges the first message it gets.
  */
@@ -37,10 +35,8 @@
 
 /* What all members see. */
 struct tally {
-        _Atomic uint64_t begun_usec; /* 0: no message has come */
         _Atomic uint64_t n_acked;
-        _Atomic uint64_t n_again;
-        _Atomic bool is_over; /* scattered */
+        _Atomic bool is_over;
 };
 
 struct plan {
@@ -77,8 +73,6 @@ static size_t drop_even(struct drmq_lease *leases, size_t n) {
 
 static void share(const struct plan *p, struct tally *t) {
         static struct drmq_lease leases[POLL_MESSAGES];
-        const bool is_singly = strcmp(p->way, "singly") == 0;
-        const bool is_scattered = strcmp(p->way, "scattered") == 0;
         const usec_t deadline = now_monotonic_usec() + TIMEOUT_USEC;
         struct drmq_member_sums sums;
         uint64_t n_told = 0;
@@ -87,32 +81,22 @@ static void share(const struct plan *p, struct tally *t) {
 
         if (drmq_client_new(p->brokers, &c) < 0)
                 exit(EXIT_FAILURE);
-        m = join(c, p->group, p->topic, is_scattered ? WINDOW_MAX : 0);
-        while (is_scattered ? !atomic_load(&t->is_over) : atomic_load(&t->n_acked) < p->n) {
+        m = join(c, p->group, p->topic, WINDOW_MAX);
+        while (!atomic_load(&t->is_over)) {
                 int n = drmq_member_poll(m, POLL_MESSAGES, POLL_USEC);
-                uint64_t none = 0;
 
                 check(c, n, "cannot receive");
                 if (now_monotonic_usec() > deadline)
                         exit(EXIT_FAILURE);
-                if (n > 0)
-                        (void) atomic_compare_exchange_strong(
-                                &t->begun_usec, &none, now_monotonic_usec());
-                for (size_t i = 0; i < (size_t) n; i++) {
+                for (size_t i = 0; i < (size_t) n; i++)
                         drmq_member_lease(m, i, &leases[i]);
-                        if (is_singly)
-                                check(c, drmq_member_ack(m, &leases[i], 1), "cannot acknowledge");
-                }
-                if (is_scattered)
-                        n = (int) drop_even(leases, (size_t) n);
-                if (n > 0 && !is_singly)
+                n = (int) drop_even(leases, (size_t) n);
+                if (n > 0)
                         check(c, drmq_member_ack(m, leases, (size_t) n), "cannot acknowledge");
                 drmq_member_sums(m, &sums);
                 atomic_fetch_add(&t->n_acked, sums.n_acked - n_told);
                 n_told = sums.n_acked;
         }
-        drmq_member_sums(m, &sums);
-        atomic_fetch_add(&t->n_again, sums.n_redelivered);
         drmq_member_free(m);
         drmq_client_free(c);
 }
@@ -140,7 +124,7 @@ static void make_groups(const struct plan *p) {
 }
 
 static bool way_is_known(const char *way) {
-        static const char *const ways[] = { "batched", "singly", "scattered", "groups" };
+        static const char *const ways[] = { "scattered", "groups" };
 
         for (size_t i = 0; i < ELEMENTSOF(ways); i++)
                 if (strcmp(way, ways[i]) == 0)
@@ -151,7 +135,6 @@ static bool way_is_known(const char *way) {
 int main(int argc, char **argv) {
         struct plan p;
         struct tally *t;
-        usec_t end;
 
         if (argc != 7 || parse_uint64_range(argv[4], 1, MEMBERS_MAX, &p.n_members) < 0 ||
             parse_uint64_range(argv[5], 1, N_MAX, &p.n) < 0 || !way_is_known(argv[6]))
@@ -186,19 +169,13 @@ int main(int argc, char **argv) {
                         return EXIT_FAILURE;
                 (void) usleep(500);
         }
-        end = now_monotonic_usec();
-        if (strcmp(p.way, "scattered") == 0) {
-                (void) puts("there");
-                (void) fflush(stdout);
-                while (getchar() != EOF)
-                        ;
-                atomic_store(&t->is_over, true);
-        }
+        (void) puts("there");
+        (void) fflush(stdout);
+        while (getchar() != EOF)
+                ;
+        atomic_store(&t->is_over, true);
         for (uint64_t i = 0; i < p.n_members; i++)
                 (void) wait(NULL);
 
-        (void) printf("%.3f %" PRIu64 "\n",
-                      (double) (end - atomic_load(&t->begun_usec)) / USEC_PER_SEC,
-                      atomic_load(&t->n_again));
         return EXIT_SUCCESS;
 }

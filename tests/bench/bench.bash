@@ -48,6 +48,8 @@ bench_begin() {
         BATS_FILE_TMPDIR=$work
         mkdir "$work/bin"
         cp "$bin"/{drmqd,drmq-send,drmq-recv,drmqctl} "$work/bin/"
+        # The load generator is the same, whichever build is measured.
+        cp "$root/build/bin/drmq-bench" "$work/bin/"
         PATH=$work/bin:$PATH
         # Nobody finds the nodes of a benchmark by chance.
         export XDG_RUNTIME_DIR=$work
@@ -161,22 +163,29 @@ bench_net() {
         has_net=1
 }
 
-# ---- bench-failover: a producer, and how long nothing was acknowledged ----
+# ---- drmq-bench ----
 
-load_start() { # COMMAND...
-        coproc LOAD { exec "$@"; }
-        # shellcheck disable=SC2153 # bash sets it
-        load_pid=$LOAD_PID
-        started+=("$load_pid")
+# figures 'FIELD...' COMMAND... — runs drmq-bench or bench-peer, and prints these fields of its result.
+figures() {
+        "${@:2}" --json --no-progress | jq -er --arg fields "$1" '[.[$fields | splits(" ")]] | @tsv' || die "failed: ${*:2}"
 }
 
-# In ms, since the last time that it was asked.
-load_longest() {
-        local usec
+# one_in_flight NAME N COMMAND... — sends N messages one at a time, and adds the median and the p99 of the time until each
+# is acknowledged to $NAME_p50 and $NAME_p99, in microseconds.
+one_in_flight() {
+        local result
 
-        echo >&"${LOAD[1]}"
-        read -r -t 60 usec <&"${LOAD[0]}" || die "the producer has gone"
-        calc "$usec / 1000"
+        result=$(figures 'p50_usec p99_usec' "${@:3}" send one-in-flight --in-flight 1 -n "$2")
+        declare -g "$1_p50+= ${result%$'\t'*}" "$1_p99+= ${result#*$'\t'}"
+}
+
+# load_start RATE [WRAPPER]... — starts a producer of the topic "load", and waits until its messages are acknowledged.
+load_start() {
+        "${@:2}" drmqctl topics create load --if-not-exists >/dev/null
+        "${@:2}" drmq-bench failover load --rate "$1" --size 16 --linger 5ms --duration 1h --json --no-progress >"$work/load" &
+        load_pid=$!
+        started+=("$load_pid")
+        load_go_on 1000
 }
 
 # Until what was sent after this call is acknowledged, about a second's worth of it.
@@ -193,16 +202,12 @@ load_has_reached() {
         [ "$(load_end_offset)" -ge "$1" ]
 }
 
-# Ends it: all that was sent has been acknowledged, and is there once, in order.
+# Stops the producer, which checks that each message is there once and in order. Prints its longest stall in ms.
 load_end() {
-        local input=${LOAD[1]} sent acknowledged
-
-        exec {input}>&-
-        read -r -t 60 sent acknowledged <&"${LOAD[0]}" || die "the producer has gone"
-        [ "$sent" = "$acknowledged" ] || die "$acknowledged of $sent messages were acknowledged"
-        wait_whole
-        drmq-recv load -e | awk -v sent="$sent" '$1 != NR - 1 { exit 1 } END { exit NR != sent }' ||
-                die "not every message is there, once, in order"
+        kill -TERM "$load_pid"
+        wait "$load_pid" || die "the producer failed: $(cat "$work/load")"
+        unset 'started[-1]'
+        jq '.longest_stall_usec / 1000' "$work/load"
 }
 
 # How much of this machine's two figures there is: what else is busy shows in it.

@@ -10,7 +10,7 @@
 . "$(dirname "$0")/bench.bash"
 bench_begin cluster "$@"
 
-for program in bench-disk bench-latency bench-pairs; do bench_program "$program"; done
+for program in bench-disk bench-peer bench-pairs; do bench_program "$program"; done
 kib_messages=$((messages / 10))
 pairs=$((messages / 10))
 lines "$messages" "$work/lines"
@@ -50,10 +50,11 @@ for ((round = 1; round <= rounds; round++)); do
         fi
         note_load "round $round"
 done
-bench-latency -n $((messages / 1000)) -r $((rounds * 3)) -d "$work" -t "$DRMQ_BROKERS" ${redis_port:+-p "${redis_ports[0]}"} >"$work/out"
-of() { # NAME COLUMN
-        awk -v name="$1" -v column="$2" '$1 == name { print $column }' "$work/out"
-}
+for ((round = 1; round <= rounds * 3; round++)); do
+        disk_sync_round
+        [ -z "${redis_port:-}" ] || one_in_flight redis $((messages / 1000)) bench-peer redis -b "127.0.0.1:${redis_ports[0]}"
+        one_in_flight drmq $((messages / 1000)) drmq-bench
+done
 
 # shellcheck disable=SC2086,SC2154 # the lists hold a number a round, by bench-disk's names
 {
@@ -69,9 +70,9 @@ of() { # NAME COLUMN
         figure "1 KiB: drmq-send to three nodes" ">=$(calc "$(or_disk 146484 3072) * 1024 / 1e6")" "$(calc "$(per_second "$kib_messages" $large) * 1024 / 1e6")" MB/s
         figure "two topics of 1 KiB, each pair a request of its own, 1024 on their way" ">=$(or_disk 40000 6144)" "$(per_second "$pairs" $single)" pairs/s
         figure "two topics of 1 KiB, 16 pairs a request" ">=$(or_disk 40000 6144)" "$(per_second "$pairs" $gathered)" pairs/s
-        figure "one in flight: 4 KiB overwritten, fdatasync: median" - "$(of disk 2)" us
-        [ -z "${redis_port:-}" ] || figure "one in flight: Redis, replicas not waited for: median" - "$(of redis 2)" us
-        figure "one in flight: three nodes: median" "<350" "$(of drmq-tcp 2)" us
-        figure "one in flight: three nodes: p99" - "$(of drmq-tcp 3)" us
-        figure "one in flight: three nodes / disk: median" "<3.72" "$(calc "$(of drmq-tcp 2) / $(of disk 2)")"
+        figure "one in flight: 4 KiB overwritten, fdatasync: mean" - "$(median $synced)" us
+        [ -z "${redis_port:-}" ] || figure "one in flight: Redis, replicas not waited for: median" - "$(median $redis_p50)" us
+        figure "one in flight: three nodes: median" "<350" "$(median $drmq_p50)" us
+        figure "one in flight: three nodes: p99" - "$(median $drmq_p99)" us
+        figure "one in flight: three nodes / disk: median" "<3.72" "$(calc "$(median $drmq_p50) / $(median $synced)")"
 }

@@ -10,30 +10,27 @@ bench_net
 
 rate=20000
 bench_program bench-disk
-bench_program bench-failover
 disk_sync_round
 bench_cluster 3
-load_start nsenter "--net=/run/netns/$CLUSTER_NET" bench-failover "$DRMQ_BROKERS" load "$rate"
 
 cut_and_heal() {
         local leader
 
         leader=$(cluster_leader 1)
-        load_longest >/dev/null
+        load_start "$rate" nsenter "--net=/run/netns/$CLUSTER_NET"
         isolate "$leader"
         # shellcheck disable=SC2046 # nodes are words
         cluster_until 30 cluster_has_leader 1 "$leader" || die "nobody else leads"
         load_go_on "$rate"
-        load_longest
         heal
         wait_whole
+        load_end
 }
 for ((n = 0; n < rounds * 5; n++)); do
         cut_and_heal >"$work/out" # not in a subshell: it talks to the load
         gaps+=("$(cat "$work/out")")
 done
 note "cut off: ${gaps[*]}"
-load_end
 disk_sync_round
 
 # shellcheck disable=SC2086 # a number a round

@@ -8,14 +8,14 @@
 bench_begin delivery "$@"
 
 rate=50
-bench_program bench-delivery
-bench_program bench-latency
+bench_program bench-disk
 bench_cluster 3
 for ((round = 1; round <= rounds; round++)); do
         leader=$(cluster_leader 1)
         readers=()
         for i in 1 2 3; do
-                bench-delivery "$DRMQ_BROKERS" "delivery-$round-$i" "$i" "$rate" $((messages / 10000)) >"$work/node-$i" &
+                figures 'p50_usec p99_usec max_usec' drmq-bench latency "delivery-$round-$i" --node "$i" --rate "$rate" \
+                        -n $((messages / 10000)) >"$work/node-$i" &
                 readers+=("$!")
         done
         for i in 1 2 3; do
@@ -25,14 +25,13 @@ for ((round = 1; round <= rounds; round++)); do
                 read -r median p99 worst <"$work/node-$i"
                 declare "${role}_median+= $median" "${role}_p99+= $p99" "${role}_worst+= $worst"
         done
+        disk_sync_round
         note_load "round $round"
 done
-bench-latency -n 1000 -r "$rounds" -d "$work" -t "$DRMQ_BROKERS" >"$work/out"
 
 # shellcheck disable=SC2086,SC2154 # a number a round
 {
-        figure "4 KiB overwritten, fdatasync: median" - "$(awk '$1 == "disk" { print $2 }' "$work/out")" us
-        figure "4 KiB overwritten, fdatasync: p99" - "$(awk '$1 == "disk" { print $3 }' "$work/out")" us
+        figure "4 KiB overwritten, fdatasync: mean" - "$(median $synced)" us
         figure "publish to delivery at a follower: median" "<5000" "$(median $follower_median)" us
         figure "publish to delivery at a follower: p99" - "$(median $follower_p99)" us
         figure "publish to delivery at a follower: worst" - "$(median $follower_worst)" us

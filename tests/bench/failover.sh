@@ -2,18 +2,16 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Three nodes, and a producer that sends all the time. The leader is killed with -9, and comes back: how long was nothing
-# acknowledged? Thirty times (-n). Then it is stopped with SIGTERM, a third as often: how long did the producer wait? At
-# the end all messages are there, once, in order.
+# acknowledged? Thirty times (-n). Then it is stopped with SIGTERM, a third as often: how long did the producer wait? After
+# each time all messages are there, once, in order.
 . "$(dirname "$0")/bench.bash"
 bench_begin failover -n 30 "$@"
 
 rate=20000
 bench_program bench-disk
-bench_program bench-failover
 disk_sync_round
 
 bench_cluster 3
-load_start bench-failover "$DRMQ_BROKERS" load "$rate"
 
 # fall SIGNAL — prints how long.
 fall() {
@@ -21,11 +19,11 @@ fall() {
 
         wait_whole
         leader=$(cluster_leader 1)
-        load_longest >/dev/null
+        load_start "$rate"
         cluster_kill "$leader" "$1"
         cluster_until 30 cluster_has_leader 1 "$leader" || die "nobody else leads"
         load_go_on "$rate" # what follows from it
-        load_longest
+        load_end
         cluster_node_start "$leader"
 }
 
@@ -41,7 +39,6 @@ done
 note "killed: ${killed[*]}"
 note "stopped: ${stopped[*]}"
 
-load_end
 disk_sync_round
 
 # shellcheck disable=SC2086 # a number a round

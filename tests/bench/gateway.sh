@@ -8,7 +8,6 @@
 bench_begin gateway "$@"
 command -v wrk >/dev/null || die "wrk is not installed"
 cp "$bin/drmq-gateway" "$work/bin/"
-bench_program bench-clients
 duration=$((messages / 500000 > 1 ? messages / 500000 : 1))
 
 cat >"$work/produce.lua" <<'END'
@@ -53,7 +52,8 @@ single='' single_p99='' single_peak='' single_cpu='' native='' bulk='' bulk_peak
 for ((round = 0; round < rounds; round++)); do
         load "single-$round" 200 1
         single+=" $rate" single_p99+=" $p99" single_peak+=" $peak" single_cpu+=" $cpu"
-        native+=" $(bench-clients "$node_address" 200 "$duration")"
+        native+=" $(figures messages_per_second drmq-bench -b "$node_address" send native --producers 200 --in-flight 1 \
+                --size 50 --duration "$duration")"
         load "bulk-$round" 8 1000
         bulk+=" $rate" bulk_peak+=" $peak" bulk_cpu+=" $cpu"
 done

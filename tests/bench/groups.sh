@@ -11,19 +11,20 @@ bench_begin groups "$@"
 
 members=8
 bench_program bench-group
-bench_program bench-delivery
 lines "$messages" "$work/lines"
 
 # share NAME N — both ways, in a topic each; adds what it took to ${NAME}_batched and ${NAME}_singly.
 share() {
-        local way took again
+        local way took again options
 
         for way in batched singly; do
                 drmq-send "groups-$way-$round" <"$work/lines"
-                read -r took again < <(bench-group "$DRMQ_BROKERS" "groups-$way-$round" work $members "$2" $way) ||
+                options=(--consumers "$members" -n "$2")
+                [ "$way" = singly ] || options+=(--batch-acks)
+                read -r took again < <(figures 'elapsed_usec redelivered' drmq-bench queue "groups-$way-$round" "${options[@]}") ||
                         die "not all was acknowledged"
                 [ "$again" = 0 ] || note "$again messages came again"
-                declare -g "$1_$way+= $took"
+                declare -g "$1_$way+= $(calc "$took / 1e6")"
                 drmqctl topics delete --yes "groups-$way-$round" >/dev/null
         done
 }
@@ -106,8 +107,9 @@ bench_cluster 3
 for ((round = 1; round <= rounds; round++)); do
         share three "$messages"
         for way in group 1 2 3; do
-                read -r median _ < <(bench-delivery "$DRMQ_BROKERS" "delivery-$round-$way" "$way" 5000 20000) ||
-                        die "no delivery"
+                reader=(--node "$way")
+                [ "$way" != group ] || reader=(--consumers 1)
+                median=$(figures p50_usec drmq-bench latency "delivery-$round-$way" "${reader[@]}" --rate 5000 -n 20000)
                 [ "$way" = group ] || way=single
                 declare "delivery_$way+= $median"
         done

@@ -13,7 +13,7 @@
 bench_begin quorum "$@"
 
 command -v rabbitmq-server >/dev/null || die "no rabbitmq-server"
-for program in bench-disk bench-latency bench-rabbitmq; do bench_program "$program"; done
+for program in bench-disk bench-rabbitmq; do bench_program "$program"; done
 kib_messages=$((messages / 10))
 peer_messages=$((messages / 100))
 single_messages=$((messages / 2000))
@@ -33,14 +33,13 @@ for ((round = 1; round <= rounds; round++)); do
         large+=" $(seconds drmq-send "large-$round" <"$work/lines-1k")"
         peer_large+=" $(quorum_queue 1024 4000 "$peer_messages" | cut -d' ' -f1)"
         drmqctl topics delete --yes "small-$round" "large-$round" >/dev/null
-        while read -r who median _; do
-                declare "$who+= $median"
-        done < <(bench-latency -n "$single_messages" -r 1 -d "$work" -t "$DRMQ_BROKERS" | tr - _)
+        disk_sync_round
+        one_in_flight drmq "$single_messages" drmq-bench
         peer_single+=" $(quorum_queue 100 1 "$single_messages" | cut -d' ' -f2)"
         note_load "round $round"
 done
 
-# shellcheck disable=SC2086,SC2154 # the lists hold a number a round; who bench-latency names
+# shellcheck disable=SC2086,SC2154 # the lists hold a number a round
 {
         drmq=$(per_second "$messages" $small) peer=$(per_second "$peer_messages" $peer_small)
         figure "100 bytes: three nodes" - "$drmq" msgs/s
@@ -50,8 +49,8 @@ done
         figure "1 KiB: three nodes" - "$(calc "$drmq * 1024 / 1e6")" MB/s
         figure "1 KiB: quorum queue" - "$(calc "$peer * 1024 / 1e6")" MB/s
         figure "1 KiB: three nodes / quorum queue" ">=3.2" "$(calc "$drmq / $peer")" times
-        figure "one in flight: 4 KiB overwritten, fdatasync: median" - "$(median $disk)" us
-        figure "one in flight: three nodes: median" - "$(median $drmq_tcp)" us
+        figure "one in flight: 4 KiB overwritten, fdatasync: mean" - "$(median $synced)" us
+        figure "one in flight: three nodes: median" - "$(median $drmq_p50)" us
         figure "one in flight: quorum queue: median" - "$(median $peer_single)" us
-        figure "one in flight: three nodes / quorum queue" "<0.63" "$(calc "$(median $drmq_tcp) / $(median $peer_single)")"
+        figure "one in flight: three nodes / quorum queue" "<0.63" "$(calc "$(median $drmq_p50) / $(median $peer_single)")"
 }

@@ -5,7 +5,6 @@
 # message at a time. That user's p99 is compared with its mean before and after. The option -n is not used.
 . "$(dirname "$0")/bench.bash"
 bench_begin quota "$@"
-bench_program bench-latency
 
 rate=$((5 << 20))
 lines=$((20 * rate / 1024))
@@ -22,7 +21,7 @@ drmqctl quota set greedy --produce "$rate/s" --consume "$rate/s"
 as() { DRMQ_USER=$1 DRMQ_PASSWORD_FILE=$work/password "${@:2}"; }
 produce() { as greedy drmq-send -b "$node_address" flood <"$work/input"; }
 consume() { as greedy drmq-recv -b "$node_address" flood -n "$lines" >/dev/null; }
-p99() { as modest bench-latency -n 1000 -r "$rounds" -d "$work" -t "$node_address" | awk '$1 != "disk" { print $3 }'; }
+p99() { as modest figures p99_usec drmq-bench -b "$node_address" send modest --in-flight 1 -n $((1000 * rounds)); }
 has_waited() { drmqctl metrics | grep -E "^drmq_quota_delay_seconds_total.*\"$1\"} [0-9.]*[1-9]" >/dev/null; }
 
 declare -A during

@@ -8,7 +8,6 @@
 . "$(dirname "$0")/bench.bash"
 bench_begin tuning "$@"
 
-bench_program bench-latency
 lines $((messages / 4)) "$work/lines"
 
 # A variant: its name, and what the command line of the node says.
@@ -58,9 +57,9 @@ for ((round = 1; round <= rounds; round++)); do
                 read -ra options <<<"$options"
                 rm -rf "$work/n"
                 start_node n "${options[@]}"
-                bench-latency -n 2000 -r 1 -d "$work" -u "$DRMQ_BROKERS" >"$work/out"
-                p50[$name]+=" $(awk '$1 == "drmq-unix" { print $2 }' "$work/out")"
-                p99[$name]+=" $(awk '$1 == "drmq-unix" { print $3 }' "$work/out")"
+                read -r middle high < <(figures 'p50_usec p99_usec' drmq-bench send latency --in-flight 1 -n 2000)
+                p50[$name]+=" $middle"
+                p99[$name]+=" $high"
                 send[$name]+=" $(seconds send_four)"
                 recv[$name]+=" $(seconds receive)"
                 resident[$name]+=" $(($(memory "$node_pid" VmHWM) / 1024))"
