@@ -115,6 +115,63 @@ static inline __attribute__((always_inline)) _hardware_ uint32_t three_stretches
                            c2);
 }
 
+/*
+ * The CRC instruction and the carry-less multiplier are separate units of about the same speed. If
+ * the multiplier takes 256-bit vectors, a block is split between them: three stretches for the
+ * instruction, followed by a part that is folded. Each round multiplies 128 bytes by x^1024 mod P and
+ * adds them to the next 128 bytes, which does not change the checksum.
+ */
+#define _vector_ __attribute__((target("sse4.2,pclmul,avx2,vpclmulqdq")))
+
+#define BLOCK_ROUNDS ((size_t) 32)
+#define ROUND_STRETCH_BYTES 40u
+#define ROUND_FOLD_BYTES 128u
+#define BLOCK_STRETCH_BYTES (BLOCK_ROUNDS * ROUND_STRETCH_BYTES)
+#define BLOCK_BYTES (3 * BLOCK_STRETCH_BYTES + BLOCK_ROUNDS * ROUND_FOLD_BYTES)
+
+/* x^(8n - 33) mod P, for n = 136 and 128: the two halves of a 16-byte lane. */
+static const uint32_t fold_low = 0x6992cea2, fold_high = 0x0d3b6092;
+/* The same for the bytes that follow each stretch in a block: n = 6656, 5376 and 4096. */
+static const uint32_t past_block[3] = { 0x51c0477e, 0x0e0126b2, 0x82f89c77 };
+
+static inline _vector_ __m256i fold(__m256i x, const uint8_t *next) {
+        const __m256i k = _mm256_set_epi64x(fold_high, fold_low, fold_high, fold_low);
+
+        return _mm256_clmulepi64_epi128(x, k, 0x00) ^ _mm256_clmulepi64_epi128(x, k, 0x11) ^
+               _mm256_loadu_si256((const void *) next);
+}
+
+static _vector_ uint32_t one_block(uint32_t crc, const uint8_t *p) {
+        const uint8_t *q = p + 3 * BLOCK_STRETCH_BYTES;
+        uint64_t c0 = crc, c1 = 0, c2 = 0, words[ROUND_FOLD_BYTES / 8], c = 0;
+        __m256i x0 = {}, x1 = {}, x2 = {}, x3 = {};
+
+        for (size_t i = 0; i < BLOCK_ROUNDS; i++, q += ROUND_FOLD_BYTES) {
+                x0 = fold(x0, q);
+                x1 = fold(x1, q + 32);
+                x2 = fold(x2, q + 64);
+                x3 = fold(x3, q + 96);
+#pragma GCC unroll 5
+                for (unsigned k = 0; k < ROUND_STRETCH_BYTES / 8; k++, p += 8) {
+                        c0 = _mm_crc32_u64(c0, le64_load(p));
+                        c1 = _mm_crc32_u64(c1, le64_load(p + BLOCK_STRETCH_BYTES));
+                        c2 = _mm_crc32_u64(c2, le64_load(p + 2 * BLOCK_STRETCH_BYTES));
+                }
+        }
+
+        _mm256_storeu_si256((void *) words, x0);
+        _mm256_storeu_si256((void *) (words + 4), x1);
+        _mm256_storeu_si256((void *) (words + 8), x2);
+        _mm256_storeu_si256((void *) (words + 12), x3);
+        for (size_t i = 0; i < ELEMENTSOF(words); i++)
+                c = _mm_crc32_u64(c, words[i]);
+        return (uint32_t) (c ^
+                           _mm_crc32_u64(0,
+                                         carryless_product((uint32_t) c0, past_block[0]) ^
+                                                 carryless_product((uint32_t) c1, past_block[1]) ^
+                                                 carryless_product((uint32_t) c2, past_block[2])));
+}
+
 _hardware_ uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
         const uint8_t *bytes = p;
         uint32_t c = ~crc;
@@ -122,6 +179,10 @@ _hardware_ uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
 
         assert(p || n == 0);
 
+        if (n >= BLOCK_BYTES && __builtin_cpu_supports("avx2") &&
+            __builtin_cpu_supports("vpclmulqdq"))
+                for (; n >= BLOCK_BYTES; n -= BLOCK_BYTES, bytes += BLOCK_BYTES)
+                        c = one_block(c, bytes);
         for (; n >= 3 * LONG_BYTES; n -= 3 * LONG_BYTES, bytes += 3 * LONG_BYTES)
                 c = three_stretches(c, bytes, LONG_BYTES, past_long, past_two_long);
         for (; n >= 3 * SHORT_BYTES; n -= 3 * SHORT_BYTES, bytes += 3 * SHORT_BYTES)

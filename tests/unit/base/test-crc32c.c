@@ -50,6 +50,10 @@ static void check_against_bits(way_t way) {
         for (size_t n = 0; n < 900; n++)
                 ASSERT_EQ(way((uint32_t) n, p + n % 16, n),
                           crc32c_by_bits((uint32_t) n, p + n % 16, n));
+        /* Around one and two of the blocks that use vectors. */
+        for (size_t block = 7936; block <= 15872; block *= 2)
+                for (size_t n = block - 2; n <= block + 2; n++)
+                        ASSERT_EQ(way(7, p + n % 32, n), crc32c_by_bits(7, p + n % 32, n));
         /* Long stretches, then short ones, then the rest. */
         for (unsigned i = 0; i < 60; i++) {
                 size_t from = random_below(&random, 16), n = random_below(&random, SIZE - 16);
