@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "batch/excerpt.h"
 
 static struct share *fetch_share(const struct sharer_fetch *f, uint64_t partition_id, size_t *at) {
         for (size_t i = 0; i < f->n; i++) {
@@ -92,6 +93,7 @@ static int share_take_batch(struct share *sh,
                             struct deliveries *d,
                             const struct fetch_slice *row,
                             struct slice bytes) {
+        const uint64_t first = le64_get(row->base_offset);
         uint64_t next;
         struct delivered *runs, cut;
         struct batch_view v;
@@ -105,16 +107,17 @@ static int share_take_batch(struct share *sh,
                             " was corrupted in transit",
                             sh->claim->topic,
                             sh->number,
-                            le64_get(row->base_offset));
+                            first);
                 return 0; /* what was to be in it is given back */
         }
-        if ((uint64_t) v.base_offset != le64_get(row->base_offset) ||
+        /* An excerpt begins after the base offset in its header. */
+        if ((first != (uint64_t) v.base_offset && !batch_is_dense_from(&v, first)) ||
             (uint32_t) v.leader_epoch != (uint32_t) le64_get(row->term))
                 return -EPROTO;
 
         next = (uint64_t) batch_next_offset(&v);
         runs = d->runs + d->at;
-        if (runs[0].first < (uint64_t) v.base_offset || runs[0].first >= next)
+        if (runs[0].first < first || runs[0].first >= next)
                 return 0; /* a node may send too much, never too little */
         while (d->at + n < d->n && runs[n].first < next)
                 n++;
@@ -364,6 +367,7 @@ static int fetch_send(struct sharer_fetch *f) {
                         .group_id = le64_of(f->shares[i]->group_id),
                 };
         m.member = s->id;
+        m.accepts_excerpts = true;
         m.wait_ms = long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches);
         m.max_bytes = (uint32_t) s->config.fetch_bytes;
         f->due_usec = usec_add(io_now(s->io), m.wait_ms * USEC_PER_MSEC);

@@ -290,6 +290,22 @@ int shard_log_find_time(struct shard_log *l,
                             ret);
 }
 
+struct log_read *log_read_of_slice(const struct log_read_slice *slice,
+                                   const struct log_position *position) {
+        struct log_read *r = new0(struct log_read, 1);
+
+        if (!r)
+                return NULL;
+        r->slices = mem_dup(slice, sizeof(*slice));
+        if (!r->slices)
+                return mem_free(r);
+        r->slices->batch = slice_ref(slice->batch);
+        r->n_slices = r->n_slices_allocated = 1;
+        r->n_held_bytes = slice->batch.size;
+        r->position = *position;
+        return r;
+}
+
 static void drop_slices(struct log_read *r) {
         for (size_t i = 0; i < r->n_slices; i++)
                 slice_done(&r->slices[i].batch);

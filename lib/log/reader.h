@@ -82,6 +82,10 @@ int shard_log_read(struct shard_log *l,
                    size_t max_bytes,
                    const struct log_position *hint,
                    struct log_read **ret);
+/* Returns a read that has already run and found @slice, whose batch it shares; NULL if there is no memory.
+ * It must not be run. */
+struct log_read *log_read_of_slice(const struct log_read_slice *slice,
+                                   const struct log_position *position);
 struct log_read *log_read_free(struct log_read *r);
 DEFINE_CLEANUP(struct log_read *, log_read_free)
 

@@ -42,6 +42,7 @@ struct fetch {
         struct broker *broker;
         bool from_leader; /* nobody else answers it */
         uint64_t member;  /* of groups; 0: it reads by offsets */
+        bool accepts_excerpts;
         enum fetch_stage stage;
         struct io_timer timeout;
         usec_t begun_usec; /* since when there is something to do for it: for metrics */
@@ -76,6 +77,10 @@ bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *s
 /* Nobody can read what comes next: its delivery has failed, and it is in nobody's way. Where that lasts
  * it dies, and is counted as lost (dead-letter.c). */
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item);
+/* Makes an excerpt of a cached batch the item's read, if the fetch accepts one. Returns whether it did. */
+bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item);
+/* If the item has read a batch that is much larger than its run, caches the batch and takes an excerpt. */
+void fetch_member_cache(struct fetch *f, struct fetch_item *item);
 /* It was read: notes what is sent, and logs what is not to be; also of what nobody has been given yet, or
  * many that wait would be passed by one window at a time. Return: how many slices are sent. */
 size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t next_offset);

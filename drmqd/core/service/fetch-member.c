@@ -4,8 +4,10 @@
  * sent (state/group.h); they park until they are given more. What turns out not to be due yet, or to
  * have expired, is left out, and logged as such.
  */
+#include "batch/excerpt.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/service.h"
 
@@ -32,7 +34,7 @@ static uint64_t slice_last(const struct log_read_slice *slice) {
 
         return batch_view_init(slice->batch.data, slice->batch.size, &v) < 0
                        ? slice->base_offset
-                       : slice->base_offset + (uint64_t) v.last_offset_delta;
+                       : (uint64_t) batch_last_offset(&v);
 }
 
 /* What of a slice is in the item's run. Return: whether there is any. */
@@ -50,6 +52,33 @@ bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *s
 
         return item->fetch->member == 0 ||
                (!is_withheld(item, slice) && slice_run(item, slice, &first, &last));
+}
+
+/* A batch that is withheld is passed over as a whole, so an excerpt of it is of no use. */
+static bool starts_withheld(const struct fetch_item *item, const struct log_read *read) {
+        size_t n;
+
+        return is_withheld(item, log_read_slices(read, &n));
+}
+
+bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item) {
+        _cleanup_(log_read_freep) struct log_read *read = NULL;
+
+        if (!f->accepts_excerpts)
+                return false;
+        read = excerpts_read(f->broker, item->partition_id, item->offset, item->last);
+        if (!read || starts_withheld(item, read))
+                return false;
+
+        log_read_free(item->read);
+        item->read = TAKE_PTR(read);
+        return true;
+}
+
+void fetch_member_cache(struct fetch *f, struct fetch_item *item) {
+        if (f->accepts_excerpts && !starts_withheld(item, item->read) &&
+            excerpts_add(f->broker, item->partition_id, item->offset, item->last, item->read))
+                (void) fetch_member_read_cached(f, item); /* else the whole batch is sent */
 }
 
 /* What an item reads of, as long as that is to be sent to the member, over this connection. NULL: it has
@@ -132,7 +161,7 @@ find_gaps(const struct log_read_slice *slice, uint64_t last, uint64_t offset, ui
 
         *ret_next = offset;
         if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0 ||
-            v.n_records > v.last_offset_delta ||
+            batch_is_dense_from(&v, slice->base_offset) ||
             batch_iterator_init(&it, &v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX) < 0)
                 return last + 1;
 

@@ -29,6 +29,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
@@ -588,8 +589,10 @@ static void fetch_on_read(struct fetch *f, int r) {
 
         if (r > 0) {
                 struct log_position position;
-                size_t n_slices, n_bytes = log_read_bytes(item->read);
+                size_t n_slices, n_bytes;
 
+                fetch_member_cache(f, item);
+                n_bytes = log_read_bytes(item->read);
                 (void) log_read_slices(item->read, &n_slices);
                 log_read_position(item->read, &position);
                 if (f->member != 0) {
@@ -736,6 +739,10 @@ static void fetch_read(struct fetch *f) {
                         fetch_pass(f);
                         continue;
                 }
+                if (fetch_member_read_cached(f, item)) {
+                        fetch_on_read(f, 1);
+                        continue;
+                }
 
                 r = shard_log_read(s->log,
                                    item->partition_id,
@@ -854,6 +861,7 @@ void fetch_free_all(struct broker *b) {
                 fetch_free(f);
         }
         b->hints = mem_free(b->hints);
+        excerpts_clear(b);
 }
 
 /* Whether an offset lies behind the end as it is here: only who is known to lead may say that. */
@@ -1000,6 +1008,7 @@ void handle_group_fetch(struct request *r) {
         if (!f)
                 return;
         f->member = q->member;
+        f->accepts_excerpts = q->accepts_excerpts;
         f->from_leader = true;
         for (size_t i = 0; i < n * n_runs; i++) {
                 f->items[i].partition_id = le64_get(wants[i / n_runs].partition_id);
