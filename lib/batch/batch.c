@@ -12,6 +12,7 @@
 #include "batch/batch.h"
 
 #include "base/crc32c.h"
+#include "batch/plain.h"
 
 int batch_view_init(const void *p, size_t n, struct batch_view *ret) {
         const struct batch_header *h = p;
@@ -248,7 +249,8 @@ void batch_iterator_done(struct batch_iterator *it) {
         *it = (struct batch_iterator){};
 }
 
-static bool record_decode(struct batch_iterator *it, struct record *ret) {
+static inline __attribute__((always_inline)) bool record_decode(struct batch_iterator *it,
+                                                                struct record *ret) {
         const uint8_t *p = it->p, *end;
         int32_t length, offset_delta, n_headers;
         int64_t timestamp_delta;
@@ -310,60 +312,17 @@ int batch_iterator_next(struct batch_iterator *it, struct record *ret) {
         return -EBADMSG;
 }
 
-/* Reads a varint of up to three bytes without checking bounds or undoing the zigzag. A longer one
- * sets bits of *@too_long. */
-static inline uint32_t short_varint(const uint8_t **p, uint32_t *too_long) {
-        const uint8_t *q = *p;
-        uint32_t x = *q++;
-
-        if (x >= 0x80) {
-                x = (x & 0x7f) | (uint32_t) *q++ << 7;
-                if (x >= 0x4000) {
-                        *too_long |= *q & 0x80;
-                        x = (x & 0x3fff) | (uint32_t) *q++ << 14;
-                }
-        }
-        *p = q;
-        return x;
-}
-
-/* Passes over records of the usual form, several times faster than record_decode(): short varints,
- * consecutive offsets, no headers. It stops at any other record, valid or not. */
 static void skip_plain_records(struct batch_iterator *it, int64_t *max_ms) {
-        /* The most bytes that are read before the key, and between key and value. */
-        enum { FRONT_BYTES = 3 + 1 + 3 + 3 + 3, MIDDLE_BYTES = 3 };
-        const uint8_t *start = it->p, *const end = it->end;
-        const uint32_t first = (uint32_t) (it->offset_delta + 1);
-        int32_t max_delta = INT32_MIN;
-        uint32_t n = 0;
+        struct batch_iterator local = *it;
+        int64_t ms = *max_ms;
+        struct record record;
 
-        if (it->base_timestamp_ms < INT64_MIN / 2 || it->base_timestamp_ms > INT64_MAX / 2)
+        if (!batch_iterator_may_be_plain(&local))
                 return;
-        for (; n < (uint32_t) it->n_left && end - start >= FRONT_BYTES + MIDDLE_BYTES; n++) {
-                const uint8_t *p = start, *body;
-                uint32_t is_other = 0, length, time, key, value;
-
-                length = short_varint(&p, &is_other);
-                body = p++;
-                time = short_varint(&p, &is_other);
-                is_other |= short_varint(&p, &is_other) ^ 2 * (first + n);
-                key = short_varint(&p, &is_other);
-                if (is_other || length & 1 || length / 2 > (size_t) (end - body) ||
-                    (key & 1 && key != 1) || key / 2 > (size_t) (end - p) - MIDDLE_BYTES)
-                        break;
-                p += key / 2;
-                value = short_varint(&p, &is_other);
-                if (is_other || (value & 1 && value != 1) ||
-                    (size_t) (p - body) + value / 2 + 1 != length / 2 || p[value / 2] != 0)
-                        break;
-                start = body + length / 2;
-                max_delta = MAX(max_delta, (int32_t) (time >> 1) ^ -(int32_t) (time & 1));
-        }
-        if (n > 0)
-                *max_ms = MAX(*max_ms, it->base_timestamp_ms + max_delta);
-        it->p = start;
-        it->offset_delta += (int32_t) n;
-        it->n_left -= (int32_t) n;
+        while (batch_iterator_next_plain(&local, &record))
+                ms = MAX(ms, record.timestamp_ms);
+        *max_ms = ms;
+        batch_iterator_move_to(it, &local);
 }
 
 int batch_verify_records(struct batch_view *v) {

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "batch/plain.h"
 
 #define SOURCE_DELAY_USEC (200 * USEC_PER_MSEC)
 
@@ -230,6 +231,42 @@ static int chunk_begin(struct chunk *c) {
         return 1;
 }
 
+static inline void message_init(struct consumer_message *m,
+                                const char *topic,
+                                uint32_t partition,
+                                int64_t deliver_at_ms) {
+        m->topic = topic;
+        m->partition = partition;
+        m->delivery = 0;
+        m->deliver_at_ms = deliver_at_ms;
+        atomic_init(&m->header_cursor, 0);
+}
+
+/* Fills up to @n_max messages with records of the usual form, if the next record is at or after
+ * @position. Returns how many. */
+static __attribute__((noinline)) size_t chunk_take_plain(struct chunk *c,
+                                                         uint64_t position,
+                                                         struct consumer_message *messages,
+                                                         size_t n_max) {
+        const struct source *s = c->source;
+        const char *topic = s->subscription->topic;
+        const uint32_t partition = s->number;
+        const int64_t deliver_at_ms = c->not_before_ms;
+        struct batch_iterator it = c->iterator;
+        const uint64_t offset = (uint64_t) (it.base_offset + it.offset_delta + 1);
+        size_t n;
+
+        if (offset < position || !batch_iterator_may_be_plain(&it))
+                return 0;
+        if (s->has_end)
+                n_max = (size_t) MIN((uint64_t) n_max, s->end_offset - MIN(offset, s->end_offset));
+
+        for (n = 0; n < n_max && batch_iterator_next_plain(&it, &messages[n].record); n++)
+                message_init(&messages[n], topic, partition, deliver_at_ms);
+        batch_iterator_move_to(&c->iterator, &it);
+        return n;
+}
+
 /* Hands out of one chunk, up to @n_max messages in all. Return: 1 it is used up; 0 more is in it;
  * negative: it is bad. */
 int chunk_take(struct chunk *c, size_t n_max) {
@@ -248,6 +285,12 @@ int chunk_take(struct chunk *c, size_t n_max) {
         if (!grow(k->messages, k->n_messages_allocated, n_max))
                 return -ENOMEM;
 
+        if (n < n_max)
+                n += chunk_take_plain(
+                        c, MAX(position, c->first_offset), k->messages + n, n_max - n);
+        if (n > k->n_messages)
+                position = (uint64_t) k->messages[n - 1].record.offset + 1;
+
         r = 1;
         while (n < n_max) {
                 struct consumer_message *m = &k->messages[n];
@@ -261,11 +304,7 @@ int chunk_take(struct chunk *c, size_t n_max) {
                         r = 0;
                         break;
                 }
-                m->topic = topic;
-                m->partition = s->number;
-                m->delivery = 0;
-                atomic_init(&m->header_cursor, 0);
-                m->deliver_at_ms = c->not_before_ms;
+                message_init(m, topic, s->number, c->not_before_ms);
                 position = (uint64_t) m->record.offset + 1;
                 n++;
         }

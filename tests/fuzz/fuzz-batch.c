@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "batch/builder.h"
+#include "batch/plain.h"
 
 /* A few bytes can ask for any number; more of them show nothing new. */
 #define DECOMPRESSED_MAX ((size_t) 1 << 14)
@@ -84,6 +85,21 @@ static void compare(const struct batch_view *a, const struct batch_view *b) {
         }
 }
 
+/* The fast path must return the records that the iterator returns. */
+static void compare_plain(const struct batch_iterator *it) {
+        struct batch_iterator i = *it, j = *it;
+        struct record x, y;
+
+        while (batch_iterator_may_be_plain(&i) && batch_iterator_next_plain(&i, &x)) {
+                const int r = batch_iterator_next(&j, &y);
+
+                assert(r == 1 && i.p == j.p && y.n_headers == 0);
+                assert(x.offset == y.offset && x.timestamp_ms == y.timestamp_ms);
+                assert(x.key == y.key && x.key_size == y.key_size);
+                assert(x.value == y.value && x.value_size == y.value_size);
+        }
+}
+
 static void read_batch(const struct batch_view *v) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         _cleanup_(builder_done) struct builder b = {};
@@ -97,6 +113,7 @@ static void read_batch(const struct batch_view *v) {
 
         if (batch_iterator_init(&it, v, codecs, DECOMPRESSED_MAX) < 0)
                 return;
+        compare_plain(&it);
 
         builder_init(&b, BATCH_MAX, BATCH_MAX);
         while ((r = batch_iterator_next(&it, &record)) > 0) {

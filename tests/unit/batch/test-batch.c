@@ -4,6 +4,7 @@
 
 #include "batch/batch.h"
 #include "batch/builder.h"
+#include "batch/plain.h"
 
 #include "base/crc32c.h"
 #include "base/random.h"
@@ -261,9 +262,32 @@ TEST(a_wrong_maximum_timestamp_is_corrected) {
 }
 
 /* batch_verify_records() has a fast path of its own. */
+/* Like batch_iterator_next(). If the fast path takes the record, it must give the same result. */
+static int next_both_ways(struct batch_iterator *it, struct record *ret, unsigned *n_plain) {
+        struct batch_iterator copy = *it;
+        struct record plain;
+        const bool is_plain =
+                batch_iterator_may_be_plain(&copy) && batch_iterator_next_plain(&copy, &plain);
+        const int r = batch_iterator_next(it, ret);
+
+        if (!is_plain)
+                return r;
+        (*n_plain)++;
+        ASSERT_EQ(r, 1);
+        ASSERT_EQ(plain.offset, ret->offset);
+        ASSERT_EQ(plain.timestamp_ms, ret->timestamp_ms);
+        ASSERT_TRUE(plain.key == ret->key && plain.key_size == ret->key_size);
+        ASSERT_TRUE(plain.value == ret->value && plain.value_size == ret->value_size);
+        ASSERT_TRUE(plain.headers == ret->headers && plain.headers_size == ret->headers_size);
+        ASSERT_EQ(plain.n_headers, ret->n_headers);
+        ASSERT_TRUE(copy.p == it->p && copy.n_left == it->n_left &&
+                    copy.offset_delta == it->offset_delta);
+        return r;
+}
+
 TEST(verifying_records_agrees_with_the_iterator) {
         static const uint8_t text[300];
-        unsigned n_valid = 0;
+        unsigned n_valid = 0, n_plain = 0;
         struct random random;
 
         random_init(&random, 1);
@@ -297,13 +321,14 @@ TEST(verifying_records_agrees_with_the_iterator) {
 
                 ASSERT_OK(batch_view_init(s.data, s.size, &v));
                 ASSERT_OK(batch_iterator_init(&it, &v, NULL, 0));
-                while ((r = batch_iterator_next(&it, &record)) > 0)
+                while ((r = next_both_ways(&it, &record, &n_plain)) > 0)
                         max_ms = MAX(max_ms, record.timestamp_ms);
                 ASSERT_EQ(batch_verify_records(&v), r < 0 ? -EPROTO : 0);
                 ASSERT_TRUE(r < 0 || v.max_timestamp_ms == max_ms);
                 n_valid += r == 0;
         }
         ASSERT_TRUE(n_valid > 2000 && n_valid < 18000);
+        ASSERT_GT(n_plain, 5000);
 }
 
 TEST(producers_may_not_use_an_unknown_codec) {
