@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/buf-spares.h"
 
 #define READ_CHUNK_BYTES ((size_t) 64 << 10)
 /* One event reads so much, then others have their turn. */
@@ -40,6 +41,7 @@ struct session {
         struct io_timer
                 timer; /* WAITING: the next attempt; CONNECTING, GREETING: patience; UP: silence */
         struct frame_reader reader;
+        struct buf_spares spares;
         struct frame_queue queue;
         unsigned wanted; /* of the stream */
         bool is_reading; /* inside on_stream(): it writes when it is done */
@@ -90,6 +92,7 @@ int session_new(struct io *io, const struct address *addresses, size_t n, struct
         list_init(&s->watches);
         map_init(&s->requests, request_compare);
         frame_reader_init(&s->reader, FRAME_BYTES_MAX, READ_CHUNK_BYTES);
+        s->reader.spares = &s->spares;
         frame_queue_init(&s->queue);
 
         r = bootstrap_init(&s->bootstrap, io, addresses, n);
@@ -113,6 +116,7 @@ struct session *session_free(struct session *s) {
         io_timer_cancel(s->io, &s->timer);
         io_stream_close(s->stream);
         frame_reader_done(&s->reader);
+        buf_spares_clear(&s->spares);
         frame_queue_done(&s->queue);
         login_free(s->login);
         bootstrap_done(&s->bootstrap);
@@ -211,6 +215,7 @@ static void session_drop_stream(struct session *s) {
         s->stream = io_stream_close(s->stream);
         s->login = login_free(s->login);
         frame_reader_done(&s->reader);
+        buf_spares_clear(&s->spares);
         frame_queue_done(&s->queue);
         s->wanted = 0;
         s->is_full = false;

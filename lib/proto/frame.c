@@ -14,6 +14,7 @@
 #include "proto/frame.h"
 
 #include "base/alloc.h"
+#include "base/buf-spares.h"
 #include "base/bug.h"
 #include "base/crc32c.h"
 
@@ -165,13 +166,17 @@ static int reader_move(struct frame_reader *r, size_t n_bytes) {
                 return 0;
         }
 
-        b = buf_new(MAX(n_bytes, r->chunk_bytes));
+        n_bytes = MAX(n_bytes, r->chunk_bytes);
+        b = r->spares ? buf_spares_take(r->spares, n_bytes) : buf_new(n_bytes);
         if (!b)
                 return -ENOMEM;
 
         if (n_unread > 0)
                 memcpy(b->data, r->buf->data + r->begin, n_unread);
-        buf_unref(r->buf);
+        if (r->spares)
+                buf_spares_add(r->spares, r->buf);
+        else
+                buf_unref(r->buf);
         r->buf = b;
         r->begin = 0;
         r->end = n_unread;
@@ -308,6 +313,8 @@ int frame_reader_next(struct frame_reader *r, struct frame *ret) {
         if (rest > n_header + n_table)
                 ret->body = slice_of(r->buf, p + n_header + n_table, rest - n_header - n_table);
 
+        if (r->spares && length < r->chunk_bytes)
+                buf_spares_clear(r->spares);
         reader_advance(r, length);
         return 1;
 }

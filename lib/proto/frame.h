@@ -147,6 +147,8 @@ int greeting_answer(const uint8_t p[static GREETING_BYTES], uint8_t reply[static
 /* The client's side. Return: the version; -EPROTO; -EPROTONOSUPPORT. */
 int greeting_check(const uint8_t p[static GREETING_BYTES]);
 
+struct buf_spares;
+
 /*
  * Bytes in, frames out. The reader owns its buffer; the slices of a frame share it, so that a batch
  * moves from the socket to the log writer without a copy. A frame that does not fit the buffer at
@@ -162,6 +164,8 @@ struct frame_reader {
         size_t chunk_bytes; /* size of a fresh buffer */
         size_t (*length_of)(
                 const uint8_t p[static 4]); /* frame_reader_set_framing(); NULL: frames */
+        /* If the owner sets this, large buffers are reused. A small frame releases them. */
+        struct buf_spares *spares;
 };
 
 void frame_reader_init(struct frame_reader *r, size_t max_bytes, size_t chunk_bytes);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "proto/frame.h"
 
+#include "base/buf-spares.h"
 #include "base/crc32c.h"
 #include "tests/lib/test.h"
 
@@ -415,4 +416,62 @@ TEST(reader_and_queue_survive_lack_of_memory) {
         }
         slice_done(&body[0]);
         slice_done(&body[1]);
+}
+
+/* Passes a frame whose body is @n bytes of @fill through the reader. */
+static void receive_filled(struct frame_reader *r, size_t n, uint8_t fill, struct frame *ret) {
+        _cleanup_(buf_unrefp) struct buf *b = buf_new(n);
+        struct frame_queue q;
+        uint8_t *bytes;
+
+        memset(b->data, fill, n);
+        frame_queue_init(&q);
+        ASSERT_OK(frame_queue_push(
+                &q, FRAME_FETCH, 0, 1, NULL, 0, NULL, 0, &(struct slice){ b, b->data, n }, 1));
+        bytes = drain(&q, SIZE_MAX, &n);
+        ASSERT_OK(feed(r, bytes, n));
+        free(bytes);
+        ASSERT_EQ(frame_reader_next(r, ret), 1);
+}
+
+TEST(large_buffers_are_reused_once_nobody_holds_them) {
+        const size_t n = 200000, before = mem_bytes();
+        struct frame held, f, last = {};
+        struct buf_spares spares = {};
+        struct frame_reader r;
+
+        frame_reader_init(&r, FRAME_BYTES_MAX, CHUNK);
+        r.spares = &spares;
+        receive_filled(&r, n, 'h', &held);
+
+        /* Each frame is kept until the next has arrived. New buffers would have shrinking sizes. */
+        for (unsigned i = 0; i < 20; i++) {
+                receive_filled(&r, n - (size_t) 100 * i, 'x', &f);
+                ASSERT_GE(f.body.buf->capacity, n - 100);
+                ASSERT_TRUE(f.body.buf != held.body.buf && f.body.buf != last.body.buf);
+                frame_done(&last);
+                last = f;
+        }
+        ASSERT_TRUE(held.body.data[0] == 'h' && held.body.data[n - 1] == 'h');
+        frame_done(&held);
+        frame_done(&last);
+
+        receive_filled(&r, 10, 's', &f);
+        frame_done(&f);
+        frame_reader_trim(&r);
+        ASSERT_EQ(mem_bytes(), before);
+}
+
+TEST(spare_buffers_are_limited) {
+        const size_t before = mem_bytes();
+        struct buf_spares spares = {};
+
+        buf_spares_add(&spares, buf_new(BUF_SPARE_BYTES_MIN - 1));
+        buf_spares_add(&spares, buf_new(BUF_SPARE_BYTES_MAX + 1));
+        ASSERT_EQ(mem_bytes(), before);
+        for (unsigned i = 0; i < 3 * BUF_SPARES_MAX; i++)
+                buf_spares_add(&spares, buf_new(BUF_SPARE_BYTES_MIN));
+        ASSERT_EQ((mem_bytes() - before) / BUF_SPARE_BYTES_MIN, BUF_SPARES_MAX);
+        buf_spares_clear(&spares);
+        ASSERT_EQ(mem_bytes(), before);
 }
