@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sysexits.h>
-#include <systemd/sd-event.h>
 #include <unistd.h>
 
 #include "base/plural.h"
@@ -52,7 +51,6 @@ struct shell {
         struct broker_peer *nodes; /* that the configuration names */
         size_t n_nodes;
         bool is_open; /* other machines can reach it */
-        sd_event *event;
         struct io_loop *loop;
         usec_t start_time_usec; /* since the Unix epoch */
         struct passed_fd *passed;
@@ -89,7 +87,6 @@ static void shell_done(struct shell *s) {
                 io_timer_cancel(io_loop_io(s->loop), &s->watchdog_timer);
         io_loop_free(s->loop);
         certificates_done(&s->certificates);
-        sd_event_unref(s->event);
 }
 
 static void on_trace(void *userdata, const struct log_record *record) {
@@ -247,7 +244,7 @@ static void on_broker_ready(void *userdata) {
 static void on_broker_stopped(void *userdata) {
         struct shell *s = userdata;
 
-        (void) sd_event_exit(s->event, EX_OK); /* the loop runs: it cannot fail */
+        io_loop_exit(s->loop, EX_OK);
 }
 
 static void on_broker_fatal(void *userdata, int error, const char *what) {
@@ -256,12 +253,12 @@ static void on_broker_fatal(void *userdata, int error, const char *what) {
         /* The broker has logged the reason. This keeps it in "systemctl status" too. */
         status_line_stop(&s->status);
         (void) notify_status("Failed: %s", what);
-        (void) sd_event_exit(s->event,
-                             error == -ENOMEM        ? EX_OSERR
-                             : error == -EKEYREVOKED ? EX_NOPERM /* removed */
-                             : error == -EXDEV || error == -EOPNOTSUPP
-                                     ? EX_CONFIG /* two clusters, or too low a feature level */
-                                     : EX_IOERR);
+        io_loop_exit(s->loop,
+                     error == -ENOMEM        ? EX_OSERR
+                     : error == -EKEYREVOKED ? EX_NOPERM /* removed */
+                     : error == -EXDEV || error == -EOPNOTSUPP
+                             ? EX_CONFIG /* two clusters, or too low a feature level */
+                             : EX_IOERR);
 }
 
 static void on_broker_usage(void *userdata, struct broker_usage *ret) {
@@ -274,13 +271,9 @@ static void on_broker_usage(void *userdata, struct broker_usage *ret) {
         io_loop_traffic(s->loop, &ret->received_bytes, &ret->sent_bytes);
 }
 
-static int on_signal(sd_event_source *source, const struct signalfd_siginfo *si, void *userdata) {
-        struct shell *s = userdata;
-
-        (void) source;
-        (void) si;
+static void shell_stop(struct shell *s) {
         if (s->is_stopping)
-                return 0;
+                return;
 
         s->is_stopping = true;
         s->is_ready = s->lets_in = false;
@@ -289,7 +282,6 @@ static int on_signal(sd_event_source *source, const struct signalfd_siginfo *si,
         (void) notify_status("Stopping");
         sockets_close(&s->sockets);
         broker_stop(s->broker);
-        return 0;
 }
 
 /* Reload */
@@ -386,15 +378,13 @@ static const struct broker_events broker_events = {
         .on_event_done = on_broker_event_done,
 };
 
-static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si, void *userdata) {
+static void on_reload(struct shell *s, const struct signalfd_siginfo *si) {
         _cleanup_(config_notes_done) struct config_notes notes = {};
-        struct shell *s = userdata;
         int r;
 
-        (void) source;
         if (s->is_stopping) {
                 reload_respond(si, -ESHUTDOWN);
-                return 0;
+                return;
         }
 
         if (s->is_ready)
@@ -419,7 +409,13 @@ static int on_reload(sd_event_source *source, const struct signalfd_siginfo *si,
         if (s->is_ready)
                 notify_ready();
         reload_respond(si, MIN(r, 0));
-        return 0;
+}
+
+static void on_signal(const struct signalfd_siginfo *si, void *userdata) {
+        if (si->ssi_signo == SIGHUP)
+                on_reload(userdata, si);
+        else
+                shell_stop(userdata);
 }
 
 /* Opening */
@@ -650,15 +646,9 @@ static int shell_start(struct shell *s) {
         if (sigprocmask(SIG_BLOCK, &signals, NULL) < 0)
                 return start_failed(-errno, "Cannot block signals");
 
-        r = sd_event_new(&s->event);
+        r = io_loop_new(/* config= */ NULL, &s->loop);
         if (r >= 0)
-                r = sd_event_add_signal(s->event, NULL, SIGTERM, on_signal, s);
-        if (r >= 0)
-                r = sd_event_add_signal(s->event, NULL, SIGINT, on_signal, s);
-        if (r >= 0)
-                r = sd_event_add_signal(s->event, NULL, SIGHUP, on_reload, s);
-        if (r >= 0)
-                r = io_loop_new(s->event, NULL, &s->loop);
+                r = io_loop_watch_signals(s->loop, &signals, on_signal, s);
         if (r < 0)
                 return start_failed(r, "Cannot create the event loop");
         io_loop_set_node_tls(s->loop, s->certificates.nodes);
@@ -750,7 +740,7 @@ int shell_run(struct config *c, const struct config_sources *sources) {
         journal_set_node(c->node_name);
         r = shell_start(&s);
         if (s.broker) {
-                r = sd_event_loop(s.event);
+                r = io_loop_serve(s.loop);
                 if (r < 0)
                         r = start_failed(r, "The event loop failed");
         }

@@ -23,26 +23,26 @@ struct kept {
 };
 
 struct drmq_client {
-        sd_event *event;
         struct io_loop *loop;
         struct io *io;
         struct tls_context *tls; /* NULL: the brokers are not tls:// addresses */
         struct roster *roster;
         usec_t timeout_usec;
         int wake_fd; /* drmq_client_interrupt() writes to it */
-        sd_event_source *wake;
+        struct loop_source wake;
         atomic_bool is_interrupted;
         unsigned n_refs; /* the caller's, and one of each producer and consumer */
         struct list producers, consumers, members;
         struct list operations;
         bool is_nonblocking;
-        bool is_running; /* inside of sd_event_run(), or of a partition callback */
+        bool is_running; /* inside of io_loop_run(), or of a partition callback */
         /* The caller's loop, where it is attached to one: its sources for our loop's descriptor and
          * deadline. */
         sd_event *outer;
         sd_event_source *outer_io, *outer_time;
-        usec_t up_usec;   /* when a node was last seen to be there, or the wait began */
-        struct list kept; /* what the last call handed out */
+        usec_t polled_usec; /* when the loop last began to look for events */
+        usec_t up_usec;     /* when a node was last seen to be there, or the wait began */
+        struct list kept;   /* what the last call handed out */
         struct slice answer_table,
                 answer_body; /* borrow, while the on_answer() of client_call() runs */
         bool is_in_doubt;    /* then too: an attempt before may have been carried out */

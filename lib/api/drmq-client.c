@@ -168,14 +168,11 @@ void client_forget(drmq_client *c) {
 
 /* ---- Life ---- */
 
-static int on_wake(sd_event_source *source, int fd, uint32_t revents, void *userdata) {
+static void on_wake(struct loop_source *source, _unused_ uint32_t events) {
+        const drmq_client *c = CONTAINER_OF(source, drmq_client, wake);
         uint64_t n;
 
-        (void) source;
-        (void) revents;
-        (void) userdata;
-        (void) !read(fd, &n, sizeof(n)); /* is_interrupted says the rest */
-        return 0;
+        (void) !read(c->wake_fd, &n, sizeof(n)); /* is_interrupted says the rest */
 }
 
 _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
@@ -212,11 +209,10 @@ _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
         list_init(&c->operations);
         c->timeout_usec = CLIENT_TIMEOUT_USEC;
         c->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-        r = c->wake_fd < 0 ? -errno : sd_event_new(&c->event);
+        c->wake.on_ready = on_wake;
+        r = c->wake_fd < 0 ? -errno : io_loop_new(/* config= */ NULL, &c->loop);
         if (r >= 0)
-                r = sd_event_add_io(c->event, &c->wake, c->wake_fd, EPOLLIN, on_wake, c);
-        if (r >= 0)
-                r = io_loop_new(c->event, /* config= */ NULL, &c->loop);
+                r = io_loop_watch(c->loop, &c->wake, c->wake_fd, EPOLLIN);
         if (r >= 0)
                 r = client_init_tls(c, addresses, n_addresses);
         if (r >= 0) {
@@ -250,8 +246,6 @@ void client_unref(drmq_client *c) {
         roster_free(c->roster);
         io_loop_free(c->loop);
         tls_context_free(c->tls);
-        sd_event_source_disable_unref(c->wake);
-        sd_event_unref(c->event);
         fd_close(c->wake_fd);
         mem_free(c);
 }
@@ -313,11 +307,12 @@ static int client_step(drmq_client *c, usec_t wait_usec) {
         if (r < 0)
                 return r;
 
+        c->polled_usec = now_monotonic_usec();
         /* Until it is looked, nobody knows better: an outage does not begin before that. */
         if (roster_is_up(c->roster))
-                c->up_usec = now_monotonic_usec();
+                c->up_usec = c->polled_usec;
         c->is_running = true;
-        r = sd_event_run(c->event, wait_usec);
+        r = io_loop_run(c->loop, wait_usec);
         c->is_running = false;
         if (r == -ECHILD)
                 client_say(
@@ -416,7 +411,7 @@ _public_ int drmq_client_set_nonblocking(drmq_client *c, bool on) {
 _public_ int drmq_client_fd(drmq_client *c) {
         assert_return(c, -EINVAL);
 
-        return sd_event_get_fd(c->event);
+        return io_loop_fd(c->loop);
 }
 
 _public_ uint64_t drmq_client_wait_usec(drmq_client *c) {
@@ -433,15 +428,17 @@ _public_ uint64_t drmq_client_wait_usec(drmq_client *c) {
 }
 
 _public_ int drmq_client_dispatch(drmq_client *c) {
-        int r = 1, did = 0;
+        int r = 0, did = 0;
 
         assert_return(c, -EINVAL);
 
         client_ref(c); /* a callback may free it */
         /* Others have their turn too: what is left shows in the descriptor, or as a deadline. */
-        for (unsigned i = 0; i < DISPATCH_STEPS_MAX && r > 0; i++) {
+        for (unsigned i = 0; i < DISPATCH_STEPS_MAX; i++) {
                 r = client_step(c, 0);
                 did = did || r > 0;
+                if (r <= 0 || !io_loop_has_more(c->loop))
+                        break;
         }
         for (unsigned i = 0; i < DISPATCH_CALLS_MAX && r >= 0; i++) {
                 if (!producers_call(c) && !consumers_call(c) && !members_call(c) &&
@@ -483,7 +480,7 @@ _public_ int drmq_client_attach_event(drmq_client *c, struct sd_event *event, in
         int r;
 
         assert_return(c, -EINVAL);
-        assert_return(event && event != c->event, -EINVAL);
+        assert_return(event, -EINVAL);
 
         if (c->outer) {
                 client_say(c, "the client is already attached to an event loop");
@@ -491,8 +488,7 @@ _public_ int drmq_client_attach_event(drmq_client *c, struct sd_event *event, in
         }
 
         c->outer = sd_event_ref(event);
-        r = sd_event_add_io(
-                event, &c->outer_io, sd_event_get_fd(c->event), EPOLLIN, on_outer_io, c);
+        r = sd_event_add_io(event, &c->outer_io, io_loop_fd(c->loop), EPOLLIN, on_outer_io, c);
         if (r >= 0)
                 r = sd_event_add_time(event,
                                       &c->outer_time,

@@ -15,7 +15,7 @@
 #include "base/alloc.h"
 #include "client/producer.h"
 
-/* Without linger answers are what the next batch waits for: looked for this often. */
+/* A send looks for responses at most this often. */
 #define EAGER_POLL_USEC 100u
 
 struct drmq_producer {
@@ -38,7 +38,6 @@ struct drmq_producer {
         size_t n_headers_allocated;
         struct timespec tick; /* coarse wall clock at the last message */
         int64_t tick_ms;
-        usec_t polled_usec;
         int error;    /* the first since the last flush */
         bool has_new; /* messages since the last flush */
         char text[CALL_TEXT_MAX];
@@ -392,15 +391,15 @@ static int producer_take_headers(drmq_producer *p, const struct drmq_outgoing *m
 /* Sees to answers and what has lingered, where it is time. @is_due: a batch was sealed, or the
  * clock has ticked. */
 static int producer_look_after(drmq_producer *p, bool is_due) {
+        drmq_client *c = p->client;
         usec_t now;
 
-        if (p->config.linger_usec == 0) { /* every message seals one */
-                now = now_monotonic_usec();
-                is_due = now >= p->polled_usec + EAGER_POLL_USEC;
-                if (is_due)
-                        p->polled_usec = now;
-        }
-        return is_due ? client_poll(p->client) : 0;
+        if (!is_due && p->config.linger_usec > 0) /* without linger, every message seals one */
+                return 0;
+        now = now_monotonic_usec();
+        if (now < c->polled_usec + EAGER_POLL_USEC && now < io_loop_deadline(c->loop))
+                return 0;
+        return client_poll(c);
 }
 
 static int producer_wait_ready(drmq_producer *p, usec_t deadline_usec) {
@@ -621,7 +620,7 @@ _public_ int drmq_producer_flush_timeout(drmq_producer *p, uint64_t timeout_usec
 _public_ int drmq_producer_fd(drmq_producer *p) {
         assert_return(p, -EINVAL);
 
-        return sd_event_get_fd(p->client->event);
+        return io_loop_fd(p->client->loop);
 }
 
 _public_ uint64_t drmq_producer_wait_usec(drmq_producer *p) {

@@ -130,6 +130,15 @@ static void lane_deliver(struct lane *lane) {
         }
 }
 
+/* The timer is cancelled with the last lingering batch, so that it does not wake the caller for nothing. */
+static void lane_stop_lingering(struct lane *lane) {
+        struct producer *p = lane->route->producer;
+
+        list_remove(&lane->in_open);
+        if (list_is_empty(&p->open))
+                io_timer_cancel(p->io, &p->linger_timer);
+}
+
 /* What the lane kept for its open batch becomes the batch's own. */
 static void batch_close(struct pending_batch *b) {
         struct lane *lane = b->lane;
@@ -140,7 +149,7 @@ static void batch_close(struct pending_batch *b) {
         b->not_before_ms = lane->open_not_before_ms;
         b->expires_at_ms = lane->open_expires_at_ms;
         b->charged_bytes = builder_size(&lane->builder);
-        list_remove(&lane->in_open);
+        lane_stop_lingering(lane);
         list_append(&lane->batches, &b->link);
         lane->open = NULL;
         lane->open_bytes = 0;
@@ -503,7 +512,7 @@ static int lane_open(struct lane *lane) {
 
 /* It need not linger: it goes with the next transfer that has room. */
 void lane_set_due(struct lane *lane) {
-        list_remove(&lane->in_open);
+        lane_stop_lingering(lane);
         lane->is_due = true;
         lane_enqueue(lane);
 }

@@ -1,99 +1,219 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * struct io over sd-event: the order of events, timers, and which thread a job goes to. Sockets are
- * in stream.c.
+ * struct io over epoll(7): the order of events, timers, and which thread a job goes to. Sockets are
+ * in stream.c. All descriptors are in one epoll instance, so a batch of events costs one system call.
  *
- *  I1  "late" has a lower priority than all other sources here, so it runs when none of them is
- *      pending; each of them, and each socket, tells when it is handled (loop_note_event()).
- *      sd-event handles sources of one priority in the order in which they became pending, epoll
- *      the sockets that are ready in turn: so when one is handled for the second time since late
- *      was armed, all others that were ready then have had theirs, and late is promoted to be next.
- *  I2  wake_usec is never later than the first deadline, unless late is armed (which sets it anew).
+ *  I1  The late work runs when no source is ready, or when a source has been handled twice since the
+ *      work was armed. epoll reports ready sources in turn, so by then all others have had their turn.
+ *  I2  While the loop or its owner waits, wake_usec is no later than the first deadline. Setting a
+ *      timer therefore needs no system call.
+ *  I3  Events that have been taken from epoll but not handled are in loop->ready. They are removed
+ *      when their source is no longer watched.
  */
 #include "loop/io-loop.h"
 
-#include <time.h>
+#include <limits.h>
+#include <pthread.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/fs.h"
 #include "loop/loop.h"
 #include "loop/stream.h"
 
-#define PRIORITY_LATE (SD_EVENT_PRIORITY_NORMAL + 1)
 #define N_READERS 2u
 #define N_BACKGROUND 2u
 #define N_RESOLVERS 4u
 #define THREAD_IDLE_USEC (10 * USEC_PER_SEC)
 
+/* A child shares its parent's epoll instance and sockets, so it must not run a loop that it inherited. */
+static unsigned n_forks;
+static int fork_handler_error;
+
+static void count_fork(void) {
+        n_forks++;
+}
+
+static void add_fork_handler(void) {
+        fork_handler_error = -pthread_atfork(NULL, NULL, count_fork);
+}
+
+/* Sources. */
+
+static int
+control(struct io_loop *l, int operation, struct loop_source *source, int fd, uint32_t events) {
+        /* epoll reports EPOLLHUP and EPOLLERR even if nothing was requested. */
+        struct epoll_event e = { .events = events ?: EPOLLONESHOT, .data.ptr = source };
+
+        return epoll_ctl(l->epoll_fd, operation, fd, &e) < 0 ? -errno : 0;
+}
+
+int io_loop_watch(struct io_loop *l, struct loop_source *source, int fd, uint32_t events) {
+        return control(l, EPOLL_CTL_ADD, source, fd, events);
+}
+
+void io_loop_rewatch(struct io_loop *l, struct loop_source *source, int fd, uint32_t events) {
+        const int r = control(l, EPOLL_CTL_MOD, source, fd, events);
+
+        assert(r >= 0); /* it is registered, so nothing is allocated */
+}
+
+void io_loop_unwatch(struct io_loop *l, struct loop_source *source, int fd) {
+        for (size_t i = l->n_handled; i < l->n_ready; i++)
+                if (l->ready[i].data.ptr == source)
+                        l->ready[i].data.ptr = NULL; /* I3 */
+        if (l->n_forks == n_forks)
+                (void) control(l, EPOLL_CTL_DEL, source, fd, 0);
+}
+
+static void on_signals(struct loop_source *source, _unused_ uint32_t events) {
+        struct io_loop *l = CONTAINER_OF(source, struct io_loop, signals);
+        struct signalfd_siginfo info;
+
+        if (read(l->signal_fd, &info, sizeof(info)) == sizeof(info))
+                l->on_signal(&info, l->signal_userdata);
+}
+
+int io_loop_watch_signals(struct io_loop *l,
+                          const sigset_t *signals,
+                          io_loop_signal_t handler,
+                          void *userdata) {
+        assert(l->signal_fd < 0);
+
+        l->signal_fd = signalfd(-1, signals, SFD_NONBLOCK | SFD_CLOEXEC);
+        if (l->signal_fd < 0)
+                return -errno;
+
+        l->on_signal = handler;
+        l->signal_userdata = userdata;
+        l->signals.on_ready = on_signals;
+        return io_loop_watch(l, &l->signals, l->signal_fd, EPOLLIN);
+}
+
+/* Timers and other late work. */
+
 void loop_arm_late(struct io_loop *l) {
         if (l->is_late_armed)
                 return;
-
-        loop_assert_set(sd_event_source_set_enabled(l->late, SD_EVENT_ONESHOT));
 
         l->is_late_armed = true;
         l->late_round++;
 }
 
-static void set_late_priority(struct io_loop *l, int64_t priority) {
-        loop_assert_set(sd_event_source_set_priority(l->late, priority));
-        l->is_late_promoted = priority != PRIORITY_LATE;
-}
-
-void loop_note_event(struct io_loop *l, uint64_t *round) {
-        if (!l->is_late_armed || l->is_late_promoted)
-                return;
-
-        if (*round == l->late_round)
-                set_late_priority(l, SD_EVENT_PRIORITY_NORMAL); /* I1 */
-        *round = l->late_round;
-}
-
-/* Timers. */
-
-static void set_wake(struct io_loop *l, usec_t deadline_usec) {
-        if (deadline_usec <= now_monotonic_usec()) {
+static void arm_late_if_due(struct io_loop *l) {
+        if (!l->is_late_armed && io_base_next_deadline(&l->base) <= now_monotonic_usec())
                 loop_arm_late(l);
-                return;
-        }
-        if (deadline_usec >= l->wake_usec) /* I2: it is set anew then */
-                return;
-
-        loop_assert_set(sd_event_source_set_time(l->wake, deadline_usec));
-        loop_assert_set(sd_event_source_set_enabled(l->wake, SD_EVENT_ONESHOT));
-        l->wake_usec = deadline_usec;
 }
 
-static int on_wake(_unused_ sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
-        struct io_loop *l = userdata;
-
-        l->wake_usec = USEC_INFINITY;
-        loop_arm_late(l);
-        return 0;
-}
-
-static int loop_timer_set(struct io *io, struct io_timer *t, usec_t deadline_usec) {
+/* I2. A timerfd that expires too early is left alone, because most timers are cancelled or moved. */
+static void set_wake(struct io_loop *l) {
+        const usec_t usec = io_base_next_deadline(&l->base);
+        const struct itimerspec t = {
+                .it_value.tv_sec = (time_t) MIN(usec / USEC_PER_SEC, (usec_t) INT32_MAX),
+                .it_value.tv_nsec = (long) (usec % USEC_PER_SEC * 1000),
+        };
         int r;
 
-        r = io_base_timer_set(io, t, deadline_usec);
-        if (r < 0)
-                return r;
+        if (l->is_late_armed || usec >= l->wake_usec)
+                return;
 
-        set_wake(loop_of(io), deadline_usec);
-        return 0;
+        r = timerfd_settime(l->wake_fd, TFD_TIMER_ABSTIME, &t, NULL);
+        assert(r >= 0); /* it fails only for a bad descriptor or time */
+        l->wake_usec = usec;
 }
 
-static int on_late(_unused_ sd_event_source *source, void *userdata) {
-        struct io_loop *l = userdata;
+/* The timerfd is edge-triggered, so it need not be read. */
+static void on_wake(struct loop_source *source, _unused_ uint32_t events) {
+        CONTAINER_OF(source, struct io_loop, wake)->wake_usec = USEC_INFINITY;
+}
 
+static void run_late(struct io_loop *l) {
         l->is_late_armed = false;
-        if (l->is_late_promoted)
-                set_late_priority(l, PRIORITY_LATE);
-
         log_writer_run(l->log_writer);
         stream_tell_broken(l);
         io_base_fire_timers(&l->base);
-        set_wake(l, io_base_next_deadline(&l->base));
-        return 0;
+}
+
+/* Running. */
+
+static void handle(struct io_loop *l, struct loop_source *source, uint32_t events) {
+        const bool is_repeated = l->is_late_armed && source->round == l->late_round;
+
+        if (l->is_late_armed)
+                source->round = l->late_round;
+        source->on_ready(source, events);
+        if (is_repeated && !l->is_exiting)
+                run_late(l); /* I1 */
+}
+
+static int timeout_ms(usec_t wait_usec) {
+        if (wait_usec == USEC_INFINITY)
+                return -1;
+        return (int) MIN(usec_add(wait_usec, USEC_PER_MSEC - 1) / USEC_PER_MSEC, (usec_t) INT_MAX);
+}
+
+int io_loop_run(struct io_loop *l, usec_t wait_usec) {
+        bool was_late_armed;
+        int n;
+
+        if (l->n_forks != n_forks)
+                return -ECHILD;
+
+        arm_late_if_due(l);
+        was_late_armed = l->is_late_armed;
+        if (wait_usec > 0)
+                set_wake(l);
+        n = epoll_wait(l->epoll_fd,
+                       l->ready,
+                       ELEMENTSOF(l->ready),
+                       was_late_armed ? 0 : timeout_ms(wait_usec));
+        if (n < 0)
+                return errno == EINTR ? 0 : -errno;
+
+        l->n_ready = (size_t) n;
+        for (l->n_handled = 0; l->n_handled < l->n_ready && !l->is_exiting;) {
+                const struct epoll_event e = l->ready[l->n_handled++];
+
+                if (e.data.ptr) /* I3 */
+                        handle(l, e.data.ptr, e.events);
+        }
+        /* Completed jobs do not wait for a whole round of many busy sockets. */
+        if (l->n_ready == LOOP_READY_MAX && !l->is_exiting)
+                l->inbox_source.on_ready(&l->inbox_source, EPOLLIN);
+        if (n == 0 && was_late_armed)
+                run_late(l); /* I1 */
+
+        if (l->is_nested) {
+                arm_late_if_due(l);
+                set_wake(l);
+        }
+        return n > 0 || was_late_armed;
+}
+
+bool io_loop_has_more(const struct io_loop *l) {
+        return l->n_ready == LOOP_READY_MAX || l->is_late_armed ||
+               (!l->is_nested && io_base_next_deadline(&l->base) <= now_monotonic_usec());
+}
+
+int io_loop_serve(struct io_loop *l) {
+        while (!l->is_exiting) {
+                const int r = io_loop_run(l, USEC_INFINITY);
+
+                if (r < 0)
+                        return r;
+        }
+        return l->exit_status;
+}
+
+void io_loop_exit(struct io_loop *l, int status) {
+        l->is_exiting = true;
+        l->exit_status = status;
+}
+
+int io_loop_fd(struct io_loop *l) {
+        l->is_nested = true;
+        return l->epoll_fd;
 }
 
 /* Jobs. */
@@ -125,13 +245,8 @@ static void loop_cancel(struct io *io, struct io_job *job) {
                 worker_pool_cancel(pool_of(l, job->lane), job);
 }
 
-static int on_inbox(_unused_ sd_event_source *source,
-                    _unused_ int fd,
-                    _unused_ uint32_t revents,
-                    void *userdata) {
-        struct io_loop *l = userdata;
-
-        loop_note_event(l, &l->inbox_round);
+static void on_inbox(struct loop_source *source, _unused_ uint32_t events) {
+        struct io_loop *l = CONTAINER_OF(source, struct io_loop, inbox_source);
 
         inbox_take(l->inbox, &l->completed);
         for (struct io_job *job; (job = list_pop(&l->completed, struct io_job, link));) {
@@ -139,8 +254,6 @@ static int on_inbox(_unused_ sd_event_source *source,
                         log_writer_on_completed(l->log_writer, job);
                 io_job_complete(job);
         }
-
-        return 0;
 }
 
 static int make_pool(struct io_loop *l,
@@ -164,7 +277,8 @@ static int make_jobs(struct io_loop *l, const struct io_loop_config *config) {
         r = inbox_new(&l->inbox);
         if (r < 0)
                 return r;
-        r = sd_event_add_io(l->event, &l->inbox_source, inbox_fd(l->inbox), EPOLLIN, on_inbox, l);
+        l->inbox_source.on_ready = on_inbox;
+        r = io_loop_watch(l, &l->inbox_source, inbox_fd(l->inbox), EPOLLIN);
         if (r < 0)
                 return r;
 
@@ -190,33 +304,30 @@ static int make_jobs(struct io_loop *l, const struct io_loop_config *config) {
 }
 
 static int make_sources(struct io_loop *l) {
-        int r;
+        static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-        r = sd_event_add_defer(l->event, &l->late, on_late, l);
-        if (r < 0)
-                return r;
-        r = sd_event_source_set_enabled(l->late, SD_EVENT_OFF);
-        if (r < 0)
-                return r;
-        r = sd_event_source_set_priority(l->late, PRIORITY_LATE);
-        if (r < 0)
-                return r;
+        (void) pthread_once(&once, add_fork_handler);
+        if (fork_handler_error < 0)
+                return fork_handler_error;
+        l->n_forks = n_forks;
 
-        r = sd_event_add_time(
-                l->event, &l->wake, CLOCK_MONOTONIC, USEC_INFINITY, /* accuracy= */ 1, on_wake, l);
-        if (r < 0)
-                return r;
+        l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+        if (l->epoll_fd < 0)
+                return -errno;
+        l->wake_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
+        if (l->wake_fd < 0)
+                return -errno;
+
         l->wake_usec = USEC_INFINITY;
-
-        return sd_event_source_set_enabled(l->wake, SD_EVENT_OFF);
+        l->wake.on_ready = on_wake;
+        return io_loop_watch(l, &l->wake, l->wake_fd, EPOLLIN | EPOLLET);
 }
 
-int io_loop_new(sd_event *event, const struct io_loop_config *config, struct io_loop **ret) {
+int io_loop_new(const struct io_loop_config *config, struct io_loop **ret) {
         static const struct io_loop_config by_default = {};
         _cleanup_(io_loop_freep) struct io_loop *l = NULL;
         int r;
 
-        assert(event);
         assert(ret);
 
         if (!config)
@@ -230,16 +341,14 @@ int io_loop_new(sd_event *event, const struct io_loop_config *config, struct io_
         list_init(&l->streams);
         list_init(&l->broken);
         list_init(&l->lookups);
-        l->event = sd_event_ref(event);
         l->base.root_fd = -EBADF;
-        l->epoll_fd = -EBADF;
+        l->epoll_fd = l->wake_fd = l->signal_fd = -EBADF;
 
         r = io_base_init(&l->base, config->root);
         if (r < 0)
                 return r;
         l->base.ops.submit = loop_submit;
         l->base.ops.cancel = loop_cancel;
-        l->base.ops.timer_set = loop_timer_set;
         l->base.ops.connect = stream_connect;
         l->base.ops.read = stream_read;
         l->base.ops.writev = stream_writev;
@@ -250,9 +359,6 @@ int io_loop_new(sd_event *event, const struct io_loop_config *config, struct io_
         l->base.ops.close_stream = stream_close;
 
         r = make_sources(l);
-        if (r < 0)
-                return r;
-        r = stream_loop_init(l);
         if (r < 0)
                 return r;
         r = make_jobs(l, config);
@@ -278,12 +384,11 @@ struct io_loop *io_loop_free(struct io_loop *l) {
         worker_pool_free(l->node_handshakes);
         for (struct io_job *job; (job = list_pop(&l->completed, struct io_job, link));)
                 job->io = NULL;
-        sd_event_source_disable_unref(l->inbox_source);
         inbox_free(l->inbox);
 
-        sd_event_source_disable_unref(l->wake);
-        sd_event_source_disable_unref(l->late);
-        sd_event_unref(l->event);
+        fd_close(l->signal_fd);
+        fd_close(l->wake_fd);
+        fd_close(l->epoll_fd);
         io_base_done(&l->base);
         return mem_free(l);
 }
@@ -301,7 +406,7 @@ void io_loop_set_node_tls(struct io_loop *l, struct tls_context *context) {
 }
 
 usec_t io_loop_deadline(const struct io_loop *l) {
-        return l->is_late_armed ? 0 : l->wake_usec; /* I2 */
+        return l->is_late_armed ? 0 : io_base_next_deadline(&l->base);
 }
 
 void io_loop_traffic(const struct io_loop *l, uint64_t *ret_received, uint64_t *ret_sent) {

@@ -31,8 +31,8 @@ struct listener {
         listener_accept_t on_accept;
         void *userdata;
         int fd;
-        sd_event_source *source;
-        uint64_t round;
+        struct loop_source source;
+        bool is_watched;
         struct io_timer retry_timer;
         char *name;
         uint16_t port;
@@ -60,26 +60,21 @@ static void pause_accepting(struct listener *l) {
 
         /* Without memory for the timer it stays on, and the loop turns until there is some. */
         if (io_timer_set(io, &l->retry_timer, usec_add(io_now(io), RETRY_USEC)) >= 0)
-                loop_assert_set(sd_event_source_set_enabled(l->source, SD_EVENT_OFF));
+                io_loop_rewatch(l->loop, &l->source, l->fd, /* events= */ 0);
 }
 
 static void on_retry_timer(_unused_ struct io_timer *t, void *userdata) {
         struct listener *l = userdata;
 
-        loop_assert_set(sd_event_source_set_enabled(l->source, SD_EVENT_ON));
+        io_loop_rewatch(l->loop, &l->source, l->fd, EPOLLIN);
 }
 
-static int on_connection(_unused_ sd_event_source *source,
-                         _unused_ int listen_fd,
-                         _unused_ uint32_t revents,
-                         void *userdata) {
-        struct listener *l = userdata;
-
-        loop_note_event(l->loop, &l->round);
+static void on_connection(struct loop_source *source, _unused_ uint32_t events) {
+        struct listener *l = CONTAINER_OF(source, struct listener, source);
 
         if (!fd_cache_refill_spares(l->loop->base.fds)) {
                 pause_accepting(l);
-                return 0;
+                return;
         }
 
         for (unsigned i = 0; i < ACCEPTS_AT_ONCE; i++) {
@@ -90,17 +85,17 @@ static int on_connection(_unused_ sd_event_source *source,
                 fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
                 if (fd < 0) {
                         if (errno == EAGAIN)
-                                return 0;
+                                return;
                         if (!is_exhausted(errno))
                                 continue;
                         pause_accepting(l);
-                        return 0;
+                        return;
                 }
 
                 if (is_kept_back(fd)) {
                         /* This one is closed: it tries again, perhaps elsewhere. */
                         pause_accepting(l);
-                        return 0;
+                        return;
                 }
                 r = stream_adopt(l->loop, fd, /* handler= */ NULL, /* userdata= */ NULL, &s);
                 if (r < 0)
@@ -109,8 +104,6 @@ static int on_connection(_unused_ sd_event_source *source,
                 TAKE_FD(fd);
                 l->on_accept(l, s, l->userdata);
         }
-
-        return 0;
 }
 
 /* Return: 0 nobody is there, or no longer; -EADDRINUSE; -EEXIST no socket. */
@@ -273,13 +266,17 @@ listener_alloc(struct io_loop *loop, listener_accept_t on_accept, void *userdata
         l->on_accept = on_accept;
         l->userdata = userdata;
         l->fd = -EBADF;
+        l->source.on_ready = on_connection;
         l->retry_timer.on_timer = on_retry_timer;
         l->retry_timer.userdata = l;
         return l;
 }
 
 static int listener_begin(struct listener *l) {
-        return sd_event_add_io(l->loop->event, &l->source, l->fd, EPOLLIN, on_connection, l);
+        const int r = io_loop_watch(l->loop, &l->source, l->fd, EPOLLIN);
+
+        l->is_watched = r >= 0;
+        return r;
 }
 
 int listener_new(struct io_loop *loop,
@@ -367,7 +364,8 @@ struct listener *listener_free(struct listener *l) {
                 return NULL;
 
         io_timer_cancel(&l->loop->base.io, &l->retry_timer);
-        sd_event_source_disable_unref(l->source);
+        if (l->is_watched)
+                io_loop_unwatch(l->loop, &l->source, l->fd);
         if (l->path && lstat(l->path, &st) >= 0 && st.st_dev == l->path_device &&
             st.st_ino == l->path_inode)
                 (void) unlink(l->path);

@@ -2,16 +2,10 @@
 /*
  * Streams over sockets, from the look-up of a name to the close.
  *
- * They have an epoll(7) of their own, a single source of the event loop: sd-event asks for all that
- * is ready before each single handler, which takes the square of the time where thousands of
- * sockets are ready at once (all clients went away, say). Here a few are taken at a time; epoll
- * gives each its turn.
- *
  *  I1  Who wants no events is registered with EPOLLONESHOT: epoll reports EPOLLHUP and EPOLLERR
  *      even to those who asked for nothing, so they come once, and go unheard.
  *  I2  After a call of the handler the stream may be gone: s->is_gone tells the one who called it.
- *  I3  What has been taken from epoll and not been handled yet stands in loop->ready, and leaves it
- *      when its socket is closed.
+ *  I3  A socket is removed from the loop before it is closed, which discards its pending events.
  *  I4  A lookup belongs to its thread until its job is done; a stream that is closed before lets go
  *      of it. Of a name there is one at a time, for all who ask: what is given up and asked for again,
  *      while nobody answers, would be in the way of all other names.
@@ -99,7 +93,7 @@ struct stream {
         int fd;
         unsigned wanted;     /* enum io_stream_events */
         uint32_t registered; /* with epoll; 0: nothing (I1), or no socket */
-        uint64_t round;
+        struct loop_source source;
         bool in_handler;
         bool is_in_hurry;
         bool *is_gone; /* I2 */
@@ -139,17 +133,6 @@ static bool tell(struct stream *s, unsigned events) {
         return true;
 }
 
-static void set_epoll(struct stream *s, int operation, uint32_t events) {
-        struct epoll_event e = {
-                .events = events == 0 ? EPOLLONESHOT : events, /* I1 */
-                .data.ptr = s,
-        };
-        int r;
-
-        r = epoll_ctl(s->loop->epoll_fd, operation, s->fd, &e);
-        assert(r >= 0); /* it is registered: nothing is allocated */
-}
-
 static void register_events(struct stream *s) {
         uint32_t events = 0;
 
@@ -175,20 +158,15 @@ static void register_events(struct stream *s) {
         if (s->fd < 0 || events == s->registered)
                 return;
 
-        set_epoll(s, EPOLL_CTL_MOD, events);
+        io_loop_rewatch(s->loop, &s->source, s->fd, events);
         s->registered = events;
 }
 
 static void drop_socket(struct stream *s) {
-        struct io_loop *l = s->loop;
-
         if (s->fd < 0)
                 return;
 
-        for (size_t i = l->n_handled; i < l->n_ready; i++)
-                if (l->ready[i].data.ptr == s)
-                        l->ready[i].data.ptr = NULL; /* I3 */
-        set_epoll(s, EPOLL_CTL_DEL, 0);
+        io_loop_unwatch(s->loop, &s->source, s->fd); /* I3 */
         s->registered = 0;
         s->fd = fd_close(s->fd);
 }
@@ -433,7 +411,8 @@ static void on_connect_event(struct stream *s) {
                 break_stream(s, -ENOMEM);
 }
 
-static void on_stream_event(struct stream *s, uint32_t revents) {
+static void on_stream_event(struct loop_source *source, uint32_t revents) {
+        struct stream *s = CONTAINER_OF(source, struct stream, source);
         unsigned events = 0;
 
         if (s->state == STREAM_CONNECTING) {
@@ -458,44 +437,7 @@ static void on_stream_event(struct stream *s, uint32_t revents) {
                 register_events(s);
 }
 
-static int on_sockets(_unused_ sd_event_source *source,
-                      _unused_ int fd,
-                      _unused_ uint32_t revents,
-                      void *userdata) {
-        struct io_loop *l = userdata;
-        int n;
-
-        if (l->n_handled == l->n_ready) {
-                n = epoll_wait(l->epoll_fd, l->ready, ELEMENTSOF(l->ready), /* timeout= */ 0);
-                l->n_handled = 0;
-                l->n_ready = n > 0 ? (size_t) n : 0;
-        }
-
-        while (l->n_handled < l->n_ready) {
-                const struct epoll_event *e = &l->ready[l->n_handled++];
-                struct stream *s = e->data.ptr;
-
-                if (!s)
-                        continue; /* I3 */
-                loop_note_event(l, &s->round);
-                on_stream_event(s, e->events);
-                if (l->is_late_promoted)
-                        break; /* it comes first; the others after it */
-        }
-        return 0;
-}
-
-int stream_loop_init(struct io_loop *l) {
-        l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-        if (l->epoll_fd < 0)
-                return -errno;
-
-        return sd_event_add_io(l->event, &l->sockets, l->epoll_fd, EPOLLIN, on_sockets, l);
-}
-
 void stream_loop_done(struct io_loop *l) {
-        l->sockets = sd_event_source_disable_unref(l->sockets);
-        l->epoll_fd = fd_close(l->epoll_fd);
         /* A name server may take its time; nobody waits for it any more. */
         LIST_FOREACH(&l->lookups, lookup, struct lookup, link) {
                 list_remove(&lookup->link);
@@ -507,13 +449,10 @@ void stream_loop_done(struct io_loop *l) {
 
 /* Takes @fd on success. */
 static int watch_socket(struct stream *s, int fd, uint32_t events) {
-        struct epoll_event e = {
-                .events = events == 0 ? EPOLLONESHOT : events, /* I1 */
-                .data.ptr = s,
-        };
+        const int r = io_loop_watch(s->loop, &s->source, fd, events);
 
-        if (epoll_ctl(s->loop->epoll_fd, EPOLL_CTL_ADD, fd, &e) < 0)
-                return -errno;
+        if (r < 0)
+                return r;
 
         s->fd = fd;
         s->registered = events;
@@ -742,6 +681,7 @@ static struct stream *new_stream(struct io_loop *l, io_stream_handler_t handler,
         s->stream.userdata = userdata;
         s->loop = l;
         s->fd = -EBADF;
+        s->source.on_ready = on_stream_event;
         s->next_timer.on_timer = on_next_timer;
         s->next_timer.userdata = s;
         s->handshake.run = run_handshake;

@@ -62,8 +62,5 @@ int stream_encrypt(struct io_stream *stream);
 void stream_close(struct io_stream *stream);
 /* Calls the handlers of connections that failed or hold decrypted input, as long as they want to hear of it. */
 void stream_tell_broken(struct io_loop *l);
-/* The part of struct io_loop that is the streams': their epoll, and its source. Return: 0; -EMFILE;
- * -ENOMEM; stream_loop_done() in any case. */
-int stream_loop_init(struct io_loop *l);
 /* Before the threads are: lookups that run are left to them. */
 void stream_loop_done(struct io_loop *l);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -57,11 +58,11 @@ static void on_written(struct io_job *job, int r) {
         CONTAINER_OF(job, struct write_job, job)->is_done = true;
 }
 
-static void write_by_loop(sd_event *event, struct io *io, struct write_job *w) {
+static void write_by_loop(struct io_loop *loop, struct io *io, struct write_job *w) {
         w->is_done = false;
         io_submit(io, IO_LANE_LOG, &w->job);
         while (!w->is_done)
-                check(sd_event_run(event, UINT64_MAX), "sd_event_run");
+                check(io_loop_run(loop, USEC_INFINITY), "io_loop_run");
 }
 
 static int compare(const void *a, const void *b) {
@@ -79,7 +80,6 @@ int main(int argc, char **argv) {
         const char *folder = argc > 1 ? argv[1] : "/tmp";
         uint64_t n_writes = 3000, *took[N_KINDS];
         struct io_loop *loops[N_KINDS] = {};
-        sd_event *events[N_KINDS] = {};
         struct write_job w = {
                 .job = { .run = run_write, .done = on_written, .n_bytes = WRITE_BYTES }
         };
@@ -93,8 +93,7 @@ int main(int argc, char **argv) {
                 const struct io_loop_config config = { .log_threads_only = k == 2 };
 
                 took[k] = new0(uint64_t, n_writes);
-                check(sd_event_new(&events[k]), "sd_event_new");
-                check(io_loop_new(events[k], &config, &loops[k]), "io_loop_new");
+                check(io_loop_new(&config, &loops[k]), "io_loop_new");
         }
         check(io_open(io_loop_io(loops[0]), path, IO_OPEN_WRITE | IO_OPEN_CREATE, &w.file), path);
         unlink(path);
@@ -113,7 +112,7 @@ int main(int argc, char **argv) {
                                 if (k == 0)
                                         check(run_write(&w.job), "write");
                                 else
-                                        write_by_loop(events[k], io_loop_io(loops[k]), &w);
+                                        write_by_loop(loops[k], io_loop_io(loops[k]), &w);
                                 took[k][n] = now_nsec() - begin;
                         }
 
@@ -135,7 +134,6 @@ int main(int argc, char **argv) {
         io_file_unref(w.file);
         for (unsigned k = 0; k < N_KINDS; k++) {
                 io_loop_free(loops[k]);
-                sd_event_unref(events[k]);
         }
         mem_free(path);
         return EXIT_SUCCESS;

@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
-#include <systemd/sd-event.h>
 #include <unistd.h>
 
 #include "base/parse.h"
@@ -18,7 +17,7 @@
 #include "tests/lib/test.h"
 
 struct child {
-        sd_event *event;
+        struct io_loop *loop;
         struct broker *broker;
         int ready_fd;
 };
@@ -32,7 +31,7 @@ static void on_ready(void *userdata) {
 static void on_stopped(void *userdata) {
         struct child *c = userdata;
 
-        (void) sd_event_exit(c->event, 0);
+        io_loop_exit(c->loop, 0);
 }
 
 static void on_fatal(void *userdata, int error, const char *what) {
@@ -49,13 +48,10 @@ static void on_accept(struct listener *l, struct io_stream *s, void *userdata) {
         (void) broker_accept(c->broker, s);
 }
 
-static int on_term(sd_event_source *source, const struct signalfd_siginfo *info, void *userdata) {
+static void on_term(_unused_ const struct signalfd_siginfo *info, void *userdata) {
         struct child *c = userdata;
 
-        (void) source;
-        (void) info;
         broker_stop(c->broker);
-        return 0;
 }
 
 static _noreturn_ void run_broker(const struct server *s, int ready_fd) {
@@ -68,7 +64,6 @@ static _noreturn_ void run_broker(const struct server *s, int ready_fd) {
         struct address address = { .path = (char *) s->brokers + strlen("unix:") };
         struct listener *listener = NULL;
         struct broker_config config;
-        struct io_loop *loop = NULL;
         char *what = NULL;
         sigset_t mask;
         int r;
@@ -80,26 +75,23 @@ static _noreturn_ void run_broker(const struct server *s, int ready_fd) {
 
         broker_config_init(&config);
         config.data_dir = s->data_dir;
-        r = sd_event_new(&c.event);
+        r = io_loop_new(NULL, &c.loop);
         if (r >= 0)
-                r = sd_event_add_signal(c.event, NULL, SIGTERM, on_term, &c);
+                r = io_loop_watch_signals(c.loop, &mask, on_term, &c);
         if (r >= 0)
-                r = io_loop_new(c.event, NULL, &loop);
+                r = broker_new(io_loop_io(c.loop), &config, &events, &c, &c.broker, &what);
         if (r >= 0)
-                r = broker_new(io_loop_io(loop), &config, &events, &c, &c.broker, &what);
-        if (r >= 0)
-                r = listener_new(loop, &address, on_accept, &c, &listener);
+                r = listener_new(c.loop, &address, on_accept, &c, &listener);
         if (r >= 0) {
                 broker_start(c.broker);
-                r = sd_event_loop(c.event);
+                r = io_loop_serve(c.loop);
         }
         if (r < 0)
                 printf("# the broker failed: %d, %s\n", r, what ?: "");
         fflush(stdout);
         broker_free(c.broker);
         listener_free(listener);
-        io_loop_free(loop);
-        sd_event_unref(c.event);
+        io_loop_free(c.loop);
         _exit(r < 0 ? EXIT_FAILURE : EXIT_SUCCESS);
 }
 

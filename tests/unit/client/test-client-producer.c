@@ -2,7 +2,7 @@
 
 /* The producer against a node that misbehaves: what was acknowledged is there, once, in order. */
 
-#include "client/producer.h"
+#include "client/producer-internal.h"
 
 #include "tests/unit/client/test-client-node.h"
 
@@ -458,6 +458,17 @@ TEST(a_lingering_batch_goes_by_itself) {
         scene_run(&t.scene, 500 * USEC_PER_MSEC);
         ASSERT_EQ(t.n_delivered, 1);
         ASSERT_EQ(producer_linger_deadline(t.producer), USEC_INFINITY);
+        run_end(&t);
+}
+
+TEST(a_flush_cancels_the_linger_timer) {
+        struct run t;
+
+        run_begin(&t, 1, NULL);
+        ASSERT_OK(run_send(&t, "t", 0, 0));
+        ASSERT_TRUE(heap_node_is_linked(&t.producer->linger_timer.node));
+        producer_flush(t.producer);
+        ASSERT_FALSE(heap_node_is_linked(&t.producer->linger_timer.node));
         run_end(&t);
 }
 

@@ -6,7 +6,6 @@
 #include "tests/lib/test.h"
 
 #include <fcntl.h>
-#include <systemd/sd-event.h>
 
 #include "base/parse.h"
 #include "io/io-posix.h"
@@ -21,7 +20,6 @@
 struct stage {
         struct io *io;
 
-        sd_event *event;
         struct io_loop *loop;
         struct listener *listener;
         char *listener_path;
@@ -64,8 +62,7 @@ static void make_loop(struct stage *w, bool log_threads_only) {
                 .log_threads_only = log_threads_only,
         };
 
-        ASSERT_OK(sd_event_new(&w->event));
-        ASSERT_OK(io_loop_new(w->event, &config, &w->loop));
+        ASSERT_OK(io_loop_new(&config, &w->loop));
         w->io = io_loop_io(w->loop);
 }
 
@@ -81,11 +78,10 @@ static void end_loop(struct stage *w) {
         w->listener = listener_free(w->listener);
         w->listener_path = mem_free(w->listener_path);
         w->loop = io_loop_free(w->loop);
-        w->event = sd_event_unref(w->event);
 }
 
 static void step_loop(struct stage *w) {
-        ASSERT_OK(sd_event_run(w->event, USEC_PER_MSEC));
+        ASSERT_OK(io_loop_run(w->loop, USEC_PER_MSEC));
 }
 
 static void on_accept(_unused_ struct listener *l, struct io_stream *s, void *userdata) {

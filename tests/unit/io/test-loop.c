@@ -31,20 +31,17 @@
 #define WAIT_USEC (10 * USEC_PER_SEC)
 
 struct world {
-        sd_event *event;
         struct io_loop *loop;
         struct io *io;
 };
 
 static void begin(struct world *w) {
-        ASSERT_OK(sd_event_new(&w->event));
-        ASSERT_OK(io_loop_new(w->event, /* config= */ NULL, &w->loop));
+        ASSERT_OK(io_loop_new(/* config= */ NULL, &w->loop));
         w->io = io_loop_io(w->loop);
 }
 
 static void end(struct world *w) {
         w->loop = io_loop_free(w->loop);
-        w->event = sd_event_unref(w->event);
 }
 
 #define WAIT_FOR(condition)                                                                        \
@@ -52,7 +49,7 @@ static void end(struct world *w) {
                 usec_t _end = usec_add(io_now(w.io), WAIT_USEC);                                   \
                 while (!(condition)) {                                                             \
                         ASSERT_LT(io_now(w.io), _end);                                             \
-                        ASSERT_OK(sd_event_run(w.event, 10 * USEC_PER_MSEC));                      \
+                        ASSERT_OK(io_loop_run(w.loop, 10 * USEC_PER_MSEC));                        \
                 }                                                                                  \
         } while (0)
 
@@ -173,7 +170,7 @@ TEST(a_handler_may_close_all_that_are_ready_with_its_stream_and_itself) {
         }
         WAIT_FOR(c.n_calls > 0);
         for (unsigned k = 0; k < 5; k++)
-                ASSERT_OK(sd_event_run(w.event, 0));
+                ASSERT_OK(io_loop_run(w.loop, 0));
         ASSERT_EQ(c.n_calls, 1);
         for (unsigned k = 0; k < ELEMENTSOF(c.streams); k++) {
                 char byte;
@@ -199,9 +196,9 @@ TEST(nothing_wakes_up_an_idle_loop) {
         io_stream_want(stream.stream, 0);
         fd_close(fd); /* what nobody asks for is not told, not even by the kernel to the loop */
         ASSERT_OK(io_timer_set(w.io, &timer.timer, io_now(w.io) + USEC_PER_HOUR));
-        while (ASSERT_OK(sd_event_run(w.event, 0)) > 0)
+        while (ASSERT_OK(io_loop_run(w.loop, 0)) > 0)
                 ;
-        ASSERT_EQ(ASSERT_OK(sd_event_run(w.event, 300 * USEC_PER_MSEC)), 0);
+        ASSERT_EQ(ASSERT_OK(io_loop_run(w.loop, 300 * USEC_PER_MSEC)), 0);
 
         io_timer_cancel(w.io, &timer.timer);
         io_stream_close(stream.stream);
@@ -367,7 +364,7 @@ TEST(cancel_waits_for_a_job_that_runs) {
                 ASSERT_FALSE(io_job_is_pending(&p.job));
                 pthread_join(helper, NULL);
 
-                while (ASSERT_OK(sd_event_run(w.event, 0)) > 0)
+                while (ASSERT_OK(io_loop_run(w.loop, 0)) > 0)
                         ;
                 ASSERT_EQ(p.n_done, 0);
                 end(&w);
@@ -567,7 +564,7 @@ TEST(without_descriptors_connections_wait_and_the_loop_rests) {
         now.rlim_cur = (rlim_t) fd; /* all below are taken */
         ASSERT_OK(setrlimit(RLIMIT_NOFILE, &now));
         for (until = io_now(w.io) + 250 * USEC_PER_MSEC; io_now(w.io) < until; n_turns++)
-                ASSERT_OK(sd_event_run(w.event, 50 * USEC_PER_MSEC));
+                ASSERT_OK(io_loop_run(w.loop, 50 * USEC_PER_MSEC));
         ASSERT_EQ(v.n, 0);
         ASSERT_LT(n_turns, 30);
 
@@ -601,7 +598,7 @@ TEST(connections_leave_descriptors_for_files) {
         for (size_t i = 1; i < ELEMENTSOF(fds); i++)
                 fds[i] = connect_path(path);
         for (usec_t until = io_now(w.io) + 100 * USEC_PER_MSEC; io_now(w.io) < until;)
-                ASSERT_OK(sd_event_run(w.event, 50 * USEC_PER_MSEC));
+                ASSERT_OK(io_loop_run(w.loop, 50 * USEC_PER_MSEC));
         {
                 const int fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
 
@@ -980,7 +977,7 @@ TEST(a_stream_may_be_closed_while_its_name_is_looked_up) {
                         ASSERT_OK(io_connect(w.io, &a, on_caller, &c, &c.s));
                         io_stream_want(c.s, IO_STREAM_READABLE);
                         if (k % 2 == 0)
-                                ASSERT_OK(sd_event_run(w.event, 0));
+                                ASSERT_OK(io_loop_run(w.loop, 0));
                         io_stream_close(c.s);
                 }
                 if (k % 3 == 0) { /* the lookups come to their end, and find nobody */
@@ -1074,19 +1071,15 @@ TEST(a_connection_that_cannot_have_memory_leaves_nothing) {
 }
 
 TEST(a_loop_that_cannot_have_memory_leaves_nothing) {
-        sd_event *event;
-
-        ASSERT_OK(sd_event_new(&event));
         FAULT_SWEEP {
                 _cleanup_(io_loop_freep) struct io_loop *l = NULL;
-                int r = io_loop_new(event, /* config= */ NULL, &l);
+                int r = io_loop_new(/* config= */ NULL, &l);
 
                 if (r < 0) {
                         ASSERT_ERROR(r, ENOMEM);
                         ASSERT_NULL(l);
                 }
         }
-        sd_event_unref(event);
 }
 
 TEST(a_loop_may_be_used_until_it_is_freed_also_when_it_is_over) {
@@ -1099,8 +1092,8 @@ TEST(a_loop_may_be_used_until_it_is_freed_also_when_it_is_over) {
         begin(&w);
         stream.n_calls = timer.n_calls = &n_calls;
         fd = make_readable(&w, &stream);
-        ASSERT_OK(sd_event_exit(w.event, 0));
-        ASSERT_OK(sd_event_loop(w.event));
+        io_loop_exit(w.loop, 7);
+        ASSERT_EQ(io_loop_serve(w.loop), 7);
 
         ASSERT_OK(io_timer_set(w.io, &timer.timer, 0));
         ASSERT_OK(io_timer_set(w.io, &timer.timer, io_now(w.io) + USEC_PER_SEC));

@@ -12,7 +12,6 @@
 #define PIECE_BYTES_MAX 40000u
 
 struct pair {
-        sd_event *event;
         struct io_loop *loop;
         struct tls_context *context;
         struct listener *listener;
@@ -74,7 +73,7 @@ static void on_accept(_unused_ struct listener *l, struct io_stream *s, void *us
 }
 
 static void step(struct pair *p) {
-        ASSERT_GT(sd_event_run(p->event, 30 * USEC_PER_SEC), 0);
+        ASSERT_GT(io_loop_run(p->loop, 30 * USEC_PER_SEC), 0);
 }
 
 static void transfer(uint64_t seed, size_t n_all, size_t read_bytes_max) {
@@ -82,8 +81,7 @@ static void transfer(uint64_t seed, size_t n_all, size_t read_bytes_max) {
         struct address a = { .host = (char *) "127.0.0.1" };
 
         random_init(&p.random, seed);
-        ASSERT_OK(sd_event_new(&p.event));
-        ASSERT_OK(io_loop_new(p.event, NULL, &p.loop));
+        ASSERT_OK(io_loop_new(NULL, &p.loop));
         ASSERT_OK(tls_context_new(&(struct tls_config){ .role = TLS_NODE }, &p.context));
         io_loop_set_node_tls(p.loop, p.context);
         ASSERT_OK(listener_new(p.loop, &a, on_accept, &p, &p.listener));
@@ -113,7 +111,6 @@ static void transfer(uint64_t seed, size_t n_all, size_t read_bytes_max) {
         listener_free(p.listener);
         io_loop_free(p.loop);
         tls_context_free(p.context);
-        sd_event_unref(p.event);
 }
 
 TEST(small_reads_get_what_the_stream_holds) {
