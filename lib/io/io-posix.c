@@ -201,7 +201,7 @@ static ssize_t pread_direct(int fd, uint8_t *p, size_t n, uint64_t pos) {
 
 /* preadv2(2): what is cached may be less than what there is, so a short read is the end only if
  * nothing follows. */
-static ssize_t pread_nowait(int fd, uint8_t *p, size_t n, uint64_t pos) {
+static ssize_t pread_nowait(int fd, uint8_t *p, size_t n, uint64_t pos, unsigned flags) {
         size_t n_done = 0;
 
         while (n_done < n) {
@@ -209,6 +209,8 @@ static ssize_t pread_nowait(int fd, uint8_t *p, size_t n, uint64_t pos) {
                 ssize_t k;
 
                 k = preadv2(fd, &iov, 1, (off_t) (pos + n_done), RWF_NOWAIT);
+                if (k > 0 && flags & IO_READ_PARTIAL)
+                        return k;
                 if (k == 0)
                         break;
                 if (k > 0)
@@ -231,7 +233,7 @@ static ssize_t posix_pread(struct io_file *file, void *p, size_t n, uint64_t pos
         if (loan.fd < 0)
                 return loan.fd;
         if (flags & IO_READ_NOWAIT)
-                return f->is_direct ? -EAGAIN : pread_nowait(loan.fd, p, n, pos);
+                return f->is_direct ? -EAGAIN : pread_nowait(loan.fd, p, n, pos, flags);
         if (!f->is_direct)
                 return fd_pread_full(loan.fd, p, n, pos);
 

@@ -59,6 +59,9 @@ enum io_open_flags {
 
 enum io_read_flags {
         IO_READ_NOWAIT = 1 << 0, /* -EAGAIN instead of waiting for the disk */
+        /* With IO_READ_NOWAIT: if only the first bytes are cached, they may be returned instead of
+         * -EAGAIN. A short read then does not mean that the file ends. */
+        IO_READ_PARTIAL = 1 << 1,
 };
 
 enum io_lane {

@@ -74,7 +74,13 @@ static ssize_t cursor_read(struct segment_cursor *c, uint64_t pos, size_t n, siz
         if (pos < c->careful_pos)
                 want = MIN(want, least);
 
-        k = io_pread(c->segment->file, c->buf->data, want, pos, c->read_flags);
+        /* Behind the kernel's read-ahead, use what has arrived, and do not copy it a second time. */
+        k = io_pread(c->segment->file,
+                     c->buf->data,
+                     want,
+                     pos,
+                     c->read_flags & IO_READ_NOWAIT ? c->read_flags | IO_READ_PARTIAL
+                                                    : c->read_flags);
         if (k == -EIO && want > least) {
                 c->careful_pos = pos + want;
                 k = io_pread(c->segment->file, c->buf->data, least, pos, c->read_flags);
@@ -125,7 +131,9 @@ static int cursor_move(struct segment_cursor *c, uint64_t pos, size_t n) {
         c->buf_pos = pos;
         c->buf_bytes = (size_t) k;
         c->n_bytes_read += (uint64_t) k;
-        return (size_t) k < n ? -EBADMSG : 0;
+        if ((size_t) k < n)
+                return c->read_flags & IO_READ_NOWAIT ? -EAGAIN : -EBADMSG;
+        return 0;
 }
 
 /* Borrows @n bytes at @pos until the next call. Return: 0; -EBADMSG the file ends before, or cannot

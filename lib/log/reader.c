@@ -846,11 +846,15 @@ static uint64_t message_bytes(const struct log_read *r) {
 static size_t read_bytes(const struct log_read *r) {
         const struct segment_cursor *c = &r->cursor;
         uint64_t left = r->max_bytes > r->n_gathered_bytes ? r->max_bytes - r->n_gathered_bytes : 0;
+        const bool wants_few =
+                r->limit_offset > r->next_offset && r->limit_offset - r->next_offset < READ_FEW;
 
-        if (r->limit_offset > r->next_offset && r->limit_offset - r->next_offset < READ_FEW)
+        if (wants_few)
                 left = MIN(left, (r->limit_offset - r->next_offset) * message_bytes(r));
         left = MIN(left + left / 16 + 4096, READ_BYTES_MAX);
-        if (c->n_bytes_read == 0)
+        /* After a long run of the partition's batches, a small first read would only be repeated. */
+        if (c->n_bytes_read == 0 &&
+            (r->dense_bytes < READ_FIRST_BYTES || wants_few || r->is_careful))
                 return r->has_points ? READ_SPARSE_BYTES * 2
                                      : (size_t) MIN(left, (uint64_t) READ_FIRST_BYTES);
         if (r->hit_bytes < c->n_bytes_read / 4)

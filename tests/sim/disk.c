@@ -835,8 +835,12 @@ static ssize_t disk_pread(struct io_file *file, void *p, size_t n, uint64_t pos,
                 return r;
         if (!(f->flags & IO_OPEN_READ))
                 return -EBADF;
-        if ((flags & IO_READ_NOWAIT) && by_chance(d, d->faults.read_again))
-                return -EAGAIN;
+        if ((flags & IO_READ_NOWAIT) && by_chance(d, d->faults.read_again)) {
+                /* The first half is cached if it passes the same test. */
+                if (!(flags & IO_READ_PARTIAL) || n < 2 || by_chance(d, d->faults.read_again))
+                        return -EAGAIN;
+                n /= 2;
+        }
 
         r = check_rules(d, SIM_DISK_READ, f->path, NULL);
         if (r == 0 && touches(f->inode->broken_pos, f->inode->broken_bytes, pos, n))

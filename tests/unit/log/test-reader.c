@@ -577,6 +577,57 @@ TEST(one_topic_alone_is_read_nearly_once) {
         model_done(&m);
 }
 
+static uint64_t n_counted_reads, cached_end_pos;
+
+/* Reads as if the page cache ended at cached_end_pos. */
+static ssize_t cached_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned flags) {
+        n_counted_reads++;
+        if (flags & IO_READ_NOWAIT && pos + n > cached_end_pos) {
+                if (!(flags & IO_READ_PARTIAL) || pos >= cached_end_pos)
+                        return -EAGAIN;
+                n = (size_t) (cached_end_pos - pos);
+        }
+        return uncounted_ops->pread(f, p, n, pos, flags);
+}
+
+TEST(a_sequential_fetch_reads_once_and_uses_what_is_cached) {
+        const size_t max_bytes = 120000;
+        struct log_position hint = {};
+        uint64_t offset = 0, before;
+        struct io_ops ops;
+        struct model m;
+
+        model_init(&m, 1, 1);
+        for (unsigned i = 0; i < 60; i++)
+                model_append_one(&m, 0, 10000, 1);
+        model_flush(&m);
+        while (offset < 10)
+                ASSERT_EQ(fetch(&m, 0, offset, 60, max_bytes, true, &hint, &offset, NULL), 1);
+
+        uncounted_ops = m.f.io->ops;
+        ops = *uncounted_ops;
+        ops.pread = cached_pread;
+        m.f.io->ops = &ops;
+        cached_end_pos = UINT64_MAX;
+        n_counted_reads = 0;
+        before = offset;
+        ASSERT_EQ(fetch(&m, 0, offset, 100000, max_bytes, false, &hint, &offset, NULL), 1);
+        ASSERT_EQ(offset - before, 12);
+        ASSERT_EQ(n_counted_reads, 1);
+
+        cached_end_pos = hint.pos + 85000;
+        before = offset;
+        ASSERT_EQ(fetch(&m, 0, offset, 100000, max_bytes, false, &hint, &offset, NULL), 1);
+        ASSERT_EQ(offset - before, 8);
+        ASSERT_EQ(n_counted_reads, 2);
+
+        /* A batch that is cached in part is not corrupt. It needs a job. */
+        ASSERT_ERROR(fetch(&m, 0, offset, 100000, max_bytes, false, &hint, &offset, NULL), EAGAIN);
+        ASSERT_EQ(fetch(&m, 0, offset, 100000, max_bytes, true, &hint, &offset, NULL), 1);
+        m.f.io->ops = uncounted_ops;
+        model_done(&m);
+}
+
 TEST(small_batches_far_apart_hold_little_memory) {
         _cleanup_(log_read_freep) struct log_read *read = NULL;
         struct model m;
