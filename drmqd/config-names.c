@@ -178,8 +178,7 @@ char *config_suggest(const char *section, const char *key) {
         for (size_t i = 0; i < ELEMENTSOF(preset_names); i++)
                 if (nearest_is_same(key, preset_names[i]))
                         return mem_strdup(
-                                "; there are no presets, but see the samples: throughput.conf "
-                                "and latency.conf");
+                                "; there are no presets, but see the sample latency.conf");
 
         k = nearest_key(name, key);
         ours = k ? k->name : part_find(key);

@@ -76,7 +76,7 @@ log_has() {
         says ':3: Unknown key "flush.ms".*the DRMQ equivalent is "sync" in \[log\]'
         says ':4: Unknown key "log.retention.bytes".*the DRMQ equivalent is "max_bytes" in \[log\]'
         says ':6: Unknown key "num_partitions".*the DRMQ equivalent is "partitions" in \[topics\]'
-        says ':7: Unknown key "preset".*throughput.conf and latency.conf'
+        says ':7: Unknown key "preset".*the sample latency.conf'
 }
 
 @test "a bad value is an error, 78, with file, line, value and what is allowed" {
@@ -585,16 +585,11 @@ secret_is_refused() {
 }
 
 @test "each sample is right, and says something" {
-        for sample in "$BATS_TEST_DIRNAME"/../systemd/{node,throughput,latency}.conf; do
+        for sample in "$BATS_TEST_DIRNAME"/../systemd/{node,latency}.conf; do
                 check --config "$sample"
                 expect 0
                 silent
         done
-        start --config "$BATS_TEST_DIRNAME/../systemd/throughput.conf"
-        [ "$(drmqctl config show --json | jq -r 'select(.source == "file") | .key' | wc -l)" -ge 3 ]
-        echo hello | drmq-send t
-        [ "$(all_of t)" = hello ]
-        stop_drmqd n
         start --config "$BATS_TEST_DIRNAME/../systemd/latency.conf"
         shows log.sync 100ms file "$BATS_TEST_DIRNAME/../systemd/latency.conf:$(grep -n '^sync' "$BATS_TEST_DIRNAME/../systemd/latency.conf" | cut -d : -f 1)"
         [ "$(drmqctl config show --json | jq -r 'select(.value != .default and .source == "file") | .key' | wc -l)" -ge 3 ]

@@ -327,7 +327,7 @@ TEST(slips_and_foreign_names_are_understood) {
         expect_suggestion(NULL, "wal.sync.interval.ms", "did you mean \"sync\" in [log]?");
         expect_suggestion("log", "segment_size_bytes", "did you mean \"segment_size\" in [log]?");
         expect_suggestion("log", "default_retention_ms", "did you mean \"max_age\" in [log]?");
-        expect_suggestion("log", "preset", "samples: throughput.conf and latency.conf");
+        expect_suggestion("log", "preset", "the sample latency.conf");
         expect_suggestion("log", "tiered_storage_zebra", NULL);
         expect_suggestion(NULL, "", NULL);
 }
