@@ -492,6 +492,7 @@ static void broker_shard_config(struct broker *b, const struct broker_config *co
                 .checkpoint_bytes = config->checkpoint_bytes,
                 .sync_usec = config->sync_usec,
                 .reserve_bytes = config->reserve_bytes,
+                .direct_mode = (enum direct_mode) config->direct_mode,
                 .retention = broker_retention(config, SHARD_METADATA + 1),
                 .cleaner = { .within_usec = config->clean_within_usec,
                              .bytes_per_second = config->clean_bytes_per_second,

@@ -42,6 +42,7 @@ struct posix_file {
         struct cached_fd *fd;
         struct cached_fd *direct_fd; /* NULL: not asked for, or refused */
         bool is_direct;
+        bool is_uncached;
 };
 
 struct io_posix {
@@ -89,7 +90,7 @@ static void posix_random(_unused_ struct io *io, void *p, size_t n) {
 /* Files. */
 
 static int open_flags(unsigned flags) {
-        int f = O_CLOEXEC;
+        int f = flags & IO_OPEN_UNCACHED ? O_CLOEXEC | O_DIRECT : O_CLOEXEC;
 
         if ((flags & (IO_OPEN_READ | IO_OPEN_WRITE)) == (IO_OPEN_READ | IO_OPEN_WRITE))
                 f |= O_RDWR;
@@ -113,6 +114,7 @@ static int posix_open(struct io *io, const char *path, unsigned flags, struct io
                 return -ENOMEM;
 
         f->is_direct = flags & IO_OPEN_DIRECT;
+        f->is_uncached = flags & IO_OPEN_UNCACHED;
         r = cached_fd_open(b->fds, b->root_fd, path, open_flags(flags), FILE_MODE, &f->fd);
         if (r < 0)
                 return r;
@@ -261,7 +263,7 @@ static ssize_t posix_pwrite(struct io_file *file, const void *p, size_t n, uint6
         _cleanup_(fd_loan_done) struct fd_loan loan =
                 cached_fd_borrow(file_of(file)->fd, FD_USE_WRITE);
         const int fd = loan.fd;
-        const size_t piece = WRITE_PIECE_BYTES - pos % PAGE_BYTES;
+        const size_t piece = file_of(file)->is_uncached ? n : WRITE_PIECE_BYTES - pos % PAGE_BYTES;
 
         if (fd < 0)
                 return fd;
@@ -290,6 +292,23 @@ static int posix_fdatasync(struct io_file *file) {
 
         fd_loan_synced(&loan);
         return 0;
+}
+
+static int posix_write_back(struct io_file *file, uint64_t from_pos, uint64_t to_pos) {
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_READ);
+
+        if (loan.fd < 0)
+                return loan.fd;
+        if (sync_file_range(loan.fd,
+                            (off_t) from_pos,
+                            (off_t) (to_pos - from_pos),
+                            SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) == 0)
+                return 0;
+
+        /* The kernel reports a failed write-back only once, so the next sync would succeed. */
+        return errno == ENOSYS || errno == EPERM || errno == EINVAL || errno == EOPNOTSUPP ? 0
+                                                                                           : -EIO;
 }
 
 static int posix_truncate(struct io_file *file, uint64_t size) {
@@ -555,6 +574,7 @@ static const struct io_ops base_ops = {
         .pread = posix_pread,
         .pwrite = posix_pwrite,
         .fdatasync = posix_fdatasync,
+        .write_back = posix_write_back,
         .truncate = posix_truncate,
         .allocate = posix_allocate,
         .size = posix_size,

@@ -91,6 +91,11 @@ int io_allocate(struct io_file *f, uint64_t from_pos, uint64_t to_pos) {
         return f->io->ops->allocate(f, from_pos, to_pos);
 }
 
+int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos) {
+        assert(from_pos < to_pos);
+        return f->io->ops->write_back ? f->io->ops->write_back(f, from_pos, to_pos) : 0;
+}
+
 int io_file_size(struct io_file *f, uint64_t *ret) {
         return f->io->ops->size(f, ret);
 }

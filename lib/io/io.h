@@ -55,6 +55,9 @@ enum io_open_flags {
         IO_OPEN_WRITE = 1 << 1,
         IO_OPEN_CREATE = 1 << 2, /* must not exist: -EEXIST */
         IO_OPEN_DIRECT = 1 << 3, /* reads come from the disk itself, not from the page cache */
+        /* Writes bypass the page cache. They must be whole sectors from aligned memory, and still need a
+         * sync. Opening or writing returns -EINVAL if that is not possible. */
+        IO_OPEN_UNCACHED = 1 << 4,
 };
 
 enum io_read_flags {
@@ -166,6 +169,7 @@ struct io_ops {
         int (*list)(struct io *io, const char *path, char ***ret_names, size_t *ret_n);
         int (*sync_dir)(struct io *io, const char *path);
         int (*space)(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total);
+        int (*write_back)(struct io_file *f, uint64_t from_pos, uint64_t to_pos); /* may be NULL */
         /* These three may be NULL: sectors have 512 bytes, and files are overwritten in place. */
         uint32_t (*sector_size)(struct io_file *f);
         int (*disable_cow)(struct io *io, const char *path);
@@ -215,6 +219,9 @@ ssize_t io_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned fl
 int io_pwrite(struct io_file *f, const void *p, size_t n, uint64_t pos);
 /* Data and the size of the file. */
 int io_fdatasync(struct io_file *f);
+/* Waits until the device has received what was written to this range, without making it durable.
+ * Background writes use it to keep the device's queue short. An error counts as a failed sync. */
+int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
 int io_truncate(struct io_file *f, uint64_t size);
 /* From one position up to another the file reads as zeroes, as if they had been written, and has
  * the space; what is written there later takes longer to sync. Return: 0; -EOPNOTSUPP the file

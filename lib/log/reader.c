@@ -244,6 +244,7 @@ static int log_read_new(struct shard_log *l,
         r->limit_offset = limit_offset;
         r->max_bytes = max_bytes;
         r->begun_usec = io_now(l->io);
+        direct_note_read(&l->direct, r->begun_usec);
 
         if (what == INDEX_KEY_OFFSET
                     ? key < store_next_offset(l->store, partition_id)

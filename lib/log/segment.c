@@ -27,6 +27,8 @@
 #define GROUP_WEAK (UINT32_C(1) << 31)
 
 #define ZERO_CHUNK_BYTES (UINT64_C(64) << 10) /* stays in a cache */
+/* A sync of the log waits behind at most this many zeroes in the device's queue. */
+#define ZERO_PIECE_BYTES (UINT64_C(256) << 10)
 #define INDEX_DIGITS 20u
 #define LOOK_BYTES (64u << 10)
 
@@ -363,7 +365,7 @@ int segment_zero(struct io_file *file, uint64_t from_pos, uint64_t to_pos) {
         if (!zeroes)
                 return -ENOMEM;
 
-        while (from_pos < to_pos) {
+        for (uint64_t piece_pos = from_pos; from_pos < to_pos;) {
                 size_t n = (size_t) MIN(to_pos - from_pos, (uint64_t) chunk);
                 int r;
 
@@ -371,6 +373,13 @@ int segment_zero(struct io_file *file, uint64_t from_pos, uint64_t to_pos) {
                 if (r < 0)
                         return r;
                 from_pos += n;
+
+                if (from_pos - piece_pos >= ZERO_PIECE_BYTES) {
+                        r = io_write_back(file, piece_pos, from_pos);
+                        if (r < 0)
+                                return r;
+                        piece_pos = from_pos;
+                }
         }
 
         return 0;

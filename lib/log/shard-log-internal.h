@@ -58,13 +58,16 @@ struct group {
 struct group_write {
         struct io_job job;
         struct io_file *file; /* borrows */
-        const uint8_t *data;  /* borrows */
+        uint8_t *data;        /* borrows */
+        size_t shift;         /* how far run() has moved the data down, for alignment */
         size_t n_bytes;
         uint64_t pos;
         usec_t begun_usec;
         uint64_t named_durable_index;
         uint64_t named_commit_index;
-        bool syncs; /* this file, once it is written */
+        bool syncs;              /* this file, once it is written */
+        const char *direct_path; /* borrows; the file's name if the write bypasses the page cache */
+        int direct_error;        /* why run() used the page cache all the same */
         /* A roll comes first: close the old file, begin the new one. */
         struct segment *next; /* owns; NULL: no roll */
         struct index_builder *next_builder;
@@ -205,6 +208,7 @@ struct shard_log {
         bool roll_takes_reserve;
 
         struct group_write write;
+        struct direct_choice direct;
         struct sync_job sync;
         bool sync_is_due;     /* by time, or asked for: with the next group write, or for itself */
         usec_t unsynced_usec; /* when the oldest write above durable_index began */

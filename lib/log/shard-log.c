@@ -169,6 +169,7 @@ int shard_log_open(struct io *io,
         l->io = io;
         l->config = *config;
         l->config.recovered = NULL;
+        l->direct.mode = config->direct_mode;
         l->events = events;
         l->userdata = userdata;
         writes_init(l);

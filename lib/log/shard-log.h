@@ -29,6 +29,7 @@
 #include "base/macro.h"
 #include "base/trace.h"
 #include "io/io.h"
+#include "log/direct.h"
 #include "log/entry.h"
 #include "log/hardstate.h"
 
@@ -59,6 +60,7 @@ struct shard_log_config {
         /* Produce entries do not take the free space of the file system below this, or below an
          * eighth of the file system where that is less; 0: they may take all of it. */
         uint64_t reserve_bytes;
+        enum direct_mode direct_mode;
         const struct tracer *tracer; /* borrows; may be NULL */
         /* What shard_log_recover() found in @dir just now; takes, in any case. NULL: shard_log_open() looks
          * itself. */
@@ -361,6 +363,7 @@ struct shard_log_stats {
         uint64_t n_syncs;     /* of group writes */
         uint64_t n_group_entries;
         uint64_t bytes_since_open; /* of group writes, padding included */
+        uint64_t direct_bytes;     /* the part of those that bypassed the page cache */
         usec_t last_sync_usec;
         struct histogram sync_usec; /* of each group write: from its start until it is synced */
         size_t pending_bytes;

@@ -16,8 +16,12 @@
  *  J6  What is written and not synced is in the newest file alone: a roll syncs.
  *  J7  Every write ends on a boundary of the device's sectors, so no later write touches a sector
  *      that holds its entries.
+ *  J8  A direct write never shares a unit of the page cache with space that may still be zeroed: the
+ *      kernel could not drop that unit while it is dirty, and would report an I/O error.
  */
 #include "log/shard-log.h"
+
+#include <inttypes.h>
 
 #include "base/alloc.h"
 #include "base/bug.h"
@@ -25,6 +29,8 @@
 #include "log/shard-log-internal.h"
 
 #define PAGE_BYTES 4096u
+/* The largest unit of the page cache, on machines with 4 KiB pages (J8). */
+#define FOLIO_BYTES_MAX (UINT64_C(2) << 20)
 #define GROUP_ALLOCATE_BYTES_MIN (32u * 1024u)
 /* A group of what others have in their logs already may be so many times as large. */
 #define ACCEPTED_TIMES 4u
@@ -56,7 +62,7 @@ static int group_reserve(struct group *g, size_t n) {
         if (!memory)
                 return -ENOMEM;
 
-        /* start_group() puts the padding before data. */
+        /* start_group() puts the padding before data, and write_direct() moves both down. */
         data = (uint8_t *) ALIGN_TO((uintptr_t) memory + IO_SECTOR_BYTES_MAX, PAGE_BYTES);
         if (g->size > 0)
                 memcpy(data, g->data, g->size);
@@ -247,6 +253,26 @@ void writes_forget_index(struct shard_log *l, const struct segment *s) {
 
 /* ---- Group writes ---- */
 
+/* Readers need the file's own descriptor to go through the page cache, so this opens another. */
+static int write_direct(struct group_write *w) {
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        int r;
+
+        r = io_open(w->job.io, w->direct_path, IO_OPEN_WRITE | IO_OPEN_UNCACHED, &file);
+        if (r >= 0) {
+                /* Devices can be much slower if pages of memory straddle their blocks. */
+                w->shift = (size_t) (((uintptr_t) w->data - w->pos) % PAGE_BYTES);
+                if (w->shift > 0)
+                        w->data = memmove(w->data - w->shift, w->data, w->n_bytes);
+                r = io_pwrite(file, w->data, w->n_bytes, w->pos);
+                if (r != -EINVAL)
+                        return r;
+        }
+
+        w->direct_error = r;
+        return io_pwrite(w->file, w->data, w->n_bytes, w->pos);
+}
+
 static int run_group(struct io_job *job) {
         struct group_write *w = CONTAINER_OF(job, struct group_write, job);
         int r;
@@ -274,7 +300,7 @@ static int run_group(struct io_job *job) {
                         return r;
         }
 
-        r = io_pwrite(w->file, w->data, w->n_bytes, w->pos);
+        r = w->direct_path ? write_direct(w) : io_pwrite(w->file, w->data, w->n_bytes, w->pos);
         if (r < 0 || !w->syncs || BUG(SKIP_FSYNC) || BUG(ACK_BEFORE_FSYNC))
                 return r;
 
@@ -354,6 +380,7 @@ static void finish_roll(struct shard_log *l) {
 
 /* Adds what was written to the open segment's index. */
 static int index_group(struct shard_log *l, const struct group *g) {
+        const uint8_t *data = g->data - l->write.shift;
         const uint32_t salt = shard_log_newest(l)->header.salt;
         const uint64_t header_pos = group_end(g) - group_padded_bytes(g->size);
         size_t at = GROUP_HEADER_BYTES;
@@ -364,7 +391,7 @@ static int index_group(struct shard_log *l, const struct group *g) {
                 int r;
 
                 r = entry_decode_into(
-                        g->data + at, g->size - at, salt, ENTRY_VERIFY_HEADER, &l->room, &e, &n);
+                        data + at, g->size - at, salt, ENTRY_VERIFY_HEADER, &l->room, &e, &n);
                 if (r < 0)
                         return r; /* no memory; or it changed under us */
 
@@ -515,6 +542,26 @@ static void on_sync_timer(struct io_timer *t, void *userdata) {
         shard_log_try_start(l);
 }
 
+/* Records how long the write took, for the choice between direct and cached writes. */
+static void note_cost(struct shard_log *l, const struct group_write *w, usec_t now) {
+        const bool was_direct = w->direct_path && w->direct_error == 0;
+
+        if (w->direct_error == -EINVAL) {
+                l->direct.mode = DIRECT_NEVER;
+                trace(l->config.tracer,
+                      LOG_INFO,
+                      /* message_id= */ NULL,
+                      FIELDS(FIELD_SHARD(l->config.shard), FIELD_FILE(l->config.dir)),
+                      "Direct I/O is not available for shard %" PRIu64 "; using the page cache",
+                      l->config.shard);
+        }
+        if (was_direct)
+                l->stats.direct_bytes += w->n_bytes;
+        if (w->syncs && !w->next)
+                direct_note_write(
+                        &l->direct, now, w->n_bytes, was_direct, usec_sub(now, w->begun_usec));
+}
+
 static void on_group_done(struct io_job *job, int r) {
         struct shard_log *l = CONTAINER_OF(job, struct shard_log, write.job);
         struct group_write *w = &l->write;
@@ -532,6 +579,7 @@ static void on_group_done(struct io_job *job, int r) {
                 return;
         }
 
+        note_cost(l, w, now);
         rolled_index = w->next ? w->footer.last_index : 0;
         if (w->next)
                 finish_roll(l);
@@ -579,6 +627,14 @@ static void on_group_done(struct io_job *job, int r) {
                 l->is_over_budget = false;
                 l->events->on_drained(l->userdata);
         }
+}
+
+/* Only a group that is synced by itself gains from a direct write. */
+static bool
+may_write_direct(const struct shard_log *l, const struct segment *s, const struct group *g) {
+        return l->config.sync_usec == 0 && !g->rolls &&
+               (s->zeroed_pos >= l->config.segment_bytes ||
+                ALIGN_TO(group_end(g), FOLIO_BYTES_MAX) <= s->zeroed_pos); /* J8 */
 }
 
 /* Fills the header in, now that it is known what is durable and committed, and submits. */
@@ -630,6 +686,12 @@ static void start_group(struct shard_log *l, struct group *g) {
         w->n_bytes = n_bytes;
         w->pos = g->pos;
         w->begun_usec = io_now(l->io);
+        w->direct_path =
+                may_write_direct(l, s, g) && direct_choose(&l->direct, w->begun_usec, n_bytes)
+                        ? s->path
+                        : NULL;
+        w->direct_error = 0;
+        w->shift = 0;
         w->named_durable_index = header.durable_index;
         w->named_commit_index = header.commit_index;
         w->job.n_bytes = w->next    ? MAX(n_bytes, (size_t) LARGE_JOB_BYTES)

@@ -143,6 +143,9 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                         sim_disk_set_large_sectors(s->disk, /* destroys= */ true);
                 if (has(run, SIM_PART_GOSSIP))
                         s->config.mesh_nodes = 4;
+                /* Direct writes also make a node copy its state for checkpoints, which the others replay. */
+                if ((seed + i) % 4 == 0)
+                        s->config.direct_mode = DIRECT_ALWAYS;
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;

@@ -618,6 +618,11 @@ static void report_logs(struct report *r) {
                 r, "drmq_log_group_writes_total", COUNTER, "Group commits written.", log->n_groups);
         PER_SHARD(r, "drmq_log_syncs_total", COUNTER, "Disk syncs of group commits.", log->n_syncs);
         PER_SHARD(r,
+                  "drmq_log_direct_bytes_total",
+                  COUNTER,
+                  "Bytes written to the log without the page cache (see log.direct_io).",
+                  log->direct_bytes);
+        PER_SHARD(r,
                   "drmq_log_append_used_bytes",
                   GAUGE,
                   "Memory used by entries waiting to be written to the log.",

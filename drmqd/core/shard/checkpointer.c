@@ -100,6 +100,7 @@ static int checkpoint_run(struct io_job *job) {
                 };
 
                 j->outcome.hash = checkpoint_hash(&c);
+                j->outcome.body_bytes = c.body_bytes;
                 r = checkpoint_write(j->io, j->dir, j->number, &c);
         }
         byte_writer_done(&w);
@@ -138,6 +139,7 @@ static int copy_run(struct io_job *job) {
         if (r < 0)
                 return r;
         j->outcome.hash = checkpoint_hash(&j->copy);
+        j->outcome.body_bytes = j->copy.body_bytes;
         j->outcome.log_start_index = j->copy_log_start_index;
 
         for (size_t i = 0; i < ELEMENTSOF(j->bad_indexes); i++) {

@@ -22,8 +22,8 @@ struct checkpoint_order {
         uint64_t base_index; /* the checkpoint that it goes on from; 0: none */
         uint64_t index;      /* what it is of: synced */
         enum entry_verify verify;
-        /* To repair checkpoints: this state is written instead of a replayed one, and then the corrupt
-         * checkpoints are removed. Borrows until return. */
+        /* If set, this state is written instead of a replayed one, and then the corrupt checkpoints in
+         * bad_indexes are removed. Borrows until return. */
         const struct state *state;
         uint64_t bad_indexes[4];
 };
@@ -31,7 +31,8 @@ struct checkpoint_order {
 struct checkpoint_outcome {
         int error; /* 0: it is written, and older ones are gone but for one */
         uint64_t index;
-        uint32_t hash;            /* checkpoint_hash(), of what was written */
+        uint32_t hash; /* checkpoint_hash(), of what was written */
+        size_t body_bytes;
         uint64_t base_index;      /* the newest but for this one that is good; 0: none */
         uint64_t log_start_index; /* what the newest says of it */
         usec_t took_usec;

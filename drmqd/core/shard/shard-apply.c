@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
+#include "drmqd/core/shard/shard-scrub.h"
 #include "log/checkpoint.h"
 
 /* One reading of what is committed and no longer in memory; and how many entries and slices are
@@ -18,6 +19,8 @@
 #define APPLY_LOAD_BYTES (UINT32_C(256) << 10)
 #define APPLY_SLICES_MAX 1024u
 #define APPLY_STEPS_MAX UINT64_C(3)
+/* A state of this size is encoded on the event loop in a few milliseconds. */
+#define CHECKPOINT_COPY_BYTES_MAX (UINT32_C(512) << 10)
 
 /* ---- Checkpoints ---- */
 
@@ -47,6 +50,7 @@ void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
                 s->previous_checkpoint_index = o->base_index;
                 s->checkpoint_index = s->hash_index = o->index;
                 s->checkpoint_hash = o->hash;
+                s->checkpoint_body_bytes = o->body_bytes;
                 histogram_add(&s->checkpoint_usec, o->took_usec);
                 s->checkpoint_log_start_index = o->log_start_index;
                 trace(s->tracer,
@@ -87,8 +91,24 @@ static enum entry_verify shard_verify(const struct shard *s) {
         return shard_has_others(s) ? ENTRY_VERIFY_BATCHES : ENTRY_VERIFY_HEADER;
 }
 
+/* Replaying entries that bypassed the page cache would read all of them from the disk again. A small
+ * state is copied instead, if nothing is wrong with the replica or its last checkpoint. */
+static bool shard_copies_state(const struct shard *s, uint64_t index, uint64_t direct_bytes) {
+        return direct_bytes > s->checkpoint_direct_bytes && index == s->state->index &&
+               s->checkpoint_body_bytes <= CHECKPOINT_COPY_BYTES_MAX &&
+               s->hash_index == s->checkpoint_index && !s->has_gap && !s->cannot_apply &&
+               !shard_is_damaged(s) && !shard_is_repairing(s, /* of_checkpoints= */ false);
+}
+
 static int shard_begin_checkpoint(struct shard *s, uint64_t index) {
+        struct shard_log_stats stats;
+        bool copies;
+
         assert(!s->checkpoint_job);
+
+        shard_log_stats(s->log, &stats);
+        copies = shard_copies_state(s, index, stats.direct_bytes);
+        s->checkpoint_direct_bytes = stats.direct_bytes;
 
         return checkpoint_begin(s->io,
                                 s->log,
@@ -98,6 +118,7 @@ static int shard_begin_checkpoint(struct shard *s, uint64_t index) {
                                         .base_index = s->checkpoint_index,
                                         .index = index,
                                         .verify = shard_verify(s),
+                                        .state = copies ? s->state : NULL,
                                 },
                                 shard_on_checkpoint,
                                 s,

@@ -458,6 +458,7 @@ static int shard_load_checkpoint(struct shard *s) {
         s->checkpoint_log_start_index = s->state->log_start_index;
         s->state->index = s->checkpoint_index = s->hash_index = c.index;
         s->checkpoint_hash = checkpoint_hash(&c);
+        s->checkpoint_body_bytes = c.body_bytes;
         s->state->term = c.term;
         s->state->time_ms = c.append_time_ms;
         return checkpoint_before(s->io, s->dir, s->number, c.index, &s->previous_checkpoint_index);
@@ -814,6 +815,7 @@ int shard_new(struct io *io,
                                    .append_budget_bytes = config->append_budget_bytes,
                                    .sync_usec = config->sync_usec,
                                    .reserve_bytes = config->reserve_bytes,
+                                   .direct_mode = config->direct_mode,
                                    .tracer = s->tracer,
                                    .recovered = TAKE_PTR(recovered),
                            },

@@ -142,6 +142,7 @@ struct shard_config {
         uint64_t checkpoint_bytes; /* a mark is logged after so much log */
         usec_t sync_usec;          /* see struct shard_log_config */
         uint64_t reserve_bytes;
+        enum direct_mode direct_mode;
         struct retention_limits retention;
         struct cleaner_config cleaner;
         usec_t election_timeout_usec; /* see struct raft_config; 0: the default, and so with the next */
@@ -271,6 +272,8 @@ struct shard {
         uint64_t previous_checkpoint_index; /* of the one before; 0: there is none */
         uint64_t hash_index;                /* whose hash checkpoint_hash is */
         uint32_t checkpoint_hash;
+        size_t checkpoint_body_bytes;
+        uint64_t checkpoint_direct_bytes; /* the log's direct_bytes when the last one began */
         struct shard_heard heard[RAFT_MEMBERS_MAX];
         unsigned n_heard;
         struct member_set short_of_space;

@@ -355,6 +355,25 @@ CONTRACT(direct_reads_take_any_place_and_length) {
         ASSERT_MEM(buffer + 1, "xyz", 3);
 }
 
+CONTRACT(an_uncached_write_replaces_what_was_cached) {
+        static _Alignas(4096) uint8_t written[2 * 4096], buffer[2 * 4096];
+        _cleanup_(io_file_unrefp) struct io_file *f = create(w, "a", ""), *uncached = NULL;
+        int r;
+
+        memset(written, 'a', sizeof(written));
+        ASSERT_OK(io_pwrite(f, written, sizeof(written), 0));
+        ASSERT_OK(io_write_back(f, 0, sizeof(written)));
+        ASSERT_EQ(io_pread(f, buffer, sizeof(buffer), 0, 0), sizeof(buffer));
+
+        memset(written + 4096, 'b', 4096);
+        r = io_open(w->io, "a", IO_OPEN_WRITE | IO_OPEN_UNCACHED, &uncached);
+        ASSERT_TRUE(r >= 0 || r == -EINVAL);
+        ASSERT_OK(io_pwrite(uncached ?: f, written + 4096, 4096, 4096));
+        ASSERT_OK(io_fdatasync(f));
+        ASSERT_EQ(io_pread(f, buffer, sizeof(buffer), 0, 0), sizeof(buffer));
+        ASSERT_MEM(buffer, written, sizeof(written));
+}
+
 CONTRACT(what_is_large_is_read_and_written_whole) {
         enum { SIZE = 3 * 1024 * 1024 + 700 };
         _cleanup_(io_file_unrefp) struct io_file *f = create(w, "a", ""), *direct = NULL;

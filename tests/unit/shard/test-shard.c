@@ -795,6 +795,31 @@ TEST(no_checkpoint_is_made_of_a_log_that_went_bad) {
         done(&f);
 }
 
+/* The flipped bit shows that the log is not read. */
+TEST(after_direct_writes_a_checkpoint_copies_the_state) {
+        uint32_t hashes[2];
+
+        for (unsigned is_direct = 0; is_direct < 2; is_direct++) {
+                struct fixture f;
+
+                init(&f, 1);
+                f.config.direct_mode = is_direct ? DIRECT_ALWAYS : DIRECT_NEVER;
+                start(&f);
+                for (unsigned i = 0; i < 10; i++) {
+                        (void) produce(&f, PARTITION + i, 100, NULL);
+                        run(&f);
+                }
+                if (is_direct)
+                        ASSERT_OK(sim_disk_flip_bit(f.disk, LOG, entry_pos(&f, 5) + 9, 2));
+                checkpoint(&f);
+                ASSERT_OK(f.checkpoint_error);
+                ASSERT_EQ(f.shard->checkpoint_index, f.shard->state->index);
+                hashes[is_direct] = f.shard->checkpoint_hash;
+                done(&f);
+        }
+        ASSERT_EQ(hashes[0], hashes[1]);
+}
+
 /* ---- Watches ---- */
 
 struct watcher {

@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* When the log writer bypasses the page cache, and how it paces its zeroes. */
+#include "base/random.h"
+#include "log/direct.h"
+#include "log/segment.h"
+#include "tests/lib/log-fixture.h"
+#include "tests/lib/test.h"
+
+#define MIB (UINT64_C(1) << 20)
+
+struct load {
+        struct direct_choice choice;
+        struct random random;
+        usec_t now;
+        usec_t cached_usec, direct_usec; /* for one group; each varies by a quarter */
+        usec_t pause_usec;
+        size_t n_bytes;
+};
+
+static struct load saturated(uint64_t seed, usec_t cached_usec, usec_t direct_usec) {
+        struct load l = { .now = USEC_PER_HOUR,
+                          .cached_usec = cached_usec,
+                          .direct_usec = direct_usec,
+                          .n_bytes = MIB };
+
+        random_init(&l.random, seed);
+        return l;
+}
+
+/* Returns how many of @n groups were written directly. */
+static unsigned write_groups(struct load *l, unsigned n) {
+        unsigned n_direct = 0;
+
+        for (unsigned i = 0; i < n; i++) {
+                const bool is_direct = direct_choose(&l->choice, l->now, l->n_bytes);
+                const usec_t usual = is_direct ? l->direct_usec : l->cached_usec;
+                const usec_t took = random_between(&l->random, usual * 3 / 4, usual * 5 / 4);
+
+                l->now += took;
+                direct_note_write(&l->choice, l->now, l->n_bytes, is_direct, took);
+                l->now += l->pause_usec;
+                n_direct += is_direct;
+        }
+        return n_direct;
+}
+
+TEST(a_saturated_writer_settles_on_the_faster_way_and_follows_a_change) {
+        for (uint64_t seed = 1; seed <= 100; seed++) {
+                struct load l = saturated(seed, 3000, 1000);
+
+                ASSERT_GT(write_groups(&l, 1000), 900);
+                l.direct_usec = 5000;
+                (void) write_groups(&l, 100);
+                ASSERT_LT(write_groups(&l, 2000), 20);
+                l.direct_usec = 1000;
+                (void) write_groups(&l, 2500);
+                ASSERT_GT(write_groups(&l, 1000), 980);
+        }
+}
+
+TEST(the_page_cache_stays_if_direct_writes_are_not_clearly_faster) {
+        for (uint64_t seed = 1; seed <= 100; seed++) {
+                struct load l = saturated(seed, 3000, 3000);
+
+                ASSERT_LT(write_groups(&l, 2000), 40);
+        }
+}
+
+TEST(a_light_load_and_small_groups_use_the_page_cache) {
+        struct load l = saturated(1, 3000, 1000);
+
+        l.pause_usec = 10000;
+        ASSERT_EQ(write_groups(&l, 1000), 0);
+        l.pause_usec = 0;
+        ASSERT_GT(write_groups(&l, 1000), 900);
+        l.now += USEC_PER_SEC;
+        ASSERT_EQ(write_groups(&l, 10), 0);
+
+        l.n_bytes = DIRECT_GROUP_BYTES_MIN - 1;
+        ASSERT_EQ(write_groups(&l, 1000), 0);
+}
+
+TEST(a_consumer_keeps_writes_in_the_page_cache) {
+        struct load l = saturated(1, 3000, 1000);
+
+        ASSERT_GT(write_groups(&l, 1000), 900);
+        direct_note_read(&l.choice, l.now);
+        ASSERT_EQ(write_groups(&l, DIRECT_READ_USEC / 4000), 0);
+        ASSERT_GT(write_groups(&l, 2000), 1000);
+
+        l.choice.mode = DIRECT_NEVER;
+        ASSERT_EQ(write_groups(&l, 1000), 0);
+}
+
+/* ---- In the log ---- */
+
+static struct {
+        const struct io_ops *real;
+        struct io_ops ops;
+        int open_error;
+        struct io_file *uncached;
+        unsigned n_uncached;
+        uint64_t written_back_bytes;
+        int write_back_error;
+} spy;
+
+static int spy_open(struct io *io, const char *path, unsigned flags, struct io_file **ret) {
+        const bool is_uncached = flags & IO_OPEN_UNCACHED;
+        int r;
+
+        spy.n_uncached += is_uncached;
+        r = is_uncached && spy.open_error < 0 ? spy.open_error
+                                              : spy.real->open(io, path, flags, ret);
+        if (r >= 0 && is_uncached)
+                spy.uncached = *ret;
+        return r;
+}
+
+static ssize_t spy_pwrite(struct io_file *f, const void *p, size_t n, uint64_t pos) {
+        if (f == spy.uncached) {
+                spy.uncached = NULL;
+                ASSERT_EQ((uintptr_t) p % 4096, pos % 4096);
+                ASSERT_EQ((n | pos) % IO_SECTOR_BYTES, 0);
+        }
+        return spy.real->pwrite(f, p, n, pos);
+}
+
+static int spy_write_back(_unused_ struct io_file *f, uint64_t from_pos, uint64_t to_pos) {
+        ASSERT_LE(to_pos - from_pos, MIB / 4);
+        spy.written_back_bytes += to_pos - from_pos;
+        return spy.write_back_error;
+}
+
+static void init(struct log_fixture *f, uint64_t seed) {
+        log_fixture_init(f, seed);
+        f->config.direct_mode = DIRECT_ALWAYS;
+        memset(&spy, 0, sizeof(spy));
+        spy.real = f->io->ops;
+        spy.ops = *spy.real;
+        spy.ops.open = spy_open;
+        spy.ops.pwrite = spy_pwrite;
+        spy.ops.write_back = spy_write_back;
+        f->io->ops = &spy.ops;
+}
+
+static uint64_t direct_bytes(const struct log_fixture *f) {
+        struct shard_log_stats stats;
+
+        shard_log_stats(f->log, &stats);
+        return stats.direct_bytes;
+}
+
+TEST(direct_writes_are_aligned_and_survive_a_power_cut) {
+        for (uint64_t seed = 1; seed <= 4; seed++) {
+                struct log_fixture f;
+
+                init(&f, seed);
+                f.io->sector_bytes = seed % 2 ? IO_SECTOR_BYTES : IO_SECTOR_BYTES_MAX;
+                f.entry_bytes = 3000 * seed;
+                ASSERT_OK(log_fixture_open(&f));
+                for (unsigned i = 0; i < 40; i++)
+                        ASSERT_OK(log_fixture_write(&f, 10));
+                ASSERT_GT(direct_bytes(&f), shard_log_bytes_since_open(f.log) / 2);
+                log_fixture_check(&f, 1, 400, NULL);
+
+                log_fixture_power_cut(&f);
+                ASSERT_OK(log_fixture_open(&f));
+                ASSERT_EQ(f.report.n_damaged_regions, 0);
+                log_fixture_check(&f, 1, 400, NULL);
+                log_fixture_done(&f);
+        }
+}
+
+TEST(without_direct_io_the_page_cache_is_used) {
+        struct log_fixture f;
+
+        init(&f, 1);
+        ASSERT_OK(log_fixture_open(&f));
+        spy.open_error = -ENOMEM;
+        ASSERT_OK(log_fixture_write(&f, 1));
+        spy.open_error = -EINVAL;
+        for (unsigned i = 0; i < 5; i++)
+                ASSERT_OK(log_fixture_write(&f, 1));
+        ASSERT_EQ(spy.n_uncached, 2); /* a refusal is final */
+        ASSERT_NOT_NULL(strstr(f.said, "Direct I/O is not available"));
+        ASSERT_EQ(direct_bytes(&f), 0);
+        log_fixture_check(&f, 1, 6, NULL);
+        log_fixture_done(&f);
+}
+
+TEST(no_direct_write_is_close_to_space_that_is_still_to_be_zeroed) {
+        struct log_fixture f;
+
+        init(&f, 1);
+        f.config.segment_bytes = 16 * MIB;
+        ASSERT_OK(log_fixture_open(&f));
+        ASSERT_OK(log_fixture_write(&f, 1)); /* 1 MiB is zeroed */
+        ASSERT_EQ(spy.n_uncached, 0);
+
+        f.entry_bytes = 50000;
+        for (unsigned i = 0; i < 20; i++)
+                ASSERT_OK(log_fixture_write(&f, 1));
+        ASSERT_GT(spy.n_uncached, 0);
+        log_fixture_done(&f);
+}
+
+TEST(zeroes_reach_the_device_in_small_pieces) {
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        struct log_fixture f;
+
+        init(&f, 1);
+        ASSERT_OK(io_open(f.io, "zeroes", IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
+        ASSERT_OK(segment_zero(file, 4096, 4096 + 2 * MIB));
+        ASSERT_EQ(spy.written_back_bytes, 2 * MIB);
+        spy.write_back_error = -EIO;
+        ASSERT_ERROR(segment_zero(file, 0, MIB), EIO);
+        file = io_file_unref(file);
+        log_fixture_done(&f);
+}
