@@ -18,7 +18,7 @@ while [[ ${1:-} == -* ]]; do
 done
 names=("$@")
 [ ${#names[@]} -gt 0 ] || names=(throughput latency crowd syncs idle restart topics pattern tuning volume snapshot
-        cluster quorum wide ordered delivery start failover cut slow-peers catch-up behind cleaner compaction steady sim bounds groups workers gateway kafka tls)
+        cluster quorum wide ordered delivery start failover cut slow-peers catch-up behind cleaner compaction steady sim bounds groups workers gateway kafka tls capacity)
 
 printf '%-58s %12s %12s %-7s %6s\n' figure asked measured '' ratio
 status=0
