@@ -57,24 +57,39 @@ struct produce {
         bool lacks_space;   /* nothing of it is in the log: there was no room */
         unsigned n_pending; /* parts that are not done */
         unsigned n_parts;
-        struct produce_part *parts;       /* in the order of their first batches; mem_free() */
+        struct produce_part *parts;       /* in the order of their first batches */
         const struct settle_row *settles; /* that it acknowledges; of the request's message */
         size_t n_settles;
         const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
         struct key_hash key;
         void *message; /* message_free() */
         unsigned n_results;
-        unsigned *part_of;              /* by batch; mem_free() */
-        struct produce_result *results; /* mem_free() */
+        unsigned *part_of; /* by batch */
+        struct produce_result *results;
 };
+
+/* Allocates the struct and its arrays for @n batches in one piece. */
+static struct produce *produce_new(struct request *r, size_t n) {
+        const size_t n_parts = MIN(r->broker->n_shards, n) + 1;
+        struct produce *p;
+
+        p = mem_alloc0(sizeof(*p) + n_parts * sizeof(p->parts[0]) +
+                       n * (sizeof(p->part_of[0]) + sizeof(p->results[0])));
+        if (!p)
+                return NULL;
+
+        p->request = r;
+        p->n_results = (unsigned) n;
+        p->parts = (struct produce_part *) (p + 1);
+        p->results = (struct produce_result *) (p->parts + n_parts);
+        p->part_of = (void *) (p->results + n);
+        return p;
+}
 
 static struct produce *produce_free(struct produce *p) {
         if (!p)
                 return NULL;
 
-        mem_free(p->parts);
-        mem_free(p->part_of);
-        mem_free(p->results);
         message_free(p->message);
         return mem_free(p);
 }
@@ -557,13 +572,9 @@ static void produce_propose(struct produce *p,
                 shard_propose(s, proposal, time_ms, w, produce_on_done);
 }
 
-/* Finds out which shards it goes to. Return: 0; -ENOMEM. */
-static int produce_split(struct produce *p, const struct judged *judged) {
+/* Finds out which shards it goes to. */
+static void produce_split(struct produce *p, const struct judged *judged) {
         const struct broker *b = p->request->broker;
-
-        p->parts = new0(struct produce_part, MIN(b->n_shards, (size_t) p->n_results) + 1);
-        if (!p->parts)
-                return -ENOMEM;
 
         for (unsigned i = 0; i < p->n_results; i++) {
                 unsigned k = 0;
@@ -584,7 +595,6 @@ static int produce_split(struct produce *p, const struct judged *judged) {
                         };
                 p->part_of[i] = k;
         }
-        return 0;
 }
 
 static const char *topic_name(const struct broker *b, const struct judged *j) {
@@ -869,22 +879,16 @@ void produce_judge(struct request *r) {
                 return;
 
         judged = new0(struct judged, n);
-        p = new0(struct produce, 1);
-        if (p) {
-                p->request = r;
-                p->once = is_once ? q->once : NULL;
-                p->key = key;
-                p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
-                p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
-                p->has_dated_ids = q->has_dated_ids;
-                p->n_results = (unsigned) n;
-                p->part_of = new (unsigned, n);
-                p->results = new0(struct produce_result, n);
-        }
-        if (!judged || !p || !p->part_of || !p->results) {
+        p = produce_new(r, n);
+        if (!judged || !p) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
+        p->once = is_once ? q->once : NULL;
+        p->key = key;
+        p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
+        p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
+        p->has_dated_ids = q->has_dated_ids;
 
         if (produce_route(r, rows, judged, n) < 0)
                 return;
@@ -894,10 +898,7 @@ void produce_judge(struct request *r) {
                                 return;
                         break;
                 }
-        if (produce_split(p, judged) < 0) {
-                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
-                return;
-        }
+        produce_split(p, judged);
         p->settles = (const void *) q->settle.data;
         p->n_settles = q->settle.len / sizeof(p->settles[0]);
         if (!settles_are_here(p)) {
