@@ -348,6 +348,39 @@ static void *release_later(void *userdata) {
         return NULL;
 }
 
+TEST(a_completed_job_does_not_wait_for_a_round_of_many_busy_streams) {
+        struct probe first = {}, second = { .waits = true };
+        struct watcher streams[100] = {};
+        int fds[ELEMENTSOF(streams)];
+        unsigned n_calls = 0;
+        struct world w;
+
+        begin(&w);
+        for (size_t i = 0; i < ELEMENTSOF(streams); i++) {
+                streams[i].n_calls = &n_calls;
+                fds[i] = make_readable(&w, &streams[i]);
+        }
+        /* One thread runs both jobs, so the first has completed when the second runs. */
+        submit_probe(&w, IO_LANE_LOG, &first);
+        submit_probe(&w, IO_LANE_LOG, &second);
+        for (usec_t limit = now_monotonic_usec() + WAIT_USEC; !atomic_load(&second.is_running);
+             sched_yield())
+                ASSERT_LT(now_monotonic_usec(), limit);
+
+        ASSERT_EQ(io_loop_run(w.loop, 0), 1);
+        ASSERT_EQ(first.n_done, 1);
+        ASSERT_LT(n_calls, ELEMENTSOF(streams));
+        ASSERT_TRUE(io_loop_has_more(w.loop));
+
+        atomic_store(&second.may_end, true);
+        WAIT_FOR(second.n_done == 1);
+        for (size_t i = 0; i < ELEMENTSOF(streams); i++) {
+                io_stream_close(streams[i].stream);
+                fd_close(fds[i]);
+        }
+        end(&w);
+}
+
 TEST(cancel_waits_for_a_job_that_runs) {
         for (enum io_lane lane = 0; lane < _IO_LANE_MAX; lane++) {
                 struct probe p = { .waits = true };
