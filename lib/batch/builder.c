@@ -114,7 +114,7 @@ static int builder_reserve(struct builder *b, size_t needed) {
         struct buf *buf;
 
         capacity = MAX(MIN(capacity, b->batch_bytes), needed);
-        buf = buf_new(capacity);
+        buf = b->spares ? buf_spares_take(b->spares, capacity) : buf_new(capacity);
         if (!buf)
                 return -ENOMEM;
 

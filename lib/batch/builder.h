@@ -17,7 +17,7 @@
  *     }
  */
 
-#include "base/buf.h"
+#include "base/buf-spares.h"
 #include "batch/batch.h"
 
 struct builder {
@@ -29,6 +29,7 @@ struct builder {
         int32_t n_records;
         int64_t base_timestamp_ms;
         int64_t max_timestamp_ms;
+        struct buf_spares *spares; /* if the owner sets this, large buffers come from there */
 };
 
 /**

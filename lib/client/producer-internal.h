@@ -158,7 +158,8 @@ struct producer {
         struct list open;
         struct list outlets;
         struct list delayed;
-        unsigned n_waiting; /* outlets */
+        struct buf_spares spares; /* of acknowledged batches; released when the producer is idle */
+        unsigned n_waiting;       /* outlets */
         struct io_timer linger_timer, retry_timer, expiry_timer;
         usec_t expiry_usec; /* when the last of these is due */
         usec_t backoff_usec;

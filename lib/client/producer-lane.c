@@ -186,6 +186,7 @@ void batch_succeed(struct pending_batch *b, uint64_t base_offset) {
         b->state = BATCH_ENDED;
         lane->n_ended++;
         b->base_offset = base_offset;
+        buf_spares_add(&lane->route->producer->spares, TAKE_PTR(b->bytes.buf));
         slice_done(&b->bytes);
 }
 
@@ -391,6 +392,7 @@ struct lane *lane_new(struct route *route, struct outlet *outlet, uint32_t numbe
         builder_init(&lane->builder,
                      p->config.is_atomic ? PRODUCER_BATCH_BYTES_MAX : p->config.batch_bytes,
                      PRODUCER_BATCH_BYTES_MAX);
+        lane->builder.spares = &p->spares;
         list_init(&lane->in_open);
         list_init(&lane->in_queue);
         list_init(&lane->batches);

@@ -142,6 +142,8 @@ static void on_expiry(struct io_timer *t, void *userdata) {
 
         if (producer_n_pending(p) > 0)
                 (void) producer_set_expiry(p, now); /* without memory: with the next batch */
+        else
+                buf_spares_clear(&p->spares);
         producer_look(p);
 }
 
@@ -236,6 +238,7 @@ struct producer *producer_free(struct producer *p) {
         io_timer_cancel(p->io, &p->linger_timer);
         io_timer_cancel(p->io, &p->retry_timer);
         io_timer_cancel(p->io, &p->expiry_timer);
+        buf_spares_clear(&p->spares);
         codec_context_free(p->codec);
         mem_free(p->gathered);
         mem_free(p->rows);

@@ -472,6 +472,41 @@ TEST(a_flush_cancels_the_linger_timer) {
         run_end(&t);
 }
 
+static const struct buf *find_spare(const struct producer *p) {
+        for (unsigned i = 0; i < BUF_SPARES_MAX; i++)
+                if (p->spares.bufs[i])
+                        return p->spares.bufs[i];
+        return NULL;
+}
+
+TEST(the_buffer_of_a_large_batch_is_reused_until_the_producer_is_idle) {
+        static const uint8_t value[BUF_SPARE_BYTES_MIN];
+        const struct producer_message m = {
+                .topic = "t", .value = value, .value_size = sizeof(value), .timestamp_ms = 1
+        };
+        const struct buf *spare;
+        struct run t;
+
+        run_begin(&t, 1, NULL);
+        ASSERT_OK(run_send(&t, "t", 0, 0));
+        run_flush(&t);
+        ASSERT_NULL(find_spare(t.producer));
+
+        ASSERT_OK(producer_append(t.producer, &m));
+        run_flush(&t);
+        spare = find_spare(t.producer);
+        ASSERT_NOT_NULL(spare);
+        ASSERT_OK(producer_append(t.producer, &m));
+        ASSERT_NULL(find_spare(t.producer));
+        run_flush(&t);
+        ASSERT_TRUE(find_spare(t.producer) == spare);
+        ASSERT_EQ(t.n_delivered, 3);
+
+        scene_run(&t.scene, 2 * PRODUCER_EXPIRY_USEC);
+        ASSERT_NULL(find_spare(t.producer));
+        run_end(&t);
+}
+
 TEST(batches_of_many_partitions_share_a_request) {
         struct run t;
 
