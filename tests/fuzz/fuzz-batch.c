@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "batch/builder.h"
+#include "batch/excerpt.h"
 #include "batch/plain.h"
 
 /* A few bytes can ask for any number; more of them show nothing new. */
@@ -100,6 +101,24 @@ static void compare_plain(const struct batch_iterator *it) {
         }
 }
 
+/* If a batch can be cut, its excerpts are valid batches. */
+static void cut_batch(const struct batch_view *v) {
+        _cleanup_(excerpt_source_freep) struct excerpt_source *source = NULL;
+        _cleanup_(slice_done) struct slice s = {};
+        struct batch_view excerpt;
+        uint64_t offset, first;
+        int r;
+
+        if (excerpt_source_new(v, &source) < 0)
+                return;
+        offset = (uint64_t) v->base_offset + v->crc % (uint32_t) v->n_records;
+        r = excerpt_cut(source, offset, offset, &s, &first);
+        assert(r == 0);
+        r = batch_view_init(s.data, s.size, &excerpt);
+        assert(r == 0 && batch_verify(&excerpt) == 0 && batch_is_dense_from(&excerpt, first));
+        assert(first <= offset && offset <= (uint64_t) batch_last_offset(&excerpt));
+}
+
 static void read_batch(const struct batch_view *v) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         _cleanup_(builder_done) struct builder b = {};
@@ -111,6 +130,7 @@ static void read_batch(const struct batch_view *v) {
         int32_t n = 0;
         int r;
 
+        cut_batch(v);
         if (batch_iterator_init(&it, v, codecs, DECOMPRESSED_MAX) < 0)
                 return;
         compare_plain(&it);

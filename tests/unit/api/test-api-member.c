@@ -344,3 +344,43 @@ TEST(who_stops_between_polls_holds_nothing_back) {
         drmq_client_free(c);
         server_end(&s, SIGTERM);
 }
+
+/* One response then has several excerpts of the same batch. */
+TEST(scattered_leases_of_a_large_batch_all_arrive) {
+        enum { N = 5000, WINDOW = 400 };
+        uint8_t n_seen[N] = { 0 };
+        struct server s = { 0 };
+        drmq_client *c;
+        drmq_member *m;
+
+        server_start(&s);
+        c = client_of(&s);
+        send_numbers(c, "t", 0, N);
+        ASSERT_OK(drmq_member_new(c, "g", &m));
+        ASSERT_OK(drmq_member_set_window(m, WINDOW));
+        ASSERT_OK(drmq_member_subscribe(m, "t", DRMQ_FROM_BEGINNING, 0));
+        for (unsigned n_acked = 0; n_acked < N;) {
+                struct drmq_lease acks[WINDOW], releases[WINDOW];
+                const int n = drmq_member_poll(m, WINDOW, WAIT_USEC);
+                size_t n_acks = 0, n_releases = 0;
+
+                ASSERT_GT(n, 0);
+                for (size_t i = 0; i < (size_t) n; i++) {
+                        const unsigned number = number_of(drmq_member_message(m, i));
+                        const bool is_kept = n_seen[number]++ > 0 || number % 130 != 0;
+                        struct drmq_lease *l = is_kept ? &acks[n_acks++] : &releases[n_releases++];
+
+                        drmq_member_lease(m, i, l);
+                        ASSERT_EQ(l->offset, number);
+                }
+                ASSERT_OK(drmq_member_release(m, releases, n_releases));
+                ASSERT_OK(drmq_member_ack(m, acks, n_acks));
+                n_acked += (unsigned) n_acks;
+        }
+        ASSERT_OK(drmq_member_flush(m));
+        for (unsigned i = 0; i < N; i++)
+                ASSERT_EQ(n_seen[i], i % 130 == 0 ? 2 : 1);
+        drmq_member_free(m);
+        drmq_client_free(c);
+        server_end(&s, SIGTERM);
+}
