@@ -52,6 +52,8 @@
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
+/* Unsent bytes of other responses that a member's fetch need not wait for. */
+#define MEMBER_AHEAD_BYTES 4096u
 /* Who was sent to other replicas and is back so soon has found nothing there. */
 #define SENT_ON_USEC (1 * USEC_PER_SEC)
 
@@ -785,6 +787,14 @@ static void fetch_read(struct fetch *f) {
                 fetch_park(f);
 }
 
+/* An acknowledgement is answered when the next lease is assigned. The member's fetch does not wait for that
+ * short response to be sent, so that both take one write. */
+static bool fetch_has_turn(const struct fetch *f, const struct conn *c) {
+        return !c->is_fetching &&
+               (c->out.n_bytes == 0 || (f->member != 0 && c->out.n_bytes <= MEMBER_AHEAD_BYTES &&
+                                        c->fetched_bytes == 0 && list_is_empty(&c->fetches)));
+}
+
 /* From the beginning: the connection's turn, the budget, reading. */
 static void fetch_try(struct fetch *f) {
         struct conn *c = fetch_conn(f);
@@ -804,7 +814,7 @@ static void fetch_try(struct fetch *f) {
         f->n_bytes = f->n_slices = 0;
         fetch_rewind(f);
 
-        if (c->is_fetching || c->out.n_bytes > 0) {
+        if (!fetch_has_turn(f, c)) {
                 f->stage = FETCH_WAITING_TURN;
                 list_append(&c->fetches, &f->queue);
                 conn_touch(c);

@@ -7,6 +7,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/excerpts.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
@@ -2863,4 +2864,150 @@ TEST(without_memory_what_dies_is_not_lost) {
                 }
                 done(&f, &c);
         }
+}
+
+/* Like fetch(), but accepts excerpts. *@ret_bytes is the size of the batches. */
+static struct got fetch_excerpts(struct broker_client *c,
+                                 uint64_t partition_id,
+                                 uint64_t group_id,
+                                 uint64_t member,
+                                 size_t *ret_bytes) {
+        Drmq__Proto__GroupFetchRequest q = DRMQ__PROTO__GROUP_FETCH_REQUEST__INIT;
+        struct group_want want = { .partition_id = le64_of(partition_id),
+                                   .group_id = le64_of(group_id) };
+        struct broker_reply *r;
+
+        q.member = member;
+        q.accepts_excerpts = true;
+        r = broker_client_wait(
+                c, broker_client_send(c, FRAME_GROUP_FETCH, &q, &want, sizeof(want), NULL, 0));
+        *ret_bytes = r->frame.body.size;
+        list_append(&c->replies, &r->link);
+        return take(c, c->correlation);
+}
+
+static void ack_all(struct broker_client *c, struct got got) {
+        const uint64_t first = le64_get(got.lease.first_offset);
+
+        ASSERT_EQ(settle(c, SETTLE_ACK, got.lease, first, first + got.n - 1), DRMQ_ERROR_NONE);
+}
+
+static bool is_cached(struct broker *b, uint64_t partition_id, uint64_t offset) {
+        _cleanup_(log_read_freep) struct log_read *r =
+                excerpts_read(b, partition_id, offset, offset);
+
+        return r;
+}
+
+TEST(a_small_lease_of_a_large_batch_is_sent_as_an_excerpt_on_request) {
+        _cleanup_(broker_reply_freep) struct broker_reply *r = NULL;
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+        size_t n_bytes;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        (void) broker_client_produce(&c, id, 500, 100);
+        (void) broker_client_produce(&c, id, 500, 100);
+        ASSERT_EQ(join(&c, "g", id, 7, 30, &group), DRMQ_ERROR_NONE);
+        for (unsigned n = 0; n < 900; n += 30) {
+                const struct got got = fetch_excerpts(&c, id, group, 7, &n_bytes);
+
+                ASSERT_EQ(got.n, 30);
+                ASSERT_EQ(le64_get(got.lease.first_offset), n);
+                ASSERT_TRUE(n_bytes > 3000 && n_bytes < 4500);
+                ack_all(&c, got);
+        }
+
+        r = broker_client_wait(&c, send_fetch(&c, id, group, 7, 0));
+        ASSERT_GT(r->frame.body.size, 50000);
+        broker_fixture_run(&f, EXCERPTS_USEC);
+        ASSERT_NULL(f.broker->excerpts);
+        done(&f, &c);
+}
+
+TEST(the_cache_of_batches_has_a_limit) {
+        enum { N = 10, BATCH_BYTES = 500000 };
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, groups[N];
+        size_t n_bytes, n_cached = 0;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", N);
+        for (unsigned i = 0; i < N; i++) {
+                (void) broker_client_produce(&c, id + i, 100, BATCH_BYTES / 100);
+                ASSERT_EQ(join(&c, "g", id + i, 7, 1, &groups[i]), DRMQ_ERROR_NONE);
+        }
+        for (unsigned i = 0; i < N; i++)
+                ASSERT_EQ(fetch_excerpts(&c, id + i, groups[i], 7, &n_bytes).n, 1);
+        for (unsigned i = 0; i < N; i++)
+                n_cached += is_cached(f.broker, id + i, 50);
+        ASSERT_EQ(n_cached, EXCERPTS_BYTES_MAX / BATCH_BYTES);
+        ASSERT_FALSE(is_cached(f.broker, id, 50));
+        done(&f, &c);
+}
+
+TEST(a_cached_batch_that_expires_is_not_sent) {
+        Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        _cleanup_(slice_done) struct slice batch = broker_batch(-1, -1, -1, 200, 100);
+        struct produce_slice row = { .batch_bytes = le32_of((uint32_t) batch.size) };
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+        struct got got;
+        size_t n_bytes;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        ASSERT_EQ(join(&c, "g", id, 7, 10, &group), DRMQ_ERROR_NONE);
+        row.partition_id = le64_of(id);
+        row.expires_at_ms = le64_of((uint64_t) shard_now_ms(broker_find_shard(f.broker, 1)) + 300);
+        broker_reply_free(broker_client_wait(
+                &c, broker_client_send(&c, FRAME_PRODUCE, &q, &row, sizeof(row), &batch, 1)));
+        got = fetch_excerpts(&c, id, group, 7, &n_bytes);
+        ASSERT_EQ(got.n, 10);
+
+        broker_fixture_run(&f, 400 * USEC_PER_MSEC);
+        ack_all(&c, got);
+        ASSERT_TRUE(is_cached(f.broker, id, 10));
+        ASSERT_EQ(fetch_excerpts(&c, id, group, 7, &n_bytes).n, 0);
+        done(&f, &c);
+}
+
+static const struct io_ops *plain_ops;
+static size_t first_write_bytes;
+
+static ssize_t note_writev(struct io_stream *s, const struct iovec *iov, size_t n) {
+        if (first_write_bytes == 0)
+                for (size_t i = 0; i < n; i++)
+                        first_write_bytes += iov[i].iov_len;
+        return plain_ops->writev(s, iov, n);
+}
+
+TEST(an_acknowledgement_and_the_next_lease_are_answered_with_one_write) {
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group, poll;
+        struct io_ops ops;
+        struct got got;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        (void) broker_client_produce(&c, id, 200, 100);
+        ASSERT_EQ(join(&c, "g", id, 7, 10, &group), DRMQ_ERROR_NONE);
+        got = fetch(&c, id, group, 7, 0);
+        poll = send_fetch(&c, id, group, 7, 10000);
+        broker_fixture_run(&f, 10 * USEC_PER_MSEC);
+
+        plain_ops = f.broker->io->ops;
+        ops = *plain_ops;
+        ops.writev = note_writev;
+        f.broker->io->ops = &ops;
+        ack_all(&c, got);
+        ASSERT_EQ(take(&c, poll).n, 10);
+        f.broker->io->ops = plain_ops;
+        ASSERT_GT(first_write_bytes, 20000);
+        done(&f, &c);
 }
