@@ -538,8 +538,7 @@ static void member_push(drmq_member *m) {
         if (m->client->is_nonblocking)
                 return; /* with the next dispatch */
 
-        sharer_push(m->sharer);
-        if (sharer_is_pushed(m->sharer))
+        if (!sharer_push_paced(m->sharer) || sharer_is_pushed(m->sharer))
                 return;
         now = now_monotonic_usec();
         if (now < usec_add(m->polled_usec, PUSH_USEC))

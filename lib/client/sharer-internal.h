@@ -177,6 +177,16 @@ struct yield {
         usec_t allowed_usec;   /* the earliest time for the next sharer_yield() */
 };
 
+/* The state of sharer-pace.c. */
+struct pace {
+        uint64_t n_open;     /* messages of the last take that are not settled */
+        usec_t resumed_usec; /* when the caller began its work on the current message */
+        usec_t credit_usec;
+        usec_t held_usec; /* when is_holding was set */
+        bool is_holding;  /* acknowledgements were held back since the last push */
+        bool is_urgent;   /* something that must not be held back was settled since then */
+};
+
 struct sharer {
         struct roster *roster;
         struct io *io;
@@ -212,6 +222,7 @@ struct sharer {
         bool is_stopped, is_leaving;
         bool is_yielding;
         struct yield yield;
+        struct pace pace;
         bool has_released;
         int error; /* to be told */
         char error_text[CALL_TEXT_MAX];
@@ -312,6 +323,11 @@ void yield_cancel(struct sharer *s);
 void yield_offer(struct sharer *s);
 /* Opens the window again if no parcel is left. */
 void yield_on_take(struct sharer *s);
+
+/* sharer-pace.c */
+
+void pace_on_take(struct sharer *s);
+void pace_on_settle(struct sharer *s, uint64_t n, enum settle_kind kind, uint32_t delivery);
 
 /* sharer-settle.c */
 

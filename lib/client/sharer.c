@@ -414,6 +414,7 @@ int sharer_take(struct sharer *s, size_t n_max) {
 
         yield_on_take(s);
         sharer_fetch_held(s);
+        pace_on_take(s);
         if (s->n_messages > 0)
                 return (int) MIN(s->n_messages, (size_t) INT32_MAX);
         if (s->n_failed > 0 && !list_is_empty(&s->ready))
@@ -473,6 +474,7 @@ int sharer_settle(struct sharer *s,
                 sharer_say(s, "invalid lease");
                 return -EINVAL;
         }
+        pace_on_settle(s, n, kind, run->delivery);
         if (!sh) {
                 s->sums.n_stale += n;
                 return 0;
@@ -502,6 +504,7 @@ int sharer_settle(struct sharer *s,
 }
 
 void sharer_push(struct sharer *s) {
+        s->pace.is_holding = s->pace.is_urgent = false;
         io_timer_cancel(s->io, &s->push_timer);
         LIST_FOREACH(&s->seats, t, struct seat, link)
                 seat_push(t, /* is_all= */ false);

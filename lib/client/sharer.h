@@ -36,6 +36,11 @@
 #define SHARER_SETTLES_MAX 64u
 /* In one of them. */
 #define SHARER_ROWS_MAX 4096u
+/* For sharer_push_paced(): the time per message below which a caller is fast, the number of messages that
+ * it takes to show that, and the age at which collected acknowledgements are sent. */
+#define SHARER_PACE_USEC ((usec_t) 50)
+#define SHARER_PACE_MESSAGES 64u
+#define SHARER_HOLD_USEC ((usec_t) 250)
 /* Rows that wait to be sent or answered: past them sharer_is_full(). */
 #define SHARER_PENDING_ROWS_MAX 65536u
 
@@ -166,6 +171,9 @@ void sharer_report_failure(struct sharer *s,
                            const Drmq__Proto__GroupFailure *report);
 /* Sends what waits to be sent, as far as it may be. */
 void sharer_push(struct sharer *s);
+/* For a caller that does not run the loop between messages; call it after settling. Calls sharer_push(),
+ * unless the caller is fast and has more messages of the last take to settle. Returns whether it did. */
+bool sharer_push_paced(struct sharer *s);
 /* Nothing that was settled waits to be sent, but where there is no leader to send it to. */
 bool sharer_is_pushed(const struct sharer *s);
 /* Settle no more for now: run the loop. */

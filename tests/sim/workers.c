@@ -458,9 +458,10 @@ static void work(struct sim_worker *w, size_t i) {
         if (sim_messages_number(w->all->messages, m->record.value, m->record.value_size, &number))
                 sim_groups_on_time(w->groups, &h.delivered, number, w->all->latest_append_ms + 1);
 
-        if (w->is_honest)
+        if (w->is_honest) {
                 acknowledge(w, &h);
-        else if (number % POISON_ONE_IN == 0)
+                (void) sharer_push_paced(w->sharer);
+        } else if (number % POISON_ONE_IN == 0)
                 give_back(w, &h, SETTLE_NACK, 0);
         else if (random_chance(&w->random, 1, 10))
                 misbehave(w, &h);

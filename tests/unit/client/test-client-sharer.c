@@ -1369,3 +1369,64 @@ TEST(a_backlog_keeps_no_other_topic_waiting) {
         }
         run_end(&t);
 }
+
+/* Takes a window of 100 and settles each message by itself, after @work_usec. Returns how often it pushed. */
+static unsigned settle_paced(struct run *t, enum settle_kind kind, usec_t work_usec) {
+        unsigned n_pushed = 0;
+        bool is_pushed = false;
+
+        scene_run(&t->scene, 100 * USEC_PER_MSEC);
+        ASSERT_EQ(sharer_take(t->sharer, 100), 100);
+        for (size_t i = 0; i < 100; i++) {
+                struct sharer_run run;
+
+                if (work_usec > 0)
+                        scene_run(&t->scene, work_usec);
+                sharer_token(t->sharer, i, &run);
+                ASSERT_OK(sharer_settle(t->sharer, &run, kind, 0));
+                is_pushed = sharer_push_paced(t->sharer);
+                n_pushed += is_pushed;
+        }
+        ASSERT_TRUE(is_pushed);
+        return n_pushed;
+}
+
+TEST(only_a_fast_member_collects_its_acknowledgements) {
+        struct sharer_config config = SHARER_CONFIG_DEFAULT;
+        struct sharer_run run;
+        unsigned n_settle;
+        struct run t;
+
+        config.window = 100;
+        run_begin(&t, 52, &config);
+        (void) group_fill(&t.topic->partitions[0], 1000, CODEC_NONE);
+        ASSERT_EQ(run_subscribe(&t, "t", CONSUMER_FROM_BEGINNING, 0), 1);
+
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 2 * SHARER_PACE_USEC), 100);
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), SHARER_PACE_MESSAGES);
+        scene_run(&t.scene, 100 * USEC_PER_MSEC);
+        n_settle = world.n_settle;
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), 1);
+        scene_run(&t.scene, 100 * USEC_PER_MSEC);
+        ASSERT_EQ(world.n_settle, n_settle + 1);
+
+        /* Other outcomes, and redelivered messages, are never held back. */
+        ASSERT_EQ(settle_paced(&t, SETTLE_RELEASE, 0), 100);
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), 100);
+
+        /* Slow messages end it. */
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), 1);
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, SHARER_HOLD_USEC), 100);
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), SHARER_PACE_MESSAGES);
+
+        /* The next take sends what was held back. */
+        scene_run(&t.scene, 100 * USEC_PER_MSEC);
+        ASSERT_EQ(sharer_take(t.sharer, 2), 2);
+        sharer_token(t.sharer, 0, &run);
+        ASSERT_OK(sharer_settle(t.sharer, &run, SETTLE_ACK, 0));
+        ASSERT_FALSE(sharer_push_paced(t.sharer));
+        ASSERT_FALSE(sharer_is_pushed(t.sharer));
+        ASSERT_EQ(sharer_take(t.sharer, 2), 2);
+        ASSERT_TRUE(sharer_is_pushed(t.sharer));
+        run_end(&t);
+}
