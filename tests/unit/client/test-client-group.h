@@ -8,6 +8,7 @@
  */
 
 #include "batch/builder.h"
+#include "batch/excerpt.h"
 #include "tests/unit/client/test-client-node.h"
 
 #define GROUP_MESSAGES_MAX 40000u
@@ -71,6 +72,7 @@ static struct {
         unsigned settle_fault_at, n_faults, n_settle, n_rows, n_fetch, n_join, n_leave;
         unsigned n_messages_max; /* in one answer; 0: no bound */
         const char *why_paused;  /* NULL: they are not */
+        bool adds_excerpts;      /* each batch follows an excerpt of its own end */
 } world;
 
 static inline struct node_group *group_find(uint64_t partition_id) {
@@ -143,6 +145,22 @@ struct group_answer {
 };
 
 static inline void
+group_add_excerpt(uint64_t partition_id, const struct batch_view *v, struct group_answer *a) {
+        _cleanup_(excerpt_source_freep) struct excerpt_source *source = NULL;
+        uint64_t last = (uint64_t) batch_last_offset(v), first;
+
+        ASSERT_OK(excerpt_source_new(v, &source));
+        ASSERT_OK(excerpt_cut(source, last, last, &a->body[a->n_rows], &first));
+        a->rows[a->n_rows] = (struct fetch_slice){
+                .partition_id = le64_of(partition_id),
+                .base_offset = le64_of(first),
+                .term = le64_of(1),
+                .batch_bytes = le32_of((uint32_t) a->body[a->n_rows].size),
+        };
+        a->n_rows++;
+}
+
+static inline void
 group_collect(struct node_group *g, struct group_member *m, struct group_answer *a) {
         struct node_partition *p = node_partition_find(world.node, g->partition_id);
 
@@ -178,6 +196,8 @@ group_collect(struct node_group *g, struct group_member *m, struct group_answer 
                 }
                 if (!is_needed)
                         continue;
+                if (world.adds_excerpts)
+                        group_add_excerpt(p->id, &v, a);
                 ASSERT_LT(a->n_rows, ELEMENTSOF(a->rows));
                 a->rows[a->n_rows] = (struct fetch_slice){
                         .partition_id = le64_of(p->id),

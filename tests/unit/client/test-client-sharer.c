@@ -1430,3 +1430,16 @@ TEST(only_a_fast_member_collects_its_acknowledgements) {
         ASSERT_TRUE(sharer_is_pushed(t.sharer));
         run_end(&t);
 }
+
+TEST(offsets_before_an_excerpt_are_not_taken_for_gaps) {
+        struct run t;
+
+        run_begin(&t, 53, NULL);
+        world.adds_excerpts = true;
+        (void) group_fill(&t.topic->partitions[0], 500, CODEC_NONE);
+        ASSERT_EQ(run_subscribe(&t, "t", CONSUMER_FROM_BEGINNING, 0), 1);
+        run_take(&t, 100, SETTLE_ACK, 100 * USEC_PER_MSEC);
+        check_seen_once(&t);
+        check_acked(&t.topic->partitions[0]);
+        run_end(&t);
+}
