@@ -13,7 +13,6 @@
 #include "loop/io-loop.h"
 
 #include <limits.h>
-#include <pthread.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
 
@@ -27,16 +26,9 @@
 #define N_RESOLVERS 4u
 #define THREAD_IDLE_USEC (10 * USEC_PER_SEC)
 
-/* A child shares its parent's epoll instance and sockets, so it must not run a loop that it inherited. */
-static unsigned n_forks;
-static int fork_handler_error;
-
-static void count_fork(void) {
-        n_forks++;
-}
-
-static void add_fork_handler(void) {
-        fork_handler_error = -pthread_atfork(NULL, NULL, count_fork);
+/* A child process shares its parent's epoll instance and sockets, so it must leave them alone. */
+static bool is_inherited(const struct io_loop *l) {
+        return getpid() != l->pid;
 }
 
 /* Sources. */
@@ -63,7 +55,7 @@ void io_loop_unwatch(struct io_loop *l, struct loop_source *source, int fd) {
         for (size_t i = l->n_handled; i < l->n_ready; i++)
                 if (l->ready[i].data.ptr == source)
                         l->ready[i].data.ptr = NULL; /* I3 */
-        if (l->n_forks == n_forks)
+        if (!is_inherited(l))
                 (void) control(l, EPOLL_CTL_DEL, source, fd, 0);
 }
 
@@ -157,7 +149,7 @@ int io_loop_run(struct io_loop *l, usec_t wait_usec) {
         bool was_late_armed;
         int n;
 
-        if (l->n_forks != n_forks)
+        if (is_inherited(l))
                 return -ECHILD;
 
         arm_late_if_due(l);
@@ -304,13 +296,7 @@ static int make_jobs(struct io_loop *l, const struct io_loop_config *config) {
 }
 
 static int make_sources(struct io_loop *l) {
-        static pthread_once_t once = PTHREAD_ONCE_INIT;
-
-        (void) pthread_once(&once, add_fork_handler);
-        if (fork_handler_error < 0)
-                return fork_handler_error;
-        l->n_forks = n_forks;
-
+        l->pid = getpid();
         l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
         if (l->epoll_fd < 0)
                 return -errno;

@@ -19,8 +19,8 @@ struct io_loop {
         int epoll_fd;
         struct epoll_event ready[LOOP_READY_MAX]; /* the last batch of events */
         size_t n_ready, n_handled;
-        unsigned n_forks; /* that the process had seen when the loop was created */
-        bool is_nested;   /* another event loop may wait for epoll_fd */
+        pid_t pid;      /* of the process that created the loop */
+        bool is_nested; /* another event loop may wait for epoll_fd */
         bool is_exiting;
         int exit_status;
 
