@@ -110,8 +110,9 @@ bool excerpts_add(struct broker *b,
         list_prepend(&e->batches, &c->link);
         e->n++;
         e->n_bytes += excerpt_source_bytes(c->source);
-        while (e->n > CACHED_MAX || e->n_bytes > EXCERPTS_BYTES_MAX) /* I1 */
-                cached_free(e, list_last(&e->batches, struct cached, link));
+        while ((e->n > CACHED_MAX || e->n_bytes > EXCERPTS_BYTES_MAX) && /* I1 */
+               (c = list_last(&e->batches, struct cached, link)))
+                cached_free(e, c);
         return true;
 }
 
