@@ -522,7 +522,7 @@ void pack_cursor_done(struct pack_cursor *c) {
         io_file_unref(c->file);
         io_file_unref(c->data_file);
         mem_free(c->rows);
-        mem_free(c->window);
+        buf_unref(c->window);
         *c = (struct pack_cursor){ .io = c->io, .pack = c->pack, .n_bytes_read = c->n_bytes_read };
 }
 
@@ -623,8 +623,10 @@ int pack_cursor_row(struct pack_cursor *c, uint32_t number, struct pack_row *ret
 }
 
 /* How much to read at the batch of @row, judging by the rows after it that are in memory. */
-static size_t ahead_bytes(const struct pack_cursor *c, const struct pack_row *row) {
+static size_t
+ahead_bytes(const struct pack_cursor *c, const struct pack_row *row, size_t *ret_batch_bytes) {
         uint64_t end = (uint64_t) row->pos + row->n_bytes;
+        size_t batch_bytes = row->n_bytes;
 
         for (uint32_t i = c->next_row; i >= c->rows_first && i - c->rows_first < c->n_rows; i++) {
                 /* Unverified, but it only sizes the read. */
@@ -634,8 +636,10 @@ static size_t ahead_bytes(const struct pack_cursor *c, const struct pack_row *ro
                 if (pos < end || pos > end + READ_GAP_BYTES ||
                     next_end - row->pos > c->ahead_bytes || next_end > c->pack->info.data_bytes)
                         break;
+                batch_bytes += (size_t) (next_end - pos);
                 end = next_end;
         }
+        *ret_batch_bytes = batch_bytes;
         return end - row->pos;
 }
 
@@ -643,15 +647,14 @@ static int window_fill(struct pack_cursor *c, uint64_t pos, size_t n) {
         int r;
 
         c->window_bytes = 0;
-        if (n > c->n_window_allocated) {
-                mem_free(c->window);
-                c->window = mem_alloc(n);
-                c->n_window_allocated = c->window ? n : 0;
+        if (!c->window || c->window->n_refs > 1 || n > c->window->capacity) {
+                buf_unref(c->window);
+                c->window = buf_new(n);
                 if (!c->window)
                         return -ENOMEM;
         }
 
-        r = read_at(c, /* is_data= */ true, c->window, n, pos);
+        r = read_at(c, /* is_data= */ true, c->window->data, n, pos);
         if (r < 0)
                 return r;
         c->window_pos = pos;
@@ -667,17 +670,19 @@ int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const u
 
         if (row->pos < c->window_pos ||
             (uint64_t) row->pos + row->n_bytes > c->window_pos + c->window_bytes) {
-                const size_t n = ahead_bytes(c, row);
+                const size_t n = ahead_bytes(c, row, &c->window_batch_bytes);
                 int r;
 
                 r = window_fill(c, row->pos, n);
-                if (r == -EBADMSG && n > row->n_bytes)
+                if (r == -EBADMSG && n > row->n_bytes) {
+                        c->window_batch_bytes = row->n_bytes;
                         r = window_fill(c, row->pos, row->n_bytes);
+                }
                 if (r < 0)
                         return r;
         }
 
-        batch = c->window + (row->pos - c->window_pos);
+        batch = c->window->data + (row->pos - c->window_pos);
         if (!pack_row_matches(row, batch))
                 return -EBADMSG;
 

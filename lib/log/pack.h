@@ -23,6 +23,7 @@
  * Functions that take a struct io, a writer or a cursor block. Reference counts belong to the event loop.
  */
 
+#include "base/buf.h"
 #include "base/bytes.h"
 #include "io/io.h"
 
@@ -158,8 +159,9 @@ struct pack_cursor {
         uint64_t next_offset; /* of the last intact row */
         uint8_t *rows;
         uint32_t rows_first, n_rows;
-        uint8_t *window;
-        size_t n_window_allocated, window_bytes;
+        struct buf *window; /* may be shared; the next read then takes another one */
+        size_t window_bytes;
+        size_t window_batch_bytes; /* how much of it is batches of the extent */
         uint64_t window_pos;
 };
 

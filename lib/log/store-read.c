@@ -6,6 +6,7 @@
 
 #define BUF_BYTES_MIN ((size_t) 4 << 10)
 #define BUF_BYTES_MAX ((size_t) 256 << 10)
+#define SHARED_BYTES_MIN ((size_t) 8 << 10)
 #define AHEAD_BYTES_MAX ((size_t) 1 << 20)
 
 struct reading {
@@ -16,6 +17,7 @@ struct reading {
         uint64_t next_offset;
         uint64_t end_offset;
         size_t n_bytes;
+        const struct buf *shared; /* the last window that a slice shares */
         bool is_full;
 };
 
@@ -60,12 +62,11 @@ size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset)
         return low;
 }
 
-static int add_slice(struct reading *g, const struct pack_row *row, const uint8_t *batch) {
+static int
+copy_batch(struct reading *g, const struct pack_row *row, const uint8_t *batch, struct slice *ret) {
         struct store_result *result = g->result;
         uint8_t *to;
 
-        if (!grow(result->slices, result->n_slices_allocated, result->n_slices + 1))
-                return -ENOMEM;
         if (!result->buf || row->n_bytes > result->buf->capacity - result->buf_bytes) {
                 const size_t n = MIN(MAX(g->n_bytes, BUF_BYTES_MIN), BUF_BYTES_MAX);
 
@@ -80,6 +81,26 @@ static int add_slice(struct reading *g, const struct pack_row *row, const uint8_
         to = result->buf->data + result->buf_bytes;
         memcpy(to, batch, row->n_bytes);
         result->buf_bytes += row->n_bytes;
+        *ret = slice_of(result->buf, to, row->n_bytes);
+        return 0;
+}
+
+/* The slice shares @window, which holds the batch. If @window is NULL, the batch is copied. */
+static int
+add_slice(struct reading *g, const struct pack_row *row, const uint8_t *batch, struct buf *window) {
+        struct store_result *result = g->result;
+        struct slice bytes;
+
+        if (!grow(result->slices, result->n_slices_allocated, result->n_slices + 1))
+                return -ENOMEM;
+        if (window) {
+                if (window != g->shared)
+                        result->n_held_bytes += window->capacity;
+                g->shared = window;
+                bytes = slice_of(window, batch, row->n_bytes);
+        } else if (copy_batch(g, row, batch, &bytes) < 0)
+                return -ENOMEM;
+
         result->slices[result->n_slices++] = (struct log_read_slice){
                 .index = row->index,
                 .term = row->term,
@@ -88,7 +109,7 @@ static int add_slice(struct reading *g, const struct pack_row *row, const uint8_
                 .not_before_ms = row->not_before_ms,
                 .expires_at_ms = row->expires_at_ms,
                 .priority = row->priority,
-                .batch = slice_of(result->buf, to, row->n_bytes),
+                .batch = bytes,
         };
 
         g->n_bytes += row->n_bytes;
@@ -116,7 +137,8 @@ static int add_removed(struct reading *g, uint64_t to_offset, int64_t time_ms) {
                                       .append_time_ms = time_ms,
                                       .n_bytes = BATCH_HEADER_BYTES,
                               },
-                              batch);
+                              batch,
+                              /* window= */ NULL);
                 if (r < 0)
                         return r;
         }
@@ -140,6 +162,7 @@ static int
 take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct pack_row *row) {
         const struct store_query *q = g->query;
         const uint8_t *batch;
+        bool is_dense;
         int r;
 
         r = add_removed(g, row->base_offset, row->append_time_ms);
@@ -160,7 +183,11 @@ take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct 
         r = pack_cursor_batch(c, row, &batch);
         if (r == -EBADMSG)
                 return meet_corruption(g, p, row->next_offset);
-        return r < 0 ? r : add_slice(g, row, batch);
+        if (r < 0)
+                return r;
+        /* Batches that are few or far apart are copied, so that they do not hold the whole window. */
+        is_dense = c->window_batch_bytes >= MAX(c->window->capacity / 4 * 3, SHARED_BYTES_MIN);
+        return add_slice(g, row, batch, is_dense ? c->window : NULL);
 }
 
 static int read_extent(struct reading *g, struct pack *p, const struct pack_extent *e) {

@@ -226,6 +226,35 @@ TEST(reads_continue_from_the_store_into_the_log) {
         teardown(&x);
 }
 
+TEST(adjacent_batches_share_their_read_and_scattered_ones_are_copied) {
+        const struct store_query q = { .partition_id = 2,
+                                       .what = PACK_KEY_OFFSET,
+                                       .limit_offset = UINT64_MAX,
+                                       .max_bytes = 1U << 20U };
+        struct store_result result = {};
+        size_t n_bytes;
+        struct fixture x;
+
+        /* In the adopted segments, two thirds of the bytes belong to other partitions. */
+        setup(&x, 2, 192);
+        ASSERT_OK(adopt(&x, false));
+        ASSERT_EQ(store_read(x.f.io, shard_log_store(x.f.log), &q, &result), 1);
+        ASSERT_EQ(result.n_slices, 384);
+        n_bytes = result.n_slices * result.slices[0].batch.size;
+        ASSERT_NOT_NULL(result.buf);
+        ASSERT_LE(result.n_held_bytes, 2 * n_bytes);
+
+        /* A rewritten pack is sorted by partition. */
+        ASSERT_OK(rewrite(&x, 0, 2, false));
+        ASSERT_EQ(store_read(x.f.io, shard_log_store(x.f.log), &q, &result), 1);
+        ASSERT_EQ(result.n_slices, 384);
+        ASSERT_EQ(result.n_held_bytes, n_bytes);
+        ASSERT_TRUE(!result.buf);
+        store_result_done(&result);
+        ASSERT_EQ(strspn(survey(&x, 2), "m"), 768);
+        teardown(&x);
+}
+
 TEST(random_deletions_and_merges_match_a_model) {
         for (uint64_t seed = 1; seed <= 10; seed++) {
                 char model[321] = { 0 };
