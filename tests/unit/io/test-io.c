@@ -447,6 +447,12 @@ CONTRACT(nowait_reads_all_or_says_later) {
                 ASSERT_EQ(k, 5);
                 ASSERT_STREQ(buffer, "hello");
         }
+        memset(buffer, 0, sizeof(buffer));
+        k = io_pread(f, buffer, 9, 0, IO_READ_NOWAIT | IO_READ_PARTIAL);
+        if (k != -EAGAIN) {
+                ASSERT_TRUE(k > 0 && k <= 5);
+                ASSERT_MEM(buffer, "hello", (size_t) k);
+        }
         k = io_pread(f, buffer, 5, 100, IO_READ_NOWAIT);
         ASSERT_TRUE(k == 0 || k == -EAGAIN);
 }
