@@ -45,6 +45,8 @@ power_cut() {
         for ((i = 0; i < CUTS; i++)); do
                 wait_acked $((RANDOM % 8000 + 1))
                 power_cut
+                # Every other cut follows direct writes.
+                if ((i % 2)); then daemon_options=(); else daemon_options=(--set log.direct_io=always); fi
                 daemon_start
                 check_prefix "$n_acked"
         done
