@@ -288,6 +288,12 @@ int shard_log_install(struct shard_log *l,
  * Return: 0; 1 it is synced already; -EIO the log has failed.
  */
 int shard_log_sync(struct shard_log *l);
+/* Returns true if entry @index is in a group of at most @max_bytes that still gathers behind a write.
+ * @ret_usec is when that write began. */
+bool shard_log_gathers(const struct shard_log *l,
+                       uint64_t index,
+                       size_t max_bytes,
+                       usec_t *ret_usec);
 /* Whether small writes, too, are left to a thread, so that a disk that turns slow holds up nothing
  * else; from the next one on. */
 void shard_log_set_off_loop(struct shard_log *l, bool off_loop);

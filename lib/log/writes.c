@@ -408,6 +408,17 @@ bool shard_log_is_writing(const struct shard_log *l) {
         return io_job_is_pending(&l->write.job) || io_job_is_pending(&l->sync.job);
 }
 
+bool shard_log_gathers(const struct shard_log *l,
+                       uint64_t index,
+                       size_t max_bytes,
+                       usec_t *ret_usec) {
+        const struct group *g = list_last(&l->groups, struct group, link);
+
+        *ret_usec = l->write.begun_usec;
+        return l->writing && g && index >= g->first_index && index <= g->last_index &&
+               g->size <= max_bytes;
+}
+
 void shard_log_set_idle_timer(struct shard_log *l) {
         int r;
 

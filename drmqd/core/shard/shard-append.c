@@ -620,5 +620,6 @@ int shard_on_append(struct shard *s, const struct raft_message *m, struct slice 
 
 void shard_timers_init(struct shard *s) {
         s->flush = (struct io_timer){ .on_timer = shard_on_flush, .userdata = s };
+        s->release = (struct io_timer){ .on_timer = shard_on_release, .userdata = s };
         s->apply_more = (struct io_timer){ .on_timer = shard_on_apply_more, .userdata = s };
 }

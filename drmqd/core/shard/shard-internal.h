@@ -33,6 +33,7 @@ void shard_tell_persisted(struct shard *s, uint64_t index);
 int shard_apply_stored(struct shard *s, uint64_t to_index);
 /* What is committed and on disk here, as far as it is at hand, and not too much at once. */
 void shard_apply_committed(struct shard *s);
+void shard_on_release(struct io_timer *t, void *userdata);
 void shard_on_apply_more(struct io_timer *t, void *userdata);
 /* A mark has been applied: its checkpoint begins once it is synced (I4). */
 void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o);

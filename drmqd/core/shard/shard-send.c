@@ -15,6 +15,9 @@
 #define SEND_BYTES_MAX (UINT32_C(512) << 10)
 /* What is read from the log at a time. */
 #define SEND_LOAD_BYTES (UINT32_C(1) << 20)
+/* The limits of shard_holds_back(). */
+#define HOLD_BYTES_MAX (UINT32_C(64) << 10)
+#define HOLD_USEC USEC_PER_MSEC
 
 /* A member that lags: what was read for it, until it is sent. */
 struct sender {
@@ -240,6 +243,24 @@ static bool shard_send_stored(struct shard *s, unsigned i, const struct raft_nex
         return is_sent;
 }
 
+/* Entries are not acknowledged before the leader has written them too. So while a small group waits for
+ * the leader's disk, its entries stay here, and then travel in one append. The time limit keeps a slow
+ * disk from delaying the followers. */
+static bool shard_holds_back(struct shard *s, uint64_t index) {
+        usec_t begun_usec;
+
+        return shard_log_gathers(s->log, index, HOLD_BYTES_MAX, &begun_usec) &&
+               io_now(s->io) < begun_usec + HOLD_USEC &&
+               io_timer_set(s->io, &s->release, begun_usec + HOLD_USEC) >= 0;
+}
+
+void shard_on_release(_unused_ struct io_timer *t, void *userdata) {
+        struct shard *s = userdata;
+
+        shard_send_more(s);
+        s->events->on_event_done(s->userdata);
+}
+
 /* Return: whether there may be more for this member now. */
 static bool shard_send_to(struct shard *s, unsigned i) {
         _cleanup_(wire_done) struct wire w = {};
@@ -251,6 +272,8 @@ static bool shard_send_to(struct shard *s, unsigned i) {
                 return false;
 
         if (is_copying(s, i, &next) && !s->events->may_copy(s->userdata))
+                return false;
+        if (!next.is_probe && shard_holds_back(s, next.prev_index + 1))
                 return false;
 
         w.last_index = next.prev_index;

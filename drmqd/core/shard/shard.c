@@ -23,6 +23,7 @@ void shard_fail(struct shard *s, int error, const char *what) {
         s->is_ready = false;
         io_timer_cancel(s->io, &s->flush);
         io_timer_cancel(s->io, &s->apply_more);
+        io_timer_cancel(s->io, &s->release);
         io_timer_cancel(s->io, &s->election);
         io_timer_cancel(s->io, &s->reads_due);
         trace(s->tracer,
@@ -886,6 +887,7 @@ struct shard *shard_free(struct shard *s) {
         s->retention = retention_free(s->retention);
         io_timer_cancel(s->io, &s->flush);
         io_timer_cancel(s->io, &s->apply_more);
+        io_timer_cancel(s->io, &s->release);
         io_timer_cancel(s->io, &s->election);
         io_timer_cancel(s->io, &s->reads_due);
         while ((p = list_pop(&s->arrived, struct proposal, link)))

@@ -233,6 +233,7 @@ struct shard {
         struct io_timer reads_due;
         uint64_t next_read_token;   /* begins by chance: what a process before asked is not ours */
         struct load *apply_load;    /* committed, and no longer in memory */
+        struct io_timer release;    /* sends entries that have waited too long for the disk */
         struct io_timer apply_more; /* the rest of what is committed */
         struct list senders; /* one for each member that is sent what is no longer in memory */
 

@@ -546,6 +546,45 @@ TEST(the_leaders_own_disk_counts_only_when_it_has_written) {
         done(&g);
 }
 
+/* Returns whether the leader sent an append at once. */
+static bool produce_is_sent(struct replica *l, int32_t sequence, size_t n_bytes, struct asker *a) {
+        const size_t before = l->group->n_append_bytes;
+
+        (void) produce(l, sequence, n_bytes, /* is_weak= */ false, a);
+        sim_disk_advance(l->disk, 0);
+        return l->group->n_append_bytes > before;
+}
+
+TEST(small_entries_are_sent_when_the_leader_begins_to_write_them) {
+        struct asker a[6];
+        struct replica *l;
+        struct trio g;
+        size_t before;
+
+        init(&g, 7);
+        l = await_leader(&g, NULL);
+        run(&g, 100);
+        ASSERT_TRUE(produce_is_sent(l, 0, 100, a));
+        ASSERT_FALSE(produce_is_sent(l, 1, 100, a + 1));
+        ASSERT_FALSE(produce_is_sent(l, 2, 100, a + 2));
+        before = g.n_append_bytes;
+        ASSERT_TRUE(sim_disk_run_job(l->disk));
+        ASSERT_GT(g.n_append_bytes, before);
+
+        /* Neither a slow disk nor a large group is waited for. */
+        ASSERT_FALSE(produce_is_sent(l, 3, 100, a + 3));
+        before = g.n_append_bytes;
+        sim_disk_advance(l->disk, USEC_PER_MSEC);
+        ASSERT_GT(g.n_append_bytes, before);
+        await_offset(&g, l->shard, 4);
+        run(&g, 100);
+        ASSERT_TRUE(produce_is_sent(l, 4, 100, a + 4));
+        ASSERT_TRUE(produce_is_sent(l, 5, 70000, a + 5));
+
+        await_offset(&g, l->shard, 6);
+        done(&g);
+}
+
 TEST(who_loses_leadership_tells_everybody_once_and_its_entries_go) {
         struct asker a[5], b;
         struct replica *old, *l;
