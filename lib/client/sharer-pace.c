@@ -10,7 +10,8 @@
  *
  *  I1  Nothing is held back after the last message of a take has been settled, or after the next take.
  *  I2  Only acknowledgements of single messages in their first delivery are held back. A message that crashes
- *      its member can therefore cost the messages before it one attempt at most.
+ *      its member can therefore cost the messages before it one attempt at most. A member that allows only one
+ *      attempt holds nothing back, because that would turn processed messages into dead letters.
  */
 
 #include "client/sharer-internal.h"
@@ -29,7 +30,7 @@ void pace_on_take(struct sharer *s) {
 
 void pace_on_settle(struct sharer *s, uint64_t n, enum settle_kind kind, uint32_t delivery) {
         s->pace.n_open -= MIN(n, s->pace.n_open);
-        if (kind != SETTLE_ACK || delivery > 1 || n > 1)
+        if (kind != SETTLE_ACK || delivery > 1 || n > 1 || s->config.tries == 1)
                 s->pace.is_urgent = true; /* I2 */
 }
 

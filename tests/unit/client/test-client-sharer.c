@@ -1431,6 +1431,20 @@ TEST(only_a_fast_member_collects_its_acknowledgements) {
         run_end(&t);
 }
 
+TEST(a_member_that_allows_one_attempt_collects_no_acknowledgements) {
+        struct sharer_config config = SHARER_CONFIG_DEFAULT;
+        struct run t;
+
+        config.window = 100;
+        config.tries = 1;
+        run_begin(&t, 52, &config);
+        (void) group_fill(&t.topic->partitions[0], 200, CODEC_NONE);
+        ASSERT_EQ(run_subscribe(&t, "t", CONSUMER_FROM_BEGINNING, 0), 1);
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), 100);
+        ASSERT_EQ(settle_paced(&t, SETTLE_ACK, 0), 100);
+        run_end(&t);
+}
+
 TEST(offsets_before_an_excerpt_are_not_taken_for_gaps) {
         struct run t;
 
