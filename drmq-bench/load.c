@@ -244,11 +244,19 @@ static int send_due(struct run *run, usec_t now) {
         return 0;
 }
 
+/* The last message of a schedule is due before its end. Stopping there would overstate the rate. */
+static bool awaits_stop(const struct run *run) {
+        const struct load *l = run->load;
+
+        return l->plan->rate > 0 && run->stop_usec != USEC_INFINITY && interrupt_count() == 0 &&
+               l->limit == due_before(l, run->stop_usec) && now_monotonic_usec() < run->stop_usec;
+}
+
 static bool is_finished(const struct run *run) {
         const struct load *l = run->load;
 
         if (l->n_started >= l->limit)
-                return !is_waiting(l);
+                return !is_waiting(l) && !awaits_stop(run);
         for (size_t i = 0; i < run->n_connections; i++)
                 if (!run->connections[i].is_at_end)
                         return false;
@@ -330,7 +338,7 @@ static usec_t next_wake_usec(const struct run *run, usec_t now) {
 
         if (!run->is_measuring)
                 wake = MIN(wake, run->measure_usec);
-        if (l->n_started < l->limit && p->rate == 0)
+        if (p->rate == 0 ? l->n_started < l->limit : l->n_started >= l->limit && !is_waiting(l))
                 wake = MIN(wake, run->stop_usec);
         if (l->n_started < l->limit && p->rate > 0 &&
             l->n_in_flight < p->n_producers * p->in_flight)

@@ -67,8 +67,10 @@ has_messages() { [ "$(stored)" -gt "${1:-1}" ]; }
 
 @test "a rate and a duration fix the number of messages" {
         bench send --rate 500/s --duration 200ms --producers 4 --interval 50ms
-        result_has '.messages == 100 and .elapsed_usec >= 198000 and (.interval_rates | length) >= 3'
+        result_has '.messages == 100 and .elapsed_usec >= 200000 and (.interval_rates | length) >= 4'
         [ "$(stored)" -eq 100 ]
+        bench send --rate 10/s --duration 100ms
+        result_has '.messages == 1 and .messages_per_second <= 10'
 }
 
 @test "the warm-up is sent but not measured" {
