@@ -6,7 +6,7 @@
  * random numbers, jobs and byte streams; nothing else. Three implementations are held to one
  * contract by tests/unit/io/test-io.c:
  *
- *     loop/io-loop.h     the daemon and the client library: sd-event, threads, sockets
+ *     loop/io-loop.h     the daemon and the client library: epoll, threads, sockets
  *     io/io-posix.h      blocking, for tools and tests that only want files; no streams
  *     tests/sim/world.h  the simulator: a seeded network, disk and clock
  *
