@@ -43,6 +43,15 @@ compare() { # WHAT NATIVE KAFKA
 compare produce "$(median "${native_in[@]}")" "$(median "${kafka_in[@]}")"
 compare fetch "$(median "${native_out[@]}")" "$(median "${kafka_out[@]}")"
 
+# The producer's longest pause since the last call, in ms.
+longest_pause() {
+        local usec
+
+        echo >&"${PRODUCER[1]}"
+        read -r -t 60 usec <&"${PRODUCER[0]}" || die "the producer has exited"
+        calc "$usec / 1000"
+}
+
 bench_cluster 3
 drmqctl topics create load >/dev/null
 pauses=()
@@ -50,18 +59,22 @@ for ((i = 0; i < 3 * rounds; i++)); do
         wait_whole
         # Each kill gets a new producer. One that has seen earlier kills can still be backing off from the new leader, for
         # up to reconnect.backoff.max.ms (10 s).
-        load_start env KAFKA="$DRMQ_BROKERS" PYTHONPATH="$root/tests/kafka" /usr/bin/python3 -B \
-                -c 'import failover; failover.longest_pause("load")'
+        coproc PRODUCER {
+                KAFKA=$DRMQ_BROKERS PYTHONPATH=$root/tests/kafka exec /usr/bin/python3 -B \
+                        -c 'import failover; failover.longest_pause("load")'
+        }
+        started+=("$!")
         load_go_on 500
         leader=$(cluster_leader 1)
-        load_longest >/dev/null
+        longest_pause >/dev/null
         cluster_kill "$leader"
         cluster_until 30 cluster_has_leader 1 "$leader" || die "no other node leads"
         load_go_on 3000
-        pauses+=("$(load_longest)")
-        input=${LOAD[1]}
+        pauses+=("$(longest_pause)")
+        input=${PRODUCER[1]}
         exec {input}>&-
-        wait "$load_pid"
+        wait "${started[-1]}"
+        unset 'started[-1]'
         cluster_node_start "$leader"
 done
 note "pauses: ${pauses[*]}"
