@@ -640,10 +640,12 @@ static void on_group_done(struct io_job *job, int r) {
         }
 }
 
-/* Only a group that is synced by itself gains from a direct write. */
+/* Only a group that is synced by itself gains from a direct write. It must begin on a sector boundary,
+ * which a log with smaller sectors may not have left; otherwise aligning it could need more room than the
+ * group has in front of its data. */
 static bool
 may_write_direct(const struct shard_log *l, const struct segment *s, const struct group *g) {
-        return l->config.sync_usec == 0 && !g->rolls &&
+        return l->config.sync_usec == 0 && !g->rolls && g->pos % g->sector_bytes == 0 &&
                (s->zeroed_pos >= l->config.segment_bytes ||
                 ALIGN_TO(group_end(g), FOLIO_BYTES_MAX) <= s->zeroed_pos); /* J8 */
 }
@@ -703,6 +705,7 @@ static void start_group(struct shard_log *l, struct group *g) {
                         : NULL;
         w->direct_error = 0;
         w->shift = 0;
+        assert(!w->direct_path || begin - ((uintptr_t) begin - g->pos) % PAGE_BYTES >= g->memory);
         w->named_durable_index = header.durable_index;
         w->named_commit_index = header.commit_index;
         w->job.n_bytes = w->next    ? MAX(n_bytes, (size_t) LARGE_JOB_BYTES)

@@ -120,7 +120,7 @@ static ssize_t spy_pwrite(struct io_file *f, const void *p, size_t n, uint64_t p
         if (f == spy.uncached) {
                 spy.uncached = NULL;
                 ASSERT_EQ((uintptr_t) p % 4096, pos % 4096);
-                ASSERT_EQ((n | pos) % IO_SECTOR_BYTES, 0);
+                ASSERT_EQ((n | pos) % io_sector_size(f), 0);
         }
         return spy.real->pwrite(f, p, n, pos);
 }
@@ -169,6 +169,36 @@ TEST(direct_writes_are_aligned_and_survive_a_power_cut) {
                 log_fixture_check(&f, 1, 400, NULL);
                 log_fixture_done(&f);
         }
+}
+
+/* With one of these sizes, only an empty group follows the last boundary of the larger sectors. */
+TEST(a_group_that_begins_inside_a_sector_uses_the_page_cache) {
+        unsigned n_cached = 0;
+
+        for (size_t n_bytes = 256; n_bytes <= 4096; n_bytes += 256) {
+                struct log_fixture f;
+
+                init(&f, 1);
+                f.config.direct_mode = DIRECT_NEVER;
+                f.io->sector_bytes = IO_SECTOR_BYTES;
+                f.entry_bytes = n_bytes;
+                ASSERT_OK(log_fixture_open(&f));
+                ASSERT_OK(log_fixture_write(&f, 1));
+                sim_disk_advance(f.disk, USEC_PER_SEC);
+                sim_disk_run_jobs(f.disk);
+                log_fixture_close(&f);
+
+                f.config.direct_mode = DIRECT_ALWAYS;
+                f.io->sector_bytes = IO_SECTOR_BYTES_MAX;
+                ASSERT_OK(log_fixture_open(&f));
+                ASSERT_OK(log_fixture_write(&f, 1));
+                n_cached += spy.n_uncached == 0;
+                ASSERT_OK(log_fixture_write(&f, 1));
+                ASSERT_GT(spy.n_uncached, 0);
+                log_fixture_check(&f, 1, 3, NULL);
+                log_fixture_done(&f);
+        }
+        ASSERT_GT(n_cached, 0);
 }
 
 TEST(without_direct_io_the_page_cache_is_used) {
