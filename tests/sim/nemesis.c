@@ -166,6 +166,20 @@ static bool is_checkpoint(const char *name) {
         return strncmp(name, "checkpoint-", 11) == 0 && !strchr(name, '.'); /* one that is whole */
 }
 
+/* Whether the log continues from the oldest checkpoint. An idle follower may clean up to its newest one.
+ * The names are sorted. */
+static bool can_replay_from_oldest(char **names, size_t n_names) {
+        uint64_t first_index = 0;
+
+        for (size_t i = 0; i < n_names; i++) {
+                if (first_index == 0 && strstr(names[i], ".log"))
+                        first_index = strtoull(names[i], NULL, 10);
+                if (is_checkpoint(names[i]))
+                        return first_index <= strtoull(strchr(names[i], '-') + 1, NULL, 10) + 1;
+        }
+        return false;
+}
+
 /* A bit of an index file or a checkpoint; not of the last checkpoint that is good, where the log does not
  * begin with the first entry: nothing could be made from what is left. */
 static bool flip_rebuildable(struct sim_nemesis *n, struct sim_server *s) {
@@ -188,7 +202,8 @@ static bool flip_rebuildable(struct sim_nemesis *n, struct sim_server *s) {
         }
         for (size_t i = 0; i < n_names; i++)
                 if ((strstr(names[i], ".idx") ||
-                     (is_checkpoint(names[i]) && (has_all || n_checkpoints > 1) &&
+                     (is_checkpoint(names[i]) &&
+                      (has_all || (n_checkpoints > 1 && can_replay_from_oldest(names, n_names))) &&
                       (!is_bad_there || streq(names[i], bad)))) &&
                     random_below(&n->random, ++n_candidates) == 0)
                         name = names[i];
