@@ -93,7 +93,7 @@ rejects_format() {
         stop_drmqd "$node"
 
         start_drmqd_as "$node" --set log.segment_size=1M
-        wait_until is_at_level 7
+        wait_until is_at_level 8
         drmqctl topics purge secret --yes
         drmqctl clean --wait
         [ "$(grep -rl SECRET- "$data" | wc -l)" -eq 0 ]
@@ -146,7 +146,7 @@ rejects_format() {
         opens_with_current
 }
 
-@test "the release runs on a directory that was kept at feature level 5, and refuses level 7" {
+@test "the release runs on a directory that was kept at feature level 5, and refuses level 8" {
         write_with_release
         stop_drmqd "$node"
         start_drmqd_as "$node" --set cluster.feature_level=5
@@ -158,10 +158,10 @@ rejects_format() {
         stop_drmqd "$node"
 
         start_drmqd_as "$node"
-        wait_until is_at_level 7
+        wait_until is_at_level 8
         stop_drmqd "$node"
         run -78 old timeout 20 drmqd --data-dir "$data" --port 0
-        [[ $output == *'feature level 7'* ]]
+        [[ $output == *'feature level 8'* ]]
         opens_with_current
 }
 

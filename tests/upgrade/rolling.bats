@@ -64,7 +64,7 @@ has_consumed() { # N
         cluster_until 60 has_consumed "$(cluster_acked)"
 
         for node in 1 2; do grep "Node $node .* is connected over an encrypted link" "$cluster/3/log"; done
-        cluster_until 20 grep -q 'All nodes support feature level 7' "$cluster"/[123]/log
+        cluster_until 20 grep -q 'All nodes support feature level 8' "$cluster"/[123]/log
         drmqctl topics create later
         cluster_until 20 drmqctl -b "$(cluster_address 1)" topics describe later
         cluster_add_node 4
