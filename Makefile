@@ -119,7 +119,7 @@ fuzz_names := $(patsubst tests/fuzz/fuzz-%.c,%,$(sort $(wildcard tests/fuzz/fuzz
 replays := $(addprefix $(B)/tests/fuzz/replay-,$(fuzz_names))
 sim_suites := $(sort $(wildcard tests/sim/*.bats))
 crash_suites := $(sort $(wildcard tests/crash/*.bats))
-tool_suites := $(sort $(wildcard tests/*.bats))
+tool_suites := $(sort $(wildcard tests/tools/*/*.bats))
 manager := $(B)/tests/manager/manager
 benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench/*.c)))
 # Only this one needs the library of a peer: quorum.sh asks for it by name.
@@ -243,16 +243,16 @@ $(B)/lib/libdrmq.a: $(api_obj) $(private_lib)
 $(B)/lib/libdrmq.so: $(B)/lib/libdrmq.so.0
 	$(quiet)ln -sf $(<F) $@
 
-# A tool is made of all sources of its folder; the daemon and the simulator link the broker core too.
+# A tool is made of all sources of its folder and subfolders; the daemon and the simulator link the broker core too.
 define tool
-$(B)/bin/$(1): $(call objects,$(sort $(wildcard $(1)/*.c))) $(if $(filter drmqd,$(1)),$(core_lib)) $(private_lib)
+$(B)/bin/$(1): $(call objects,$(sort $(wildcard $(1)/*.c) $(if $(filter drmqd,$(1)),,$(wildcard $(1)/*/*.c)))) $(if $(filter drmqd,$(1)),$(core_lib)) $(private_lib)
 	@mkdir -p $$(@D)
 	$$(call say,LINK)$$(link)
 endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
 
 # The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
-$(B)/obj/drmq-gateway/openapi.o: $(B)/gen/gateway-openapi.inc
+$(B)/obj/drmq-gateway/api/openapi.o: $(B)/gen/gateway-openapi.inc
 $(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) drmq-gateway/openapi/.
 	@mkdir -p $(@D)
 	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@.new
@@ -293,12 +293,10 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 $(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
-json_obj := $(call objects,$(sort $(wildcard drmq-send/json*.c)))
-$(B)/bin/drmq-gateway $(B)/tests/unit/tools/test-send-json $(B)/tests/fuzz/replay-json: $(json_obj)
-$(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live-meter.o
-$(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/lease-token.o
-$(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/credential.o
-$(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live-,health.c merge.c probe.c))
+$(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
+$(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
+$(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
+$(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
@@ -333,7 +331,7 @@ tests: all $(unit_tests) $(replays) $(planted_daemon) $(manager)
 test_environment = DRMQ_BUILD='$(abspath $(B))' PATH='$(abspath $(B))/bin':"$$PATH"
 # What watches every access takes several times as long.
 test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
-# Takes the tests' names; `make check TESTS=tests/recv.bats` runs only these. Where a folder is still empty there is
+# Takes the tests' names; `make check TESTS=tests/tools/send-recv/recv.bats` runs only these. Where a folder is still empty there is
 # nothing to run.
 run_tests = $(if $(strip $(1)),$(quiet)$(test_environment) $(2) $(PROVE) -j$(PROVE_JOBS) --failures --comments --exec tests/lib/run-test.sh $(PROVE_FLAGS) $(or $(TESTS),$(1)),@echo 'Nothing to run.')
 
@@ -473,10 +471,9 @@ $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
-$(F)/fuzz-json: $(patsubst $(B)/%,$(F)/%,$(json_obj))
-$(F)/fuzz-credential: $(F)/obj/drmq-gateway/credential.o
-$(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/lease-token.o
-$(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live-meter.o
+$(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
+$(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o
+$(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 
 .PHONY: fuzz fuzzers
@@ -487,7 +484,7 @@ fuzz: deps-more fuzzers
 # ---- Lint: each script of tests/lint holds one rule of the house ----
 
 .PHONY: lint format
-sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/bench/peers/*.[ch] tests/unit/*/*.[ch]))
+sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] drmq-gateway/*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/bench/peers/*.[ch] tests/unit/*/*.[ch]))
 
 lint: dashboard-checkers all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")

@@ -14,11 +14,11 @@
 #include "cli/options.h"
 #include "loop/journal.h"
 
-#include "drmq-gateway/backend.h"
-#include "drmq-gateway/https.h"
-#include "drmq-gateway/listen.h"
-#include "drmq-gateway/routes.h"
-#include "drmq-gateway/server.h"
+#include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/server/https.h"
+#include "drmq-gateway/server/listen.h"
+#include "drmq-gateway/server/routes.h"
+#include "drmq-gateway/server/server.h"
 
 enum {
         ARG_LISTEN = OPTION_LONG(0),

@@ -17,8 +17,8 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/interrupt.h"
-#include "drmq-send/input.h"
-#include "drmq-send/json.h"
+#include "input/input.h"
+#include "input/json.h"
 
 /* What is in the key, what is left of the value. Without the separator it is all value. */
 static void split_key(const struct source *src, struct drmq_outgoing *m) {

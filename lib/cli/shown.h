@@ -50,7 +50,7 @@ int message_show(const drmq_message *m, struct headers *h, struct shown *ret);
 enum format_form {
         FORMAT_VALUE,  /* value and terminator */
         FORMAT_CUSTOM, /* -f */
-        FORMAT_JSON,   /* an object a line; members as in drmq-send/json.h, and "offset" */
+        FORMAT_JSON,   /* an object a line; members as in lib/input/json.h, and "offset" */
         FORMAT_FRAMED, /* the value's length in four bytes, the highest first, and the value */
 };
 

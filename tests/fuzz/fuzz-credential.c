@@ -4,7 +4,7 @@
  * complete and within its limits. */
 
 #include "base/alloc.h"
-#include "drmq-gateway/credential.h"
+#include "drmq-gateway/backend/credential.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

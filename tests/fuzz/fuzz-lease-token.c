@@ -2,7 +2,7 @@
 
 /* Any bytes as a lease token of group "g" on topic "t". An accepted token is written as the same text. */
 
-#include "drmq-gateway/lease-token.h"
+#include "drmq-gateway/api/lease-token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

@@ -5,7 +5,7 @@
 #include <math.h>
 
 #include "base/alloc.h"
-#include "drmq-gateway/live-meter.h"
+#include "drmq-gateway/live/live-meter.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

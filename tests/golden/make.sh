@@ -3,7 +3,7 @@
 #
 # tests/golden/make.sh NAME BIN — makes tests/golden/NAME with the programs in BIN: a node's directory as that build writes
 # it, once stopped and once killed, and what is in it. Made once for each version of the format, by the build that wrote
-# it, and then kept: every later build has to read it (tests/golden.bats).
+# it, and then kept: every later build has to read it (tests/tools/data/golden.bats).
 #
 #     stopped.tar.gz, killed.tar.gz   the directory "data"
 #     messages.json                   all messages, topic by topic, as drmq-recv --json prints them

@@ -8,7 +8,7 @@
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "drmq-send/json.h"
+#include "input/json.h"
 
 #define JSON_CHECK_FLAGS (JSON_ALLOW_NUL | JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL)
 

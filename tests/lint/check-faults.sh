@@ -23,13 +23,13 @@ named() {
                 grep -qE "^TEST\(${name}" tests/unit/*/*.c || echo "there is no case $name"
         done
         named test | while read -r name; do
-                grep -qF "@test \"$name" tests/*.bats tests/*/*.bats || echo "there is no test \"$name\""
+                grep -qF "@test \"$name" tests/*/*.bats tests/tools/*/*.bats || echo "there is no test \"$name\""
         done
 } | rule "the cases that FAULTS.md names are there"
 
 {
         grep -oE '\b[a-z0-9-]+\.bats\b' "$page" | sort -u | while read -r name; do
-                [ -e "tests/$name" ] || compgen -G "tests/*/$name" >/dev/null || echo "there is no $name"
+                compgen -G "tests/tools/*/$name" >/dev/null || compgen -G "tests/*/$name" >/dev/null || echo "there is no $name"
         done
         grep -oE 'tests/[a-zA-Z0-9/._-]+\.(txt|sh)' "$page" | sort -u | while read -r name; do
                 [ -e "$name" ] || echo "there is no $name"

@@ -22,19 +22,24 @@ for folder in "${!may[@]}"; do
         done
 done | tsort 2>&1 >/dev/null | rule "layers have no cycles"
 
+# Prints the layer of a folder. A subfolder of the gateway that has no line belongs to the gateway.
+layer_of() {
+        if [[ $1 = drmq-gateway/* && -z ${may[$1]:-} ]]; then echo drmq-gateway; else echo "$1"; fi
+}
+
 # Prints the folder that an #include names, seen from the include path (lib, the top).
 folder_of() {
         case $1 in
         drmq.h) echo public ;;
         */*)
-                if [ -d "lib/${1%/*}" ]; then echo "lib/${1%/*}"; else echo "${1%/*}"; fi
+                if [ -d "lib/${1%/*}" ]; then echo "lib/${1%/*}"; else layer_of "${1%/*}"; fi
                 ;;
         *) echo none ;;
         esac
 }
 
 files 'lib/*.[ch]' 'drmq*/*.[ch]' | while read -r file; do
-        folder=${file%/*}
+        folder=$(layer_of "${file%/*}")
         [ "$folder" != lib ] || continue
         allowed=${may[$folder]:-}
         while read -r line include; do

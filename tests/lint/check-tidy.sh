@@ -10,9 +10,9 @@ eval "flags=(${LINT_CFLAGS:?is set by make lint})"
 # The path budget of the analyzer's shallow mode. The default takes three times as long.
 flags+=(-Xclang -analyzer-config -Xclang max-nodes=75000)
 
-# The path that a file had in the first release, which had no subfolders in these two places.
+# The path that a file had in the first release, which had no subfolders in these two places and no lib/input.
 released_paths() {
-        sed -E '/^#/d; s#^(drmqd/core|tests/unit)/[^/]+/#\1/#' | sort
+        sed -E '/^#/d; s#^(drmqd/core|tests/unit)/[^/]+/#\1/#; s#^lib/input/#drmq-send/#' | sort
 }
 
 grep -v '^#' "$exempt" | grep -vxFf <(files '*.[ch]') | sed 's/$/ is exempt but does not exist/' |

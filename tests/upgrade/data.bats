@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Data directories and backup archives of the release open, complete, with the current build.
-# tests/golden.bats covers the formats that are older than the release.
+# tests/tools/data/golden.bats covers the formats that are older than the release.
 
 load ../lib/drmq
 load upgrade

@@ -5,7 +5,7 @@
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/random.h"
-#include "drmq-gateway/credential.h"
+#include "drmq-gateway/backend/credential.h"
 #include "tests/lib/test.h"
 
 TEST(basic_credentials_are_accepted_unchanged_or_not_at_all) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 #include "base/random.h"
-#include "drmq-gateway/lease-token.h"
+#include "drmq-gateway/api/lease-token.h"
 #include "tests/lib/test.h"
 
 TEST(a_token_is_valid_only_unchanged_and_for_its_own_queue) {

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/random.h"
-#include "drmq-gateway/live-merge.h"
+#include "drmq-gateway/live/live-merge.h"
 #include "tests/lib/test.h"
 
 static double topic_rate(const struct live_meter *m, const char *topic) {

@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Turns the body of a produce request into messages. JSON is read by the parser of drmq-send --json,
+ * which builds no tree and keeps the digits of numbers. */
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+
+#include "drmq-gateway/backend/produce.h"
+#include "drmq-gateway/server/server.h"
+#include "input/json.h"
+
+#define DURATION_MAX_USEC (3650 * USEC_PER_DAY)
+
+struct parser {
+        struct produce *produce;
+        struct http_request *request;
+        struct drmq_outgoing defaults;
+        size_t n_default_headers; /* the first ones of produce->headers */
+        int64_t now_ms;
+        int error;
+        struct json_stream stream;
+        struct json_message message;
+};
+
+static int fail_memory(struct parser *s) {
+        return http_fail(s->request, 503, "The gateway's buffers are full (--max-memory).");
+}
+
+/* @status and @why concern the message that is being read. */
+static int fail_message(struct parser *s, unsigned status, const char *why) {
+        if (!s->produce->is_bulk && s->produce->n_messages == 0)
+                return http_fail(s->request, status, "Invalid message: %s.", why);
+        return http_fail(s->request,
+                         status,
+                         "Invalid message %zu, on line %" PRIu64 ": %s. Nothing was sent.",
+                         s->produce->n_messages + 1,
+                         s->stream.object_line + 1,
+                         why);
+}
+
+static int add_header(struct parser *s, struct drmq_header h) {
+        struct produce *p = s->produce;
+
+        if (!server_charge(s->request, sizeof(h)) ||
+            !grow(p->headers, p->n_headers_allocated, p->n_headers + 1))
+                return fail_memory(s);
+        p->headers[p->n_headers++] = h;
+        return 0;
+}
+
+/* The last m->n_headers of produce->headers belong to this message. link_headers() sets the pointer. */
+static int add_message(struct parser *s, const struct drmq_outgoing *m) {
+        struct produce *p = s->produce;
+        size_t n_bytes = m->key_size + m->value_size;
+
+        for (size_t i = p->n_headers - m->n_headers; i < p->n_headers; i++)
+                n_bytes += strlen(p->headers[i].name) + p->headers[i].value_size;
+        if (n_bytes > MESSAGE_BYTES_MAX)
+                return fail_message(s, 413, "it is larger than the limit of 8M");
+        if (p->n_messages == PRODUCE_MESSAGES_MAX)
+                return http_fail(s->request,
+                                 413,
+                                 "A request may have at most %u messages.",
+                                 PRODUCE_MESSAGES_MAX);
+        if (!server_charge(s->request, sizeof(*m) + sizeof(*p->results)) ||
+            !grow(p->messages, p->n_messages_allocated, p->n_messages + 1))
+                return fail_memory(s);
+        p->messages[p->n_messages] = *m;
+        /* As with drmq-send, the TTL counts from when the message is due. */
+        if (m->expires_at_ms != 0 && m->deliver_at_ms != 0)
+                p->messages[p->n_messages].expires_at_ms += m->deliver_at_ms - s->now_ms;
+        p->n_messages++;
+        return 0;
+}
+
+static void link_headers(struct produce *p, size_t first) {
+        for (struct drmq_outgoing *m = p->messages; m < p->messages + p->n_messages; m++) {
+                m->headers = m->n_headers > 0 ? p->headers + first : NULL;
+                first += m->n_headers;
+        }
+}
+
+/* ---- The query: defaults for all messages ---- */
+
+static enum MHD_Result on_query(void *userdata,
+                                _unused_ enum MHD_ValueKind kind,
+                                const char *name,
+                                _unused_ size_t name_size,
+                                const char *value,
+                                size_t value_size) {
+        struct parser *s = userdata;
+
+        if (streq(name, "key")) {
+                s->defaults.key = value ?: "";
+                s->defaults.key_size = value_size;
+        } else if (strncmp(name, "header.", strlen("header.")) == 0)
+                s->error = add_header(
+                        s, (struct drmq_header){ name + strlen("header."), value, value_size });
+        return s->error < 0 ? MHD_NO : MHD_YES;
+}
+
+static int64_t time_after(const struct parser *s, usec_t usec) {
+        return usec == 0 ? 0 : s->now_ms + (int64_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC);
+}
+
+static int parse_query(struct parser *s) {
+        struct http_request *q = s->request;
+        uint64_t partition = DRMQ_PARTITION_ANY;
+        usec_t delay = 0, ttl = 0;
+
+        if (http_query_allow(q, "partition key header.* delay ttl") < 0 ||
+            http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
+            http_query_duration(q, "delay", DURATION_MAX_USEC, &delay) < 0 ||
+            http_query_duration(q, "ttl", DURATION_MAX_USEC, &ttl) < 0)
+                return -EINVAL;
+
+        s->defaults = (struct drmq_outgoing){
+                .topic = q->topic,
+                .partition = (uint32_t) partition,
+                .deliver_at_ms = time_after(s, delay),
+                .expires_at_ms = time_after(s, ttl),
+        };
+        (void) MHD_get_connection_values_n(q->connection, MHD_GET_ARGUMENT_KIND, on_query, s);
+        s->n_default_headers = s->produce->n_headers;
+        return s->error;
+}
+
+/* Adds a message with the headers of the query, followed by its own. */
+static int add_with_headers(struct parser *s, struct drmq_outgoing m) {
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < s->n_default_headers; i++)
+                r = add_header(s, s->produce->headers[i]);
+        for (size_t i = 0; r >= 0 && i < m.n_headers; i++)
+                r = add_header(s, m.headers[i]);
+        m.n_headers += s->n_default_headers;
+        return r < 0 ? r : add_message(s, &m);
+}
+
+/* ---- JSON ---- */
+
+static int parse_milliseconds(struct parser *s, struct json_text value, int64_t *ret_ms) {
+        char text[24] = "";
+        uint64_t ms;
+
+        if (json_text_is(value, "null"))
+                return 0;
+        if (value.n < sizeof(text))
+                memcpy(text, value.p, value.n);
+        if (parse_uint64_range(text, 0, DURATION_MAX_USEC / USEC_PER_MSEC, &ms) < 0)
+                return fail_message(
+                        s,
+                        400,
+                        "\"delay_ms\" and \"ttl_ms\" must be whole numbers of milliseconds, up to 10 years");
+        *ret_ms = time_after(s, ms * USEC_PER_MSEC);
+        return 0;
+}
+
+static bool is_message_field(struct json_text name) {
+        static const char *const names[] = { "value",        "key",        "headers",
+                                             "value_base64", "key_base64", "partition",
+                                             "timestamp",    "topic",      "offset" };
+
+        for (size_t i = 0; i < ELEMENTSOF(names); i++)
+                if (json_text_equals(name, names[i]))
+                        return true;
+        return false;
+}
+
+/* Reads the fields that drmq-send does not know. */
+static int parse_other_fields(struct parser *s, struct json_text object) {
+        struct drmq_outgoing *m = &s->message.outgoing;
+        struct json_text name, value;
+        char why[256];
+        int r = 0;
+
+        while (r >= 0 && json_text_next_field(&object, &name, &value))
+                if (json_text_equals(name, "delay_ms"))
+                        r = parse_milliseconds(s, value, &m->deliver_at_ms);
+                else if (json_text_equals(name, "ttl_ms"))
+                        r = parse_milliseconds(s, value, &m->expires_at_ms);
+                else if (!is_message_field(name)) {
+                        (void) snprintf(
+                                why,
+                                sizeof(why),
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms",
+                                (int) MIN(name.n, (size_t) 64),
+                                name.p);
+                        r = fail_message(s, 400, why);
+                }
+        return r;
+}
+
+static const void *relocate(const struct json_message *m, const void *p, const char *dest) {
+        const uintptr_t at = (uintptr_t) p - (uintptr_t) m->bytes;
+
+        return p && at < m->n_bytes ? dest + at : p;
+}
+
+/* The parser reuses its buffer. The decoded bytes are never longer than the object, so they replace it. */
+static void keep_bytes(struct json_message *m, char *dest) {
+        memcpy(dest, m->bytes, m->n_bytes);
+        m->outgoing.key = relocate(m, m->outgoing.key, dest);
+        m->outgoing.value = relocate(m, m->outgoing.value, dest);
+        for (size_t i = 0; i < m->outgoing.n_headers; i++) {
+                m->headers[i].name = relocate(m, m->headers[i].name, dest);
+                m->headers[i].value = relocate(m, m->headers[i].value, dest);
+        }
+}
+
+static int parse_object(struct parser *s, struct json_text object) {
+        struct json_message *m = &s->message;
+        int r;
+
+        m->has_warned_of_fields = false;
+        r = json_message_parse(m, object, &s->defaults, /* ignore_topic= */ true);
+        if (r == -ENOMEM)
+                return fail_memory(s);
+        if (r == -EMSGSIZE)
+                return fail_message(s, 413, "it is larger than the limit of 8M");
+        if (r < 0 && !json_text_field(object, "value").p &&
+            !json_text_field(object, "value_base64").p)
+                return fail_message(
+                        s,
+                        400,
+                        "the \"value\" field is missing. To send the body as it is, use Content-Type: application/octet-stream");
+        if (r < 0)
+                return fail_message(s, 400, m->error);
+        if (*m->field_warning && parse_other_fields(s, object) < 0)
+                return -EINVAL;
+
+        keep_bytes(m, s->request->body + (object.p - s->request->body));
+        return add_with_headers(s, m->outgoing);
+}
+
+static int parse_json(struct parser *s) {
+        struct http_request *q = s->request;
+        struct input in = { .data = q->body,
+                            .end = q->body_size,
+                            .record_max = JSON_BYTES_MAX,
+                            .is_at_end = true };
+        struct produce *p = s->produce;
+        struct json_text object;
+        int r;
+
+        s->stream.depth_max = HTTP_JSON_DEPTH_MAX;
+        s->stream.not_object =
+                "expected an object such as {\"value\":\"hello\"}. To send the body as it is, use Content-Type: application/octet-stream";
+        s->message.headers_max = PRODUCE_HEADERS_MAX;
+        while ((r = json_stream_next(&s->stream, &in, &object.p, &object.n)) > 0) {
+                p->is_bulk = p->is_bulk || p->n_messages > 0 || s->stream.element > 0;
+                if (parse_object(s, object) < 0)
+                        return -EINVAL;
+        }
+        if (r < 0)
+                return fail_message(s, 400, s->stream.error);
+        if (p->n_messages == 0)
+                return http_fail(
+                        q,
+                        400,
+                        "The body has no message. Send an object such as {\"value\":\"hello\"}.");
+        return 0;
+}
+
+static bool has_type(const char *content_type, const char *type) {
+        return strcspn(content_type, "; ") == strlen(type) &&
+               strncasecmp(content_type, type, strlen(type)) == 0;
+}
+
+static int parse_body(struct parser *s) {
+        const struct http_request *q = s->request;
+        const char *type = http_header(q, "Content-Type") ?: "";
+
+        if (strcasecmp(http_header(q, "Content-Encoding") ?: "identity", "identity") != 0)
+                return http_fail(s->request,
+                                 415,
+                                 "Compressed bodies are not supported. Remove Content-Encoding.");
+        if (has_type(type, "application/octet-stream")) {
+                s->defaults.value = q->body ?: "";
+                s->defaults.value_size = q->body_size;
+                return add_with_headers(s, s->defaults);
+        }
+        s->produce->is_bulk =
+                has_type(type, "application/x-ndjson") || has_type(type, "application/jsonl");
+        return parse_json(s);
+}
+
+int produce_parse(struct produce *p) {
+        struct parser s = { .produce = p, .request = p->request, .now_ms = now_wall_ms() };
+        int r;
+
+        r = parse_query(&s);
+        if (r >= 0)
+                r = parse_body(&s);
+        json_message_done(&s.message);
+        if (r < 0)
+                return r;
+
+        link_headers(p, s.n_default_headers);
+        p->results = new0(struct produce_result, p->n_messages);
+        return p->results ? 0 : fail_memory(&s);
+}

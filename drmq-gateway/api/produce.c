@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* POST /topics/{topic}/produce */
+
+#include "drmq-gateway/backend/produce.h"
+
+#include "base/alloc.h"
+
+#include "drmq-gateway/server/areas.h"
+#include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/backend/sender.h"
+
+static void produce_free(struct http_request *q) {
+        struct produce *p = q->userdata;
+
+        drmq_operation_free(p->operation);
+        mem_free(p->messages);
+        mem_free(p->headers);
+        mem_free(p->results);
+        mem_free(p->error_text);
+        mem_free(p);
+}
+
+void produce_set_error(struct produce *p, int error, const char *text) {
+        if (p->error < 0)
+                return;
+        p->error = error;
+        p->error_text = mem_strdup(text);
+}
+
+static void put_position(struct writer *w, const struct produce_result *result) {
+        writer_put_string(w, "\"partition\":");
+        writer_put_uint(w, result->partition);
+        writer_put_string(w, ",\"offset\":");
+        writer_put_uint(w, result->offset);
+}
+
+static void put_results(struct writer *w, const struct produce *p, size_t n_stored) {
+        writer_put_string(w, "\"count\":");
+        writer_put_uint(w, n_stored);
+        writer_put_string(w, ",\"results\":[");
+        for (size_t i = 0; i < p->n_messages; i++) {
+                if (i > 0)
+                        writer_put_byte(w, ',');
+                if (!p->results[i].is_stored) {
+                        writer_put_string(w, "null");
+                        continue;
+                }
+                writer_put_byte(w, '{');
+                put_position(w, &p->results[i]);
+                writer_put_byte(w, '}');
+        }
+        writer_put_byte(w, ']');
+}
+
+/* Repeating the request would duplicate the stored messages, so the problem lists them. */
+static void reply_partly_stored(struct produce *p, size_t n_stored) {
+        const unsigned status = http_status_of_errno(p->error);
+        json_t *problem = http_problem(status, p->error_text ?: "");
+        struct writer w;
+
+        (void) json_object_set_new(problem, "retriable", json_false());
+        writer_init_memory(&w);
+        writer_put_tree(&w, problem);
+        if (w.error == 0)
+                w.data[w.n - 1] = ',';
+        put_results(&w, p, n_stored);
+        writer_put_string(&w, "}\n");
+        (void) http_reply_writer(p->request, status, "application/problem+json", &w);
+}
+
+void produce_reply(struct produce *p) {
+        struct http_request *q = p->request;
+        struct MHD_Response *response;
+        size_t n_stored = 0;
+        struct writer w;
+
+        for (size_t i = 0; i < p->n_messages; i++)
+                n_stored += p->results[i].is_stored;
+        q->gateway->n_produced += p->is_replayed ? 0 : n_stored;
+        if (p->error < 0) {
+                if (n_stored > 0)
+                        reply_partly_stored(p, n_stored);
+                else
+                        (void) http_fail_errno(q, p->error, p->error_text);
+                return;
+        }
+
+        histogram_add(&q->gateway->produce_latency, now_monotonic_usec() - p->begin_usec);
+        writer_init_memory(&w);
+        writer_put_string(&w, "{\"topic\":");
+        writer_put_json(&w, q->topic, strlen(q->topic));
+        writer_put_byte(&w, ',');
+        if (p->is_bulk)
+                put_results(&w, p, n_stored);
+        else
+                put_position(&w, p->results);
+        writer_put_string(&w, "}\n");
+        response = response_from_writer(q, "application/json", &w);
+        if (response && p->is_replayed)
+                (void) MHD_add_response_header(response, "Idempotent-Replayed", "true");
+        (void) http_reply_response(q, 200, response);
+}
+
+static int produce(struct http_request *q) {
+        const char *key = http_header(q, "Idempotency-Key");
+        struct produce *p = new0(struct produce, 1);
+        int r;
+
+        if (!p)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        p->request = q;
+        p->begin_usec = now_monotonic_usec();
+        q->userdata = p;
+        q->on_free = produce_free;
+
+        r = http_check_quota(q, DRMQ_QUOTA_PRODUCE);
+        if (r >= 0)
+                r = produce_parse(p);
+        if (r < 0)
+                return r;
+        if (key)
+                return produce_once(p, key);
+        sender_submit(backend_of(q)->sender, p);
+        return 0;
+}
+
+static const struct route routes[] = {
+        { "POST", "/topics/{topic}/produce", .handle = produce },
+        {},
+};
+
+const struct area produce_area = { .routes = routes };

@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * Work queues: receive, ack, nack and extend. They run on the event loop as libdrmq operations, so a long poll
+ * occupies no thread.
+ */
+
+#include "drmq-gateway/server/areas.h"
+#include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/api/lease-token.h"
+#include "drmq-gateway/api/message.h"
+
+#define LEASE_MS_DEFAULT 30000u
+#define LEASE_MS_MIN 1000u
+#define LEASE_MS_MAX (UINT64_C(12) * 60 * 60 * 1000)
+#define DELAY_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
+#define WAIT_MS_MAX 60000u
+
+/* ---- Operations ---- */
+
+static void drop_operation(struct http_request *q) {
+        q->userdata = drmq_operation_free(q->userdata);
+}
+
+/* Only a receive needs a client that is meant for long polls. */
+static drmq_client *client_of(struct http_request *q) {
+        return q->client ? http_client(q) : backend_of(q)->client;
+}
+
+static int fail_client(struct http_request *q, int error) {
+        return http_fail_errno(q, error, drmq_client_error(client_of(q)));
+}
+
+/* Takes @op. @r: the result of starting it. */
+static int
+await_operation(struct http_request *q, int r, drmq_operation *op, drmq_ready_callback on_done) {
+        if (r < 0)
+                return fail_client(q, r);
+        q->userdata = op;
+        q->on_free = drop_operation;
+        return drmq_operation_set_ready_callback(op, on_done, q);
+}
+
+/* ---- Receive ---- */
+
+static void on_received(void *userdata) {
+        struct http_request *q = userdata;
+        const int n = drmq_operation_wait(q->userdata);
+        struct writer w;
+
+        if (n < 0) {
+                (void) fail_client(q, n);
+                return;
+        }
+        writer_init_memory(&w);
+        writer_put_string(&w, "{\"messages\":[");
+        for (int i = 0; i < n; i++) {
+                struct drmq_receipt receipt;
+                const drmq_message *m = drmq_operation_message(q->userdata, (size_t) i, &receipt);
+
+                writer_put_string(&w, i > 0 ? ",{" : "{");
+                message_put_fields(&w, m);
+                writer_put_string(&w, ",\"delivery\":");
+                writer_put_uint(&w, drmq_message_delivery(m));
+                writer_put_string(&w, ",\"lease\":\"");
+                lease_token_put(&w, q->group, q->topic, &receipt);
+                writer_put_string(&w, "\"}");
+        }
+        writer_put_string(&w, "]}\n");
+        q->gateway->n_consumed += (uint64_t) n;
+        drop_operation(q);
+        (void) http_reply_writer(q, 200, "application/json", &w);
+}
+
+static void on_receive_interrupted(struct http_request *q, _unused_ enum http_wakeup why) {
+        drop_operation(q);
+        (void) http_fail(q, 503, "The request was interrupted before it received messages.");
+}
+
+static int receive(struct http_request *q) {
+        uint64_t n_max = 1, lease_ms = LEASE_MS_DEFAULT, wait_ms = 0, n_tries = 0;
+        drmq_operation *op = NULL;
+        const char *name = NULL;
+        int r;
+
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 || http_query_allow(q, "") < 0 ||
+            http_json(q, "max_messages lease_ms wait_ms max_attempts consumer_id") < 0 ||
+            http_json_uint(q, "max_messages", 1, DRMQ_RECEIPTS_MAX, &n_max) < 0 ||
+            http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0 ||
+            http_json_uint(q, "wait_ms", 0, WAIT_MS_MAX, &wait_ms) < 0 ||
+            http_json_uint(q, "max_attempts", 1, UINT32_MAX, &n_tries) < 0 ||
+            http_json_string(q, "consumer_id", &name) < 0)
+                return -EINVAL;
+
+        r = drmq_receive(http_client(q),
+                         &(struct drmq_receive_request){
+                                 .group = q->group,
+                                 .topic = q->topic,
+                                 .name = name,
+                                 .n_max = (uint32_t) n_max,
+                                 .n_tries = (uint32_t) n_tries,
+                                 .lease_usec = lease_ms * USEC_PER_MSEC,
+                                 .wait_usec = wait_ms * USEC_PER_MSEC,
+                         },
+                         &op);
+        r = await_operation(q, r, op, on_received);
+        if (r < 0)
+                return r;
+        /* The operation ends by itself: joining, holding and leaving each take one timeout at most. */
+        r = http_watch(q,
+                       wait_ms * USEC_PER_MSEC + 4 * q->gateway->config.timeout_usec,
+                       on_receive_interrupted);
+        if (r < 0)
+                drop_operation(q);
+        return r;
+}
+
+/* ---- Ack, nack and extend ---- */
+
+struct leases {
+        struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
+        size_t n;
+};
+
+static bool token_get(const struct http_request *q, const json_t *text, struct drmq_receipt *ret) {
+        return json_is_string(text) &&
+               lease_token_parse(
+                       json_string_value(text), json_string_length(text), q->group, q->topic, ret);
+}
+
+/* Parses the body, in which "lease" is short for "leases" with one token. */
+static int parse_leases(struct http_request *q, const char *fields, struct leases *ret) {
+        json_t *one, *list;
+
+        ret->n = 0;
+        if (http_query_allow(q, "") < 0 || http_json(q, fields) < 0)
+                return -EINVAL;
+        one = json_object_get(q->json, "lease");
+        if (one && json_object_get(q->json, "leases"))
+                return http_fail(q, 400, "Give either \"lease\" or \"leases\", not both.");
+        if (one && json_object_set_new(q->json, "leases", json_pack("[O]", one)) < 0)
+                return http_fail_errno(q, -ENOMEM, NULL);
+
+        list = json_object_get(q->json, "leases");
+        if (json_array_size(list) == 0 || json_array_size(list) > DRMQ_RECEIPTS_MAX)
+                return http_fail(q,
+                                 400,
+                                 "\"leases\" must be an array of 1 to %u lease tokens.",
+                                 DRMQ_RECEIPTS_MAX);
+        for (; ret->n < json_array_size(list); ret->n++)
+                if (!token_get(q, json_array_get(list, ret->n), ret->receipts + ret->n))
+                        return http_fail(
+                                q,
+                                400,
+                                "Token %zu is not a lease of group %s on topic %s. No lease was changed.",
+                                ret->n + 1,
+                                q->group,
+                                q->topic);
+        return 0;
+}
+
+static void on_settled(void *userdata) {
+        struct http_request *q = userdata;
+        const json_t *list = json_object_get(q->json, "leases");
+        const int r = drmq_operation_wait(q->userdata);
+        json_t *stale, *problem;
+        bool has_stale = false;
+
+        if (r < 0) {
+                (void) fail_client(q, r);
+                return;
+        }
+        stale = json_array();
+        for (size_t i = 0; i < json_array_size(list); i++)
+                if (drmq_operation_receipt_result(q->userdata, i) < 0) {
+                        has_stale = true;
+                        (void) json_array_append(stale, json_array_get(list, i));
+                }
+        if (!has_stale) {
+                json_decref(stale);
+                (void) http_reply_json(
+                        q, 200, json_pack("{sI}", "count", (json_int_t) json_array_size(list)));
+                return;
+        }
+        problem = http_problem(409,
+                               "The leases in \"stale\" had ended, so other workers may have their "
+                               "messages. The request took effect for all other leases.");
+        (void) json_object_set_new(problem, "stale", stale);
+        (void) http_reply_problem(q, problem);
+}
+
+static int settle(struct http_request *q,
+                  const struct leases *l,
+                  enum drmq_outcome outcome,
+                  usec_t delay_usec) {
+        drmq_operation *op = NULL;
+        const int r =
+                drmq_receipts_settle(client_of(q), outcome, l->receipts, l->n, delay_usec, &op);
+
+        return await_operation(q, r, op, on_settled);
+}
+
+static int ack(struct http_request *q) {
+        struct leases l;
+        const int r = parse_leases(q, "lease leases", &l);
+
+        return r < 0 ? r : settle(q, &l, DRMQ_OUTCOME_ACK, 0);
+}
+
+static int nack(struct http_request *q) {
+        bool is_rejected = false;
+        uint64_t delay_ms = 0;
+        struct leases l;
+        int has_delay;
+
+        if (parse_leases(q, "lease leases delay_ms reject", &l) < 0 ||
+            http_json_bool(q, "reject", &is_rejected) < 0)
+                return -EINVAL;
+        has_delay = http_json_uint(q, "delay_ms", 0, DELAY_MS_MAX, &delay_ms);
+        if (has_delay < 0)
+                return has_delay;
+        if (has_delay && is_rejected)
+                return http_fail(
+                        q,
+                        400,
+                        "A rejected message is not redelivered, so it cannot have \"delay_ms\".");
+        /* To libdrmq, a delay of 0 means the group's back-off. */
+        return settle(q,
+                      &l,
+                      is_rejected ? DRMQ_OUTCOME_REJECT : DRMQ_OUTCOME_NACK,
+                      has_delay ? MAX(delay_ms, UINT64_C(1)) * USEC_PER_MSEC : 0);
+}
+
+static int extend(struct http_request *q) {
+        uint64_t lease_ms = LEASE_MS_DEFAULT;
+        drmq_operation *op = NULL;
+        struct leases l;
+        int r;
+
+        if (parse_leases(q, "lease leases lease_ms", &l) < 0 ||
+            http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0)
+                return -EINVAL;
+        r = drmq_receipts_extend(client_of(q), l.receipts, l.n, lease_ms * USEC_PER_MSEC, &op);
+        return await_operation(q, r, op, on_settled);
+}
+
+static const struct route routes[] = {
+        { "POST", "/consumer-groups/{group}/topics/{topic}/receive", .handle = receive },
+        { "POST", "/consumer-groups/{group}/topics/{topic}/ack", .handle = ack },
+        { "POST", "/consumer-groups/{group}/topics/{topic}/nack", .handle = nack },
+        { "POST", "/consumer-groups/{group}/topics/{topic}/extend", .handle = extend },
+        {},
+};
+
+const struct area queues_area = { .routes = routes };

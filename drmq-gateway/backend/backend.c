@@ -1,0 +1,385 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/backend/backend.h"
+
+#include "api/denial.h"
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "cli/connect.h"
+
+#include "drmq-gateway/backend/discovery.h"
+#include "drmq-gateway/backend/sender.h"
+#include "drmq-gateway/server/server.h"
+
+#define POOL_THREADS 8u
+#define PROBE_THREADS 2u
+#define LOGIN_THREADS 4u
+/* A node delays a throttled login by up to three seconds. */
+#define LOGIN_USEC (5 * USEC_PER_SEC)
+#define CACHED_MAX 128u
+#define UNUSED_USEC (5 * USEC_PER_MINUTE)
+#define SWEEP_USEC (500 * USEC_PER_MSEC)
+#define PROBE_USEC (2 * USEC_PER_SEC)
+#define NODE_USEC USEC_PER_SEC
+/* A node stops reading from a connection with limits.requests (512) requests in flight, and a long
+ * poll stays in flight for a few seconds after its consumer is freed. So a client serves only this
+ * many HTTP requests, and is freed after the last of them. */
+#define REQUESTS_PER_CLIENT 48u
+
+struct backends {
+        struct gateway *gateway;
+        const char *brokers; /* for new clients */
+        struct discovery *discovery;
+        struct pool *pool, *logins;
+        struct pool *probes; /* for /health and /metrics, which must not queue behind other work */
+        struct list list;    /* also the backends that are in use but no longer cached */
+        unsigned n_cached;
+        sd_event_source *sweep;
+};
+
+struct shared_client {
+        drmq_client *client;
+        unsigned n_refs, n_uses;
+};
+
+static struct shared_client *shared_client_unref(struct shared_client *s) {
+        if (!s || --s->n_refs > 0)
+                return NULL;
+        drmq_client_free(s->client);
+        return mem_free(s);
+}
+
+int backend_open_node(const struct http_request *q, const char *address, drmq_client **ret) {
+        int r = credential_connect(&backend_of(q)->credential, address, ret);
+
+        return r < 0 ? r
+                     : drmq_client_set_timeout(*ret,
+                                               MIN(q->gateway->config.timeout_usec, NODE_USEC));
+}
+
+/* Creates another non-blocking client on the event loop. */
+static int backend_connect(struct backend *b, drmq_client **ret) {
+        _cleanup_(drmq_client_freep) drmq_client *c = NULL;
+        const struct gateway *g = b->all->gateway;
+        int r;
+
+        r = credential_connect(&b->credential, b->all->brokers, &c);
+        if (r >= 0)
+                r = drmq_client_set_timeout(c, g->config.timeout_usec);
+        if (r >= 0)
+                r = drmq_client_attach_event(c, g->event, SD_EVENT_PRIORITY_NORMAL);
+        if (r < 0)
+                return r;
+        *ret = TAKE_PTR(c);
+        return 0;
+}
+
+/* If this fails, the current client stays in use. */
+static int replace_current(struct backend *b) {
+        struct shared_client *s = new0(struct shared_client, 1);
+        int r = s ? backend_connect(b, &s->client) : -ENOMEM;
+
+        if (r < 0) {
+                mem_free(s);
+                return r;
+        }
+        s->n_refs = 1;
+        shared_client_unref(b->current);
+        b->current = s;
+        return 0;
+}
+
+/* ---- The cache ---- */
+
+/* Its clients would go on trying an old password, and the brokers would throttle the new one too. */
+static bool backend_is_denied(const struct backend *b) {
+        return client_is_denied(b->client) || client_is_denied(b->current->client);
+}
+
+struct backend *backend_unref(struct backend *b) {
+        if (!b || --b->n_refs > 0)
+                return NULL;
+
+        if (b->all) {
+                pool_forget(b->all->pool, &b->credential);
+                pool_forget(b->all->probes, &b->credential);
+                pool_forget(b->all->logins, &b->credential);
+        }
+        list_remove(&b->link);
+        sender_free(b->sender);
+        shared_client_unref(b->current);
+        drmq_client_free(b->client);
+        credential_forget(&b->credential);
+        return mem_free(b);
+}
+
+void backend_uncache(struct backend *b) {
+        if (!b->is_cached)
+                return;
+        b->is_cached = false;
+        b->all->n_cached--;
+        backend_unref(b);
+}
+
+static int backend_new(struct backends *all, const struct credential *c, struct backend **ret) {
+        struct backend *b = new (struct backend, 1);
+        int r;
+
+        if (!b)
+                return -ENOMEM;
+        *b = (struct backend){ .all = all, .n_refs = 1, .credential = *c };
+        list_init(&b->link);
+        r = backend_connect(b, &b->client);
+        if (r >= 0)
+                r = replace_current(b);
+        if (r >= 0)
+                r = sender_new(all->gateway, b->client, &b->sender);
+        if (r < 0) {
+                backend_unref(b);
+                return r;
+        }
+        b->is_cached = true;
+        all->n_cached++;
+        *ret = b;
+        return 0;
+}
+
+static struct backend *find(struct backends *all, const uint8_t *digest) {
+        for (struct list *i = all->list.prev; i != &all->list; i = i->prev) {
+                struct backend *b = list_entry(i, struct backend, link);
+
+                if (b->is_cached && memcmp(b->digest, digest, sizeof(b->digest)) == 0)
+                        return b;
+        }
+        return NULL;
+}
+
+/* Wrong credentials must not push out the valid ones, so only verified backends are candidates and count.
+ * The queue of the pool for logins limits the others. */
+static void evict(struct backends *all) {
+        struct backend *oldest = NULL;
+        unsigned n = 0;
+
+        LIST_FOREACH(&all->list, b, struct backend, link)
+                if (b->is_cached && b->is_verified && n++ == 0)
+                        oldest = b;
+        if (n >= CACHED_MAX)
+                backend_uncache(oldest);
+}
+
+int backend_get(struct backends *all, const struct credential *credential, struct backend **ret) {
+        uint8_t digest[CREDENTIAL_DIGEST_BYTES];
+        struct backend *b;
+        int r;
+
+        r = credential_digest(credential, digest);
+        if (r < 0)
+                return r;
+        b = find(all, digest);
+        if (b && backend_is_denied(b))
+                backend_uncache(TAKE_PTR(b));
+        if (!b) {
+                if (all->n_cached >= CACHED_MAX)
+                        evict(all);
+                r = backend_new(all, credential, &b);
+                if (r < 0)
+                        return r;
+                memcpy(b->digest, digest, sizeof(digest));
+        }
+        list_remove(&b->link);
+        list_append(&all->list, &b->link);
+        b->used_usec = now_monotonic_usec();
+        b->n_refs++;
+        *ret = b;
+        return 0;
+}
+
+static int on_sweep(sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
+        struct backends *all = userdata;
+        const usec_t now = now_monotonic_usec();
+
+        LIST_FOREACH(&all->list, b, struct backend, link)
+                if (backend_is_denied(b) || (b->is_verified && now - b->used_usec > UNUSED_USEC))
+                        backend_uncache(b);
+        return sd_event_source_set_time(source, now + SWEEP_USEC);
+}
+
+/* A client that has not connected yet knows only its own list, so all are replaced. Work in progress
+ * keeps its old client. */
+static void on_brokers(const char *brokers, void *userdata) {
+        struct backends *all = userdata;
+
+        log_info("Using the brokers at %s", brokers);
+        all->brokers = brokers;
+        (void) pool_set_brokers(all->pool, brokers);
+        (void) pool_set_brokers(all->probes, brokers);
+        (void) pool_set_brokers(all->logins, brokers);
+        LIST_FOREACH(&all->list, b, struct backend, link)
+                backend_uncache(b);
+}
+
+int backends_new(struct gateway *g, struct backends **ret) {
+        struct backends *all = new0(struct backends, 1);
+        int r;
+
+        if (!all)
+                return -ENOMEM;
+        all->gateway = g;
+        all->brokers = g->config.brokers;
+        list_init(&all->list);
+        r = pool_new(g->event, all->brokers, POOL_THREADS, &all->pool);
+        if (r >= 0)
+                r = pool_new(g->event, all->brokers, PROBE_THREADS, &all->probes);
+        if (r >= 0)
+                r = pool_new(g->event, all->brokers, LOGIN_THREADS, &all->logins);
+        if (r >= 0)
+                r = discovery_new(g, all->probes, on_brokers, all, &all->discovery);
+        if (r >= 0)
+                r = sd_event_add_time(
+                        g->event, &all->sweep, CLOCK_MONOTONIC, 0, SWEEP_USEC, on_sweep, all);
+        if (r >= 0)
+                r = sd_event_source_set_enabled(all->sweep, SD_EVENT_ON);
+        if (r < 0) {
+                backends_free(all);
+                return r;
+        }
+        *ret = all;
+        return 0;
+}
+
+struct backends *backends_free(struct backends *all) {
+        if (!all)
+                return NULL;
+
+        all->gateway->is_stopping = true;
+        pool_free(TAKE_PTR(all->logins));
+        pool_free(TAKE_PTR(all->pool));
+        pool_free(TAKE_PTR(all->probes));
+        discovery_free(all->discovery);
+        sd_event_source_disable_unref(all->sweep);
+        /* A request releases its backend later, when the server is freed. */
+        for (struct backend *b; (b = list_pop(&all->list, struct backend, link));) {
+                b->n_refs += !b->is_cached;
+                b->is_cached = false;
+                b->sender = sender_free(b->sender);
+                b->all = NULL;
+                backend_unref(b);
+        }
+        return mem_free(all);
+}
+
+/* ---- Requests ---- */
+
+struct backend *backend_of(const struct http_request *q) {
+        assert(q->backend);
+        return q->backend;
+}
+
+drmq_client *http_client(struct http_request *q) {
+        struct backend *b = backend_of(q);
+
+        if (!q->client) {
+                if (b->current->n_uses >= REQUESTS_PER_CLIENT)
+                        (void) replace_current(b);
+                q->client = b->current;
+                q->client->n_refs++;
+                q->client->n_uses++;
+        }
+        return q->client->client;
+}
+
+int http_check_quota(struct http_request *q, enum drmq_quota quota) {
+        const struct backend *b = backend_of(q);
+        usec_t wait = drmq_client_throttle(b->client, quota);
+
+        wait = MAX(wait, drmq_client_throttle(b->current->client, quota));
+        if (quota == DRMQ_QUOTA_REQUESTS)
+                wait = MAX(wait, usec_sub(b->throttled_usec, now_monotonic_usec()));
+        if (wait == 0)
+                return 0;
+        q->retry_usec = wait;
+        return http_fail(q,
+                         429,
+                         "User %s is over its quota of %s. Nothing was done.",
+                         b->name,
+                         quota == DRMQ_QUOTA_PRODUCE   ? "produced bytes"
+                         : quota == DRMQ_QUOTA_CONSUME ? "consumed bytes"
+                                                       : "requests");
+}
+
+void backend_release(struct http_request *q) {
+        q->client = shared_client_unref(q->client);
+        q->backend = backend_unref(q->backend);
+}
+
+static void run_request(struct job *j, drmq_client *c) {
+        struct http_request *q = CONTAINER_OF(j, struct http_request, job);
+        int r;
+
+        r = q->work(q, c);
+        if (q->status == 0)
+                (void) http_fail_errno(q, r < 0 ? r : -EIO, drmq_client_error(c));
+        q->throttled_usec = now_monotonic_usec();
+        q->throttled_usec += drmq_client_throttle(c, DRMQ_QUOTA_REQUESTS);
+        /* A client remembers a denial for a while. */
+        j->discards_client = client_is_denied(c);
+}
+
+static void finish_request(struct job *j, bool has_run) {
+        struct http_request *q = CONTAINER_OF(j, struct http_request, job);
+
+        q->is_in_pool = false;
+        if (q->backend)
+                q->backend->throttled_usec = MAX(q->backend->throttled_usec, q->throttled_usec);
+        if (has_run)
+                server_on_reply(q);
+        else
+                (void) http_fail(
+                        q,
+                        503,
+                        "Earlier requests are still waiting for the brokers. Nothing was done.");
+}
+
+static int submit(struct http_request *q,
+                  const struct credential *credential,
+                  struct pool *p,
+                  usec_t timeout_usec,
+                  http_work_t work) {
+        q->work = work;
+        q->job = (struct job){ .run = run_request,
+                               .done = finish_request,
+                               .credential = credential };
+        q->is_in_pool = true;
+        if (pool_submit(p, &q->job, timeout_usec) >= 0)
+                return 0;
+
+        q->is_in_pool = false;
+        return http_fail(q, 503, "Too many requests are waiting for the brokers.");
+}
+
+int http_work(struct http_request *q, http_work_t work) {
+        const struct backend *b = backend_of(q);
+
+        return submit(q, &b->credential, b->all->pool, q->gateway->config.timeout_usec, work);
+}
+
+static int probe(struct http_request *q, const struct credential *credential, http_work_t work) {
+        const struct gateway *g = q->gateway;
+
+        return submit(
+                q, credential, g->backends->probes, MIN(g->config.timeout_usec, PROBE_USEC), work);
+}
+
+int backend_probe(struct http_request *q, http_work_t work) {
+        return probe(q, &backend_of(q)->credential, work);
+}
+
+int backend_probe_as_gateway(struct http_request *q, http_work_t work) {
+        return probe(q, NULL, work);
+}
+
+int backend_submit_login(struct backend *b, struct job *j) {
+        j->credential = &b->credential;
+        return pool_submit(
+                b->all->logins, j, MIN(b->all->gateway->config.timeout_usec, LOGIN_USEC));
+}

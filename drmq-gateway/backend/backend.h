@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The gateway's connections to the brokers. A backend holds the clients of one credential, and the brokers
+ * check each of their requests. Recently used backends are cached; the thread pools serve all of them.
+ *
+ *  I1  A request uses only the clients of its own backend. The gateway's own identity serves only /health
+ *      and the discovery of nodes.
+ *  I2  The cache grants nothing. When a credential stops being valid, the brokers close its connections.
+ */
+
+#include "drmq-gateway/server/http.h"
+
+struct backends;
+
+struct backend {
+        struct backends *all;
+        struct list link; /* most recently used last */
+        unsigned n_refs;  /* requests, a login in progress, and the cache */
+        bool is_cached;
+        usec_t used_usec;
+        struct credential credential;
+        uint8_t digest[CREDENTIAL_DIGEST_BYTES];
+
+        /* On the event loop. For the sender, and never for long polls. */
+        drmq_client *client;
+        struct shared_client *current; /* for http_client() */
+        struct sender *sender;
+        usec_t throttled_usec; /* until when its clients in the pools are over the quota of requests */
+
+        /* These belong to caller.c. */
+        bool is_verified;
+        char name[CREDENTIAL_USER_MAX + 1];
+        struct login_attempt *login;
+};
+
+int backends_new(struct gateway *g, struct backends **ret);
+/* Replies to the requests that still wait for the brokers. Takes NULL, returns NULL. */
+struct backends *backends_free(struct backends *all);
+
+/* Returns a reference to the backend for @credential. A new one is not verified. */
+int backend_get(struct backends *all, const struct credential *credential, struct backend **ret);
+/* Takes NULL, returns NULL. */
+struct backend *backend_unref(struct backend *b);
+/* Later requests get a new backend. May free @b. */
+void backend_uncache(struct backend *b);
+/* Runs @j with a new client of @b, in the pool for logins. Returns 0, or -EBUSY. */
+int backend_submit_login(struct backend *b, struct job *j);
+
+/* Not for routes that are open to everybody. */
+struct backend *backend_of(const struct http_request *q);
+
+/* Creates a blocking client, with a short timeout, for one node. Safe in a pool thread. */
+int backend_open_node(const struct http_request *q, const char *address, drmq_client **ret);
+/* Releases the backend of @q, and the client that http_client() gave to it. */
+void backend_release(struct http_request *q);
+/* Like http_work(), in the pool for probes and with a short timeout. */
+int backend_probe(struct http_request *q, http_work_t work);
+/* The same with the gateway's own identity (I1). */
+int backend_probe_as_gateway(struct http_request *q, http_work_t work);

@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/backend/caller.h"
+
+#include <inttypes.h>
+#include <netdb.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/messages.h"
+#include "batch/partitioner.h"
+
+#include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/server/routes.h"
+#include "drmq-gateway/server/server.h"
+
+/* A burst of failures is free, and then each one takes an interval. The brokers see one address for all
+ * callers. Their limit for a user is wider than this one, so one caller cannot use it up for the others. */
+#define USER_BURST 5u
+#define USER_INTERVAL_USEC (2 * USEC_PER_SEC)
+#define HOST_BURST 100u
+#define HOST_INTERVAL_USEC (100 * USEC_PER_MSEC)
+#define THROTTLE_SLOTS 4096u
+#define LOG_WINDOW_USEC (10 * USEC_PER_SEC)
+#define LOG_ENTRIES_PER_WINDOW 50u
+#define HOST_BYTES 64u
+
+/* One try of a credential. All requests that present it meanwhile wait for the result. */
+struct login_attempt {
+        struct job job;
+        struct backend *backend;
+        struct list waiting;
+        char host[HOST_BYTES];
+        int result;
+        char text[512]; /* the user's name, or the error message */
+};
+
+/* The time until which failures have used up the allowance. */
+static usec_t by_host[THROTTLE_SLOTS], by_user[THROTTLE_SLOTS];
+
+static const char *host_of(const struct http_request *q, char dest[static HOST_BYTES]) {
+        const struct sockaddr *address =
+                MHD_get_connection_info(q->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)
+                        ->client_addr;
+
+        if (server_is_unix(q) ||
+            getnameinfo(address,
+                        address->sa_family == AF_INET ? sizeof(struct sockaddr_in)
+                                                      : sizeof(struct sockaddr_in6),
+                        dest,
+                        HOST_BYTES,
+                        NULL,
+                        0,
+                        NI_NUMERICHOST) != 0)
+                (void) snprintf(dest, HOST_BYTES, "local");
+        return dest;
+}
+
+/* ---- The journal ---- */
+
+static const char *printable(char *dest, size_t n, const char *text) {
+        (void) snprintf(dest, n, "%.*s", (int) n - 1, text);
+        for (char *p = dest; *p; p++)
+                if (*p < ' ' || *p > '~')
+                        *p = '?';
+        return dest;
+}
+
+/* @q is NULL for a failed login. */
+static void
+audit(const struct http_request *q, const char *user, const char *host, const char *why) {
+        static struct window {
+                usec_t end_usec;
+                unsigned n;
+        } windows[2];
+        struct window *w = &windows[q != NULL];
+        char name[CREDENTIAL_USER_MAX + 1], path[400], operation[416] = "login";
+        const usec_t now = now_monotonic_usec();
+
+        if (now >= w->end_usec)
+                *w = (struct window){ .end_usec = now + LOG_WINDOW_USEC };
+        if (++w->n > LOG_ENTRIES_PER_WINDOW)
+                return;
+        (void) printable(name, sizeof(name), user[0] ? user : "unknown");
+        if (q)
+                (void) snprintf(operation,
+                                sizeof(operation),
+                                "%s %s",
+                                q->route->method,
+                                printable(path, sizeof(path), q->path));
+        log_event(q ? LOG_NOTICE : LOG_WARNING,
+                  q ? DRMQ_MESSAGE_ACCESS_DENIED : DRMQ_MESSAGE_LOGIN_FAILED,
+                  FIELDS(FIELD_USER(name), FIELD_PEER(host), FIELD_OPERATION(operation)),
+                  "Rejected %s by user %s (%s): %s%s",
+                  operation,
+                  name,
+                  host,
+                  why,
+                  w->n == LOG_ENTRIES_PER_WINDOW ? " (no more are logged for up to 10 seconds)"
+                                                 : "");
+}
+
+/* ---- Throttling ---- */
+
+static usec_t *slot_of(usec_t *table, const char *host, const char *user) {
+        char key[HOST_BYTES + CREDENTIAL_USER_MAX + 2];
+        const int n = snprintf(key, sizeof(key), "%s %s", host, user);
+
+        return table + murmur2(key, (size_t) n) % THROTTLE_SLOTS;
+}
+
+/* An attempt is charged when it begins, so parallel attempts gain nothing. A success gets it back. */
+static void charge(const char *host, const struct credential *c, bool is_refund) {
+        usec_t *slots[] = { slot_of(by_host, host, ""), slot_of(by_user, host, c->user) };
+        const usec_t intervals[] = { HOST_INTERVAL_USEC, USER_INTERVAL_USEC };
+
+        for (size_t i = 0; i < (c->kind == CREDENTIAL_PASSWORD ? 2u : 1u); i++)
+                *slots[i] = is_refund ? usec_sub(*slots[i], intervals[i])
+                                      : MAX(*slots[i], now_monotonic_usec()) + intervals[i];
+}
+
+static int throttle(struct http_request *q, const char *host, const struct credential *c) {
+        const usec_t now = now_monotonic_usec();
+        usec_t wait = usec_sub(*slot_of(by_host, host, ""), now + HOST_BURST * HOST_INTERVAL_USEC);
+
+        if (c->kind == CREDENTIAL_PASSWORD)
+                wait = MAX(wait,
+                           usec_sub(*slot_of(by_user, host, c->user),
+                                    now + (USER_BURST - 1) * USER_INTERVAL_USEC));
+        if (wait == 0)
+                return 0;
+        audit(NULL, c->user, host, "too many failures");
+        q->retry_usec = wait;
+        return http_fail(q, 429, "Too many failed logins; try again in a few seconds.");
+}
+
+/* ---- Logins ---- */
+
+static void try_login(struct job *j, drmq_client *c) {
+        struct login_attempt *l = CONTAINER_OF(j, struct login_attempt, job);
+        const struct drmq_caller_info *caller;
+
+        l->result = drmq_caller(c, &caller);
+        (void) snprintf(l->text,
+                        sizeof(l->text),
+                        "%s",
+                        l->result < 0 ? drmq_client_error(c) : caller->name);
+        j->discards_client = true;
+}
+
+static void on_login_done(struct job *j, _unused_ bool has_run) {
+        struct login_attempt *l = CONTAINER_OF(j, struct login_attempt, job);
+        const bool is_rejected = l->result == -EACCES || l->result == -EUSERS;
+        struct backend *b = l->backend;
+
+        b->login = NULL;
+        b->is_verified = l->result >= 0;
+        if (b->is_verified) {
+                (void) printable(b->name, sizeof(b->name), l->text);
+                charge(l->host, &b->credential, /* is_refund= */ true);
+        } else
+                backend_uncache(b);
+        if (is_rejected)
+                audit(NULL, b->credential.user, l->host, l->text);
+
+        for (struct http_request *q; (q = list_pop(&l->waiting, struct http_request, in_login));)
+                if (q->gateway->is_stopping)
+                        (void) http_fail(q, 503, "The gateway is stopping.");
+                else if (b->is_verified || (!is_rejected && q->route->works_without_brokers))
+                        (void) q->after_login(q);
+                else
+                        (void) http_fail_errno(q, l->result, l->text);
+        backend_unref(b);
+        mem_free(l);
+}
+
+static int start_login(struct backend *b, const char *host) {
+        struct login_attempt *l = new (struct login_attempt, 1);
+
+        if (!l)
+                return -ENOMEM;
+        *l = (struct login_attempt){
+                .job = { .run = try_login, .done = on_login_done },
+                .backend = b,
+                .result = -EAGAIN,
+                .text = "Earlier logins are still waiting for the brokers.",
+        };
+        list_init(&l->waiting);
+        (void) snprintf(l->host, sizeof(l->host), "%s", host);
+        charge(host, &b->credential, /* is_refund= */ false);
+        if (backend_submit_login(b, &l->job) < 0) {
+                mem_free(l);
+                return -EBUSY;
+        }
+        b->login = l;
+        b->n_refs++;
+        return 0;
+}
+
+int caller_log_in(struct http_request *q,
+                  const struct credential *credential,
+                  int (*next)(struct http_request *q)) {
+        char host[HOST_BYTES];
+        struct backend *b;
+        int r;
+
+        /* Before the cache is consulted, or it would reveal which guess is right. */
+        if (credential->kind == CREDENTIAL_PASSWORD &&
+            throttle(q, host_of(q, host), credential) < 0)
+                return -EUSERS;
+        r = backend_get(q->gateway->backends, credential, &q->backend);
+        if (r < 0)
+                return http_fail_errno(q, r, NULL);
+        b = q->backend;
+        if (b->is_verified || credential->kind == CREDENTIAL_ANONYMOUS)
+                return next(q);
+
+        if (!b->login) {
+                if (throttle(q, host_of(q, host), credential) >= 0 && start_login(b, host) < 0)
+                        (void) http_fail(q, 503, "Too many logins are in progress.");
+                if (!b->login) {
+                        backend_uncache(b);
+                        return -EBUSY;
+                }
+        }
+        q->after_login = next;
+        list_append(&b->login->waiting, &q->in_login);
+        return 0;
+}
+
+int caller_identify(struct http_request *q) {
+        const char *authorization = http_header(q, "Authorization");
+        const char *cookies = http_header(q, "Cookie");
+        _cleanup_(credential_forget) struct credential credential = {};
+
+        if (authorization && credential_from_authorization(authorization, &credential) < 0)
+                return http_fail(
+                        q,
+                        401,
+                        "The Authorization header must hold Basic credentials or a Bearer token.");
+        /* A page from --allow-origin may use the API, but not the session of the dashboard. */
+        if (!authorization && cookies && !q->allowed_origin) {
+                q->has_session = credential_from_cookies(cookies, &credential) > 0;
+                if (!q->has_session)
+                        credential = (struct credential){};
+        }
+        return caller_log_in(q, &credential, routes_run);
+}
+
+/* ---- Responses ---- */
+
+void caller_set_cookie(const struct http_request *q,
+                       struct MHD_Response *response,
+                       const char *token,
+                       usec_t lifetime_usec) {
+        const bool is_secure =
+                server_is_https(q) || strncmp(http_header(q, "Origin") ?: "", "https:", 6) == 0;
+        char text[256];
+
+        /* Without a Path, the cookie covers the prefix at which a proxy serves the gateway. */
+        (void) snprintf(text,
+                        sizeof(text),
+                        SESSION_COOKIE "=%s; Max-Age=%" PRIu64 "; HttpOnly; SameSite=Strict%s",
+                        token ?: "",
+                        lifetime_usec / USEC_PER_SEC,
+                        is_secure ? "; Secure" : "");
+        if (response)
+                (void) MHD_add_response_header(response, "Set-Cookie", text);
+}
+
+void caller_finish(struct http_request *q) {
+        struct backend *b = q->backend;
+        const bool is_anonymous = b && b->credential.kind == CREDENTIAL_ANONYMOUS;
+        char host[HOST_BYTES];
+
+        /* A shared cache does not know that a cookie makes a response private. */
+        if (q->has_session && !MHD_get_response_header(q->response, "Cache-Control"))
+                (void) MHD_add_response_header(q->response, "Cache-Control", "no-store");
+        if (b && q->status == (is_anonymous ? 401 : 403))
+                audit(q, is_anonymous ? "anonymous" : b->name, host_of(q, host), "not permitted");
+        if (q->status != 401)
+                return;
+
+        if (b && !is_anonymous)
+                backend_uncache(b);
+        /* A browser would put its own password dialog over the dashboard. */
+        if (!q->has_session && !http_header(q, "X-Requested-With") && !http_header(q, "Upgrade"))
+                (void) MHD_add_response_header(
+                        q->response, "WWW-Authenticate", "Basic realm=\"DRMQ\", charset=\"UTF-8\"");
+        (void) MHD_add_response_header(q->response, "WWW-Authenticate", "Bearer realm=\"DRMQ\"");
+        if (q->has_session && streq(q->path, "/session"))
+                caller_set_cookie(q, q->response, NULL, 0);
+}

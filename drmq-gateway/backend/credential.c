@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/backend/credential.h"
+
+#include <errno.h>
+#include <jansson.h>
+#include <openssl/sha.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/alloc.h"
+#include "base/format.h"
+
+/* Room for both fields with every byte escaped. */
+#define JSON_BYTES_MAX 8192u
+
+static bool copy_field(char *dest, size_t n_max, const char *text, size_t n) {
+        if (n == 0 || n > n_max || memchr(text, '\0', n))
+                return false;
+        memcpy(dest, text, n);
+        dest[n] = '\0';
+        return true;
+}
+
+static int set_password(
+        struct credential *c, const char *user, size_t n_user, const char *password, size_t n) {
+        c->kind = CREDENTIAL_PASSWORD;
+        return copy_field(c->user, CREDENTIAL_USER_MAX, user, n_user) &&
+                               copy_field(c->secret, CREDENTIAL_SECRET_MAX, password, n)
+                       ? 0
+                       : -EINVAL;
+}
+
+static int set_token(struct credential *c, const char *text, size_t n) {
+        for (size_t i = 0; i < n; i++)
+                if (text[i] <= ' ' || text[i] > '~')
+                        return -EINVAL;
+        c->kind = CREDENTIAL_TOKEN;
+        c->user[0] = '\0';
+        return copy_field(c->secret, CREDENTIAL_SECRET_MAX, text, n) ? 0 : -EINVAL;
+}
+
+static int parse_basic(const char *text, size_t n, struct credential *ret) {
+        const char *pair, *colon;
+        uint8_t *bytes;
+        int r;
+
+        r = base64_decode(text, n, &bytes, &n);
+        if (r < 0)
+                return r;
+        pair = (const char *) bytes;
+        colon = memchr(pair, ':', n);
+        /* The names of the users that stand for a uid contain a colon, but they have no password. */
+        r = colon ? set_password(ret,
+                                 pair,
+                                 (size_t) (colon - pair),
+                                 colon + 1,
+                                 n - (size_t) (colon + 1 - pair))
+                  : -EINVAL;
+        explicit_bzero(bytes, n);
+        mem_free(bytes);
+        return r;
+}
+
+int credential_from_authorization(const char *text, struct credential *ret) {
+        const char *value = text + strcspn(text, " ");
+        size_t n;
+
+        value += strspn(value, " ");
+        n = strlen(value);
+        while (n > 0 && (value[n - 1] == ' ' || value[n - 1] == '\t'))
+                n--;
+        if (strncasecmp(text, "Basic ", 6) == 0)
+                return parse_basic(value, n, ret);
+        return strncasecmp(text, "Bearer ", 7) == 0 ? set_token(ret, value, n) : -EINVAL;
+}
+
+int credential_from_cookies(const char *text, struct credential *ret) {
+        static const char start[] = SESSION_COOKIE "=";
+        const size_t n_start = sizeof(start) - 1;
+
+        for (text += strspn(text, "; "); *text; text += strspn(text, "; ")) {
+                const size_t n = strcspn(text, ";");
+
+                if (strncmp(text, start, n_start) == 0)
+                        return set_token(ret, text + n_start, n - n_start) >= 0;
+                text += n;
+        }
+        return 0;
+}
+
+int credential_from_json(const char *text, size_t n, struct credential *ret) {
+        json_auto_t *json = NULL;
+        const char *user, *password;
+        size_t n_user, n_password;
+
+        if (n == 0 || n > JSON_BYTES_MAX)
+                return -EINVAL;
+        json = json_loadb(text, n, JSON_REJECT_DUPLICATES, NULL);
+        if (json_unpack(json,
+                        "{ss% ss% !}",
+                        "user",
+                        &user,
+                        &n_user,
+                        "password",
+                        &password,
+                        &n_password) < 0)
+                return -EINVAL;
+        return set_password(ret, user, n_user, password, n_password);
+}
+
+int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]) {
+        unsigned char text[sizeof(c->user) + sizeof(c->secret)];
+        const size_t n_user = strlen(c->user) + 1, n = n_user + strlen(c->secret);
+        bool is_done;
+
+        if (c->kind == CREDENTIAL_ANONYMOUS) {
+                memset(ret, 0, CREDENTIAL_DIGEST_BYTES);
+                return 0;
+        }
+        memcpy(text, c->user, n_user);
+        memcpy(text + n_user, c->secret, n - n_user);
+        is_done = SHA256(text, n, ret) != NULL;
+        explicit_bzero(text, n);
+        return is_done ? 0 : -ENOMEM;
+}
+
+void credential_forget(struct credential *c) {
+        explicit_bzero(c->secret, sizeof(c->secret));
+}
+
+int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret) {
+        drmq_client *client = NULL;
+        int r;
+
+        r = drmq_client_new(brokers, &client);
+        if (r < 0)
+                return r;
+        r = c->kind == CREDENTIAL_PASSWORD ? drmq_client_set_login(client, c->user, c->secret)
+            : c->kind == CREDENTIAL_TOKEN  ? drmq_client_set_token(client, c->secret)
+                                           : drmq_client_set_anonymous(client);
+        if (r < 0) {
+                drmq_client_free(client);
+                return r;
+        }
+        *ret = client;
+        return 0;
+}

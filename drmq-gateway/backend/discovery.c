@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/backend/discovery.h"
+
+#include "base/alloc.h"
+#include "cli/writer.h"
+
+#define INTERVAL_USEC (10 * USEC_PER_SEC)
+/* Each denial is an entry in the journal of a node. */
+#define DENIED_USEC (10 * USEC_PER_MINUTE)
+#define RETRY_USEC USEC_PER_SEC
+
+struct discovery {
+        struct gateway *gateway;
+        struct pool *pool;
+        discovery_callback_t callback;
+        void *userdata;
+        sd_event_source *timer;
+        struct job job;
+        char *brokers;
+        char *found; /* by the job; NULL if it failed */
+        bool is_denied;
+};
+
+static void find_nodes(struct job *j, drmq_client *c) {
+        struct discovery *d = CONTAINER_OF(j, struct discovery, job);
+        const struct drmq_cluster_info *cluster;
+        struct writer w;
+        const int r = drmq_nodes(c, &cluster);
+
+        d->is_denied = j->discards_client = r == -EPERM;
+        if (r < 0)
+                return;
+        writer_init_memory(&w);
+        writer_put_string(&w, d->gateway->config.brokers);
+        if (w.n > 0 && w.data[w.n - 1] == ',')
+                w.n--;
+        /* A single node may advertise an address that means another machine here, such as 127.0.0.1. */
+        for (size_t i = 0; cluster->n_nodes > 1 && i < cluster->n_nodes; i++)
+                if (*cluster->nodes[i].address && !streq(cluster->nodes[i].state, "removed")) {
+                        writer_put_byte(&w, ',');
+                        writer_put_string(&w, cluster->nodes[i].address);
+                }
+        if (w.error == 0)
+                d->found = mem_strndup(w.data, w.n);
+        writer_done(&w);
+}
+
+static void on_done(struct job *j, _unused_ bool has_run) {
+        struct discovery *d = CONTAINER_OF(j, struct discovery, job);
+
+        (void) sd_event_source_set_time_relative(d->timer,
+                                                 d->found       ? INTERVAL_USEC
+                                                 : d->is_denied ? DENIED_USEC
+                                                                : RETRY_USEC);
+        (void) sd_event_source_set_enabled(d->timer, SD_EVENT_ONESHOT);
+        if (d->found && !d->gateway->is_stopping &&
+            !streq(d->found, d->brokers ?: d->gateway->config.brokers)) {
+                d->callback(d->found, d->userdata);
+                mem_free(d->brokers);
+                d->brokers = TAKE_PTR(d->found);
+        }
+        d->found = mem_free(d->found);
+}
+
+static int on_timer(_unused_ sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
+        struct discovery *d = userdata;
+
+        if (pool_submit(d->pool, &d->job, 2 * RETRY_USEC) < 0)
+                on_done(&d->job, false);
+        return 0;
+}
+
+int discovery_new(struct gateway *g,
+                  struct pool *pool,
+                  discovery_callback_t callback,
+                  void *userdata,
+                  struct discovery **ret) {
+        struct discovery *d = new0(struct discovery, 1);
+        int r;
+
+        if (!d)
+                return -ENOMEM;
+        *d = (struct discovery){ .gateway = g,
+                                 .pool = pool,
+                                 .callback = callback,
+                                 .userdata = userdata,
+                                 .job = { .run = find_nodes, .done = on_done } };
+        r = sd_event_add_time(g->event, &d->timer, CLOCK_MONOTONIC, 0, USEC_PER_MSEC, on_timer, d);
+        if (r < 0) {
+                mem_free(d);
+                return r;
+        }
+        *ret = d;
+        return 0;
+}
+
+struct discovery *discovery_free(struct discovery *d) {
+        if (!d)
+                return NULL;
+
+        sd_event_source_disable_unref(d->timer);
+        mem_free(d->brokers);
+        return mem_free(d);
+}

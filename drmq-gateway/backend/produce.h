@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* A produce request on its way from the body (produce-parse.c) through the brokers (sender.c) to the
+ * response (produce.c). */
+
+#include "drmq-gateway/server/http.h"
+
+#define PRODUCE_MESSAGES_MAX 100000u
+#define PRODUCE_HEADERS_MAX 1000u /* of one message */
+
+struct produce_result {
+        struct produce *produce;
+        uint64_t offset;
+        uint32_t partition;
+        bool is_stored;
+};
+
+struct produce {
+        struct http_request *request;
+        usec_t begin_usec;
+        bool is_bulk;
+
+        /* These point into the request's body. There is one result for each message. */
+        struct drmq_outgoing *messages;
+        struct drmq_header *headers;
+        struct produce_result *results;
+        size_t n_messages, n_messages_allocated, n_headers, n_headers_allocated;
+
+        int error; /* the first one */
+        char *error_text;
+
+        /* With an Idempotency-Key. */
+        drmq_operation *operation;
+        bool is_replayed;
+
+        /* For the sender. */
+        struct list link;
+        struct outlet *outlet;
+        size_t n_pending, n_stored;
+        int first_error; /* of the first attempt, if this is the second */
+        bool may_retry;
+};
+
+/* Fills in the messages. The whole request is validated before anything is sent. On an error it has
+ * replied. */
+int produce_parse(struct produce *p);
+/* Sends the messages under an idempotency key, and replies. */
+int produce_once(struct produce *p, const char *key);
+/* Records the error, unless there is one already. */
+void produce_set_error(struct produce *p, int error, const char *text);
+/* Replies with the results or the error. */
+void produce_reply(struct produce *p);

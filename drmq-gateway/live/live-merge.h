@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Combines the reports of all nodes into the messages of the live feed. Nothing here does I/O. The messages
+ * are described in drmq-gateway(8), and their types are in web/src/telemetry.ts.
+ */
+
+#include "drmq-gateway/live/live-probe.h"
+
+/* The current reports, one per node. */
+struct live_reports {
+        const struct live_report **all;
+        size_t n;
+};
+
+/* Removes the reports of nodes that have died since: those that claim links which newer reports all deny. */
+void live_reports_prune(struct live_reports *reports);
+
+/* Returns a new "cluster" message without its health, or NULL if out of memory. @reports is not empty. */
+json_t *live_merge_cluster(const struct live_reports *reports);
+/* Returns a new "sample" message, or NULL if no node has rates yet. */
+json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms);
+/* Inserts @event into @events by time, unless another node has reported it. Returns whether it did. */
+bool live_merge_event(json_t *events, json_t *event);
+
+/* live-health.c: returns a new {state, text} for a "cluster" message. */
+json_t *live_health(const json_t *cluster);

@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The areas of the API, in the order in which their routes are tried. X(name) stands for
+ * "const struct area name_area", which the area's file defines. */
+
+#include "drmq-gateway/server/http.h"
+
+/* clang-format off */
+#define AREAS(X) \
+        X(produce) \
+        X(consume) \
+        X(topics) \
+        X(cluster) \
+        X(balance) \
+        X(metrics) \
+        X(topic_usage) \
+        X(group_status) \
+        X(live) \
+        X(session) \
+        X(dashboard) \
+        X(queues) \
+        X(queue_admin) \
+        X(consumer_groups) \
+        X(openapi) \
+        /* end */
+/* clang-format on */
+
+#define DECLARE_AREA(name) extern const struct area name##_area;
+AREAS(DECLARE_AREA)

@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The interface for route handlers: routes, requests and replies.
+ *
+ * A handler is called once the whole body has arrived. It replies at once or later; the server
+ * suspends the connection in between. A function here that takes a request and returns a negative
+ * errno has already replied with a problem, so the handler only returns.
+ *
+ * I1: Every request that reaches a handler gets exactly one reply, even if its client has gone.
+ * I2: A request is valid until its reply. Do not use it after returning to the event loop.
+ * I3: While a request is in the thread pool, only its job uses it.
+ */
+
+#include <jansson.h>
+#include <microhttpd.h>
+
+#include "cli/writer.h"
+#include "drmq.h"
+
+#include "drmq-gateway/server/gateway.h"
+#include "drmq-gateway/server/pool.h"
+
+#define HTTP_PARAMS_MAX 6u
+#define HTTP_JSON_DEPTH_MAX 64u
+/* The limit of http_json(), because a parsed tree is many times larger than its text. */
+#define HTTP_JSON_BYTES_MAX ((size_t) 256 << 10)
+
+struct http_request;
+
+/* Runs in a pool thread and may block on @c. It may read the request and reply. If it returns a
+ * libdrmq error without having replied, http_fail_errno() is called for it. */
+typedef int (*http_work_t)(struct http_request *q, drmq_client *c);
+
+struct route {
+        const char *method; /* a GET route also serves HEAD */
+        /* "/topics/{topic}". The router validates {topic}, {group} and {partition}. A final
+         * "{name...}" matches the rest of the path. */
+        const char *path;
+        /* Set one of these. handle() runs on the event loop and must not block; its result is ignored. */
+        int (*handle)(struct http_request *q);
+        http_work_t work;
+        bool is_undocumented;       /* not part of the API, so not in the OpenAPI document */
+        bool is_open;               /* credentials are ignored, and the request has no backend */
+        bool works_without_brokers; /* it also runs if the brokers cannot verify the login */
+};
+
+/* One area of the API. routes.c lists them; openapi/ has a file for each. */
+struct area {
+        const struct route *routes;      /* ends with {} */
+        int (*start)(struct gateway *g); /* optional; logs its errors */
+        /* Optional. Called when the gateway begins to stop: close upgraded connections here. */
+        void (*stop)(struct gateway *g);
+};
+
+enum http_wakeup {
+        HTTP_TIMED_OUT,
+        HTTP_CLIENT_GONE,
+        HTTP_STOPPING,
+};
+typedef void (*http_wakeup_t)(struct http_request *q, enum http_wakeup why);
+
+struct http_request {
+        struct gateway *gateway;
+        struct MHD_Connection *connection;
+        const char *method, *path;
+        const char *topic, *group; /* from the path, or NULL */
+        uint32_t partition;        /* from the path, or DRMQ_PARTITION_ANY */
+        char *body;                /* NULL if it is empty */
+        size_t body_size;
+
+        /* For the handler. on_free() runs on the event loop when the request is destroyed. */
+        void *userdata;
+        void (*on_free)(struct http_request *q);
+
+        /* The rest belongs to the server. */
+        struct connection *peer;
+        struct backend *backend;
+        struct shared_client *client;
+        struct list in_login;
+        int (*after_login)(struct http_request *q);
+        bool has_session;  /* the credential is from the dashboard's cookie */
+        usec_t retry_usec; /* for Retry-After; 0: one second */
+        const struct route *route;
+        char *param_text;
+        const char *params[HTTP_PARAMS_MAX];
+        const char *allowed_origin;
+        json_t *json;
+        size_t body_capacity, n_charged, response_size;
+        uint64_t content_length;
+        struct MHD_Response *response;
+        unsigned status; /* 0 until the reply */
+        bool has_headers, is_dispatched, is_suspended, is_in_pool, has_bad_path;
+        struct job job;
+        usec_t throttled_usec; /* from the job, for the backend */
+        http_work_t work;
+        struct list in_watched;
+        http_wakeup_t on_wakeup;
+        sd_event_source *hangup, *timer;
+};
+
+/* ---- Reading the request (request.c) ---- */
+
+/* These return NULL if the request has no such item. */
+const char *http_param(const struct http_request *q, const char *name);
+const char *http_header(const struct http_request *q, const char *name);
+const char *http_query(const struct http_request *q, const char *name);
+
+/* Rejects query parameters that are not in @names, a list separated by spaces. A name that ends
+ * with "*" is a prefix. */
+int http_query_allow(struct http_request *q, const char *names);
+/* These return 1 if the parameter is present, and 0 without changing *@value if it is absent. */
+int http_query_uint(
+        struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);
+int http_query_duration(struct http_request *q, const char *name, usec_t max, usec_t *value);
+
+/* Parses the body as a JSON object into q->json, whatever its Content-Type. An empty body is {}.
+ * Rejects fields that are not in @fields, a list separated by spaces; NULL allows any. */
+int http_json(struct http_request *q, const char *fields);
+/* Fields of q->json. They return 1 if the field is present, and 0 without changing *@value if it is
+ * absent or null. */
+int http_json_uint(
+        struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);
+int http_json_string(struct http_request *q, const char *name, const char **value);
+int http_json_bool(struct http_request *q, const char *name, bool *value);
+
+/* ---- Replying (reply.c) ---- */
+
+/* Takes @json; NULL means out of memory. Like the next three, it returns 0. */
+int http_reply_json(struct http_request *q, unsigned status, json_t *json);
+/* Takes the contents of @w, which comes from writer_init_memory(). */
+int http_reply_writer(struct http_request *q,
+                      unsigned status,
+                      const char *content_type,
+                      struct writer *w);
+int http_reply_empty(struct http_request *q, unsigned status);
+/* Takes @response; NULL means out of memory. For extra headers, static files and upgrades. */
+int http_reply_response(struct http_request *q, unsigned status, struct MHD_Response *response);
+
+/* Responses for http_reply_response(), to which headers can be added. They take @w and @json. */
+struct MHD_Response *
+response_from_writer(struct http_request *q, const char *content_type, struct writer *w);
+struct MHD_Response *
+response_from_json(struct http_request *q, const char *content_type, json_t *json);
+/* Appends @json to @w, and takes it. */
+void writer_put_tree(struct writer *w, json_t *json);
+
+/* Replies with application/problem+json. 408, 429, 503, 504 and 507 are retriable. Returns -EINVAL. */
+int http_fail(struct http_request *q, unsigned status, const char *format, ...) _printf_(3, 4);
+/* The same for a libdrmq error and its message, such as drmq_client_error(). Returns @error. */
+int http_fail_errno(struct http_request *q, int error, const char *text);
+/* The parts of these two, for a problem with additional fields. http_reply_problem() takes @problem. */
+unsigned http_status_of_errno(int error);
+/* Whether the brokers rejected the caller, as opposed to failing. */
+static inline bool http_is_denial(int error) {
+        return error == -EACCES || error == -EPERM || error == -EUSERS;
+}
+json_t *http_problem(unsigned status, const char *detail);
+int http_reply_problem(struct http_request *q, json_t *problem);
+
+/* ---- Waiting (backend.c, server.c) ---- */
+
+/* The non-blocking client for this request, on the event loop. It is shared with other requests: never
+ * call anything on it that waits (see "On the caller's loop" in drmq.h). */
+drmq_client *http_client(struct http_request *q);
+/* Replies with 429 if the brokers would now delay the caller because of @quota. */
+int http_check_quota(struct http_request *q, enum drmq_quota quota);
+/* Continues in a pool thread. Returns 0, or a negative errno if the queue is full. */
+int http_work(struct http_request *q, http_work_t work);
+
+/* For long polls. Calls @on_wakeup once, unless the reply comes first: after @timeout_usec, if the
+ * client disconnects, or if the gateway stops. The callback must cause a reply. */
+int http_watch(struct http_request *q, usec_t timeout_usec, http_wakeup_t on_wakeup);

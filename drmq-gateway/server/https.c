@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/server/https.h"
+
+#include <gnutls/x509.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/file-stamp.h"
+#include "base/logging.h"
+
+struct https_certificate {
+        unsigned n_refs;
+        gnutls_certificate_credentials_t credentials;
+        time_t expiry;
+};
+
+struct https {
+        char *certificate_file, *key_file;
+        struct https_certificate *current;
+        uint32_t stamp; /* of the files at the last attempt to load them */
+        usec_t checked_usec;
+};
+
+static void certificate_unref(struct https_certificate *c) {
+        if (!c || --c->n_refs > 0)
+                return;
+        if (c->credentials)
+                gnutls_certificate_free_credentials(c->credentials);
+        mem_free(c);
+}
+
+static time_t chain_expiry(gnutls_certificate_credentials_t credentials) {
+        gnutls_x509_crt_t *chain;
+        time_t expiry = 0;
+        unsigned n;
+
+        if (gnutls_certificate_get_x509_crt(credentials, 0, &chain, &n) < 0)
+                return 0;
+        for (unsigned i = 0; i < n; i++) {
+                const time_t t = gnutls_x509_crt_get_expiration_time(chain[i]);
+
+                expiry = i == 0 ? t : MIN(expiry, t);
+                gnutls_x509_crt_deinit(chain[i]);
+        }
+        gnutls_free((void *) chain);
+        return expiry;
+}
+
+static uint32_t stamp_of(const struct https *h) {
+        const char *const paths[] = { h->certificate_file, h->key_file };
+
+        return file_stamp(paths, ELEMENTSOF(paths));
+}
+
+static int load(struct https *h) {
+        const char *const key_file = h->key_file ?: h->certificate_file;
+        struct https_certificate *c;
+        int r;
+
+        h->stamp = stamp_of(h);
+        if (access(h->certificate_file, R_OK) < 0)
+                return log_error_errno(-errno, "Cannot read %s: %m", h->certificate_file);
+        if (access(key_file, R_OK) < 0)
+                return log_error_errno(-errno, "Cannot read %s: %m", key_file);
+
+        c = new0(struct https_certificate, 1);
+        if (!c)
+                return log_oom();
+        c->n_refs = 1;
+        r = gnutls_certificate_allocate_credentials(&c->credentials);
+        if (r >= 0)
+                r = gnutls_certificate_set_x509_key_file(
+                        c->credentials, h->certificate_file, key_file, GNUTLS_X509_FMT_PEM);
+        if (r < 0) {
+                certificate_unref(c);
+                return log_error_errno(-EINVAL,
+                                       "Cannot load the certificate %s with the key %s: %s",
+                                       h->certificate_file,
+                                       key_file,
+                                       gnutls_strerror(r));
+        }
+
+        c->expiry = chain_expiry(c->credentials);
+        if (c->expiry < now_wall_ms() / 1000)
+                log_warning("The certificate in %s has expired", h->certificate_file);
+        certificate_unref(h->current);
+        h->current = c;
+        return 0;
+}
+
+/* Sets *@ret to the given path, or to the credential if it exists. Returns false without memory. */
+static bool find_file(const char *given, const char *credential, char **ret) {
+        const char *directory = getenv("CREDENTIALS_DIRECTORY");
+
+        if (!given && !directory)
+                return true;
+        *ret = given ? mem_strdup(given) : mem_asprintf("%s/%s", directory, credential);
+        if (!*ret)
+                return false;
+        if (!given && access(*ret, F_OK) < 0)
+                *ret = mem_free(*ret);
+        return true;
+}
+
+int https_open(struct gateway *g) {
+        struct https *h = new0(struct https, 1);
+        int r = 0;
+
+        if (!h ||
+            !find_file(g->config.https_certificate, "tls-certificate", &h->certificate_file) ||
+            !find_file(g->config.https_key, "tls-key", &h->key_file))
+                r = log_oom();
+        else if (h->certificate_file)
+                r = load(h) < 0 ? -EINVAL : 0;
+        else if (h->key_file)
+                r = log_error_errno(-EINVAL, "--https-key needs --https-cert");
+
+        g->https = h && h->current ? h : https_free(h);
+        return r;
+}
+
+struct https *https_free(struct https *h) {
+        if (!h)
+                return NULL;
+        certificate_unref(h->current);
+        mem_free(h->certificate_file);
+        mem_free(h->key_file);
+        return mem_free(h);
+}
+
+void https_reload(struct https *h) {
+        if (load(h) < 0)
+                log_warning("Keeping the old certificate");
+        else
+                log_info("Reloaded the certificate");
+}
+
+static void refresh(struct https *h) {
+        const usec_t now = now_monotonic_usec();
+
+        if (now < usec_add(h->checked_usec, USEC_PER_SEC))
+                return;
+        h->checked_usec = now;
+        if (stamp_of(h) != h->stamp)
+                https_reload(h);
+}
+
+uint64_t https_expiry(struct https *h) {
+        if (!h)
+                return 0;
+        refresh(h);
+        return (uint64_t) MAX(h->current->expiry, (time_t) 0);
+}
+
+struct https_certificate *https_attach(struct https *h, gnutls_session_t session) {
+        refresh(h);
+        /* After a failure the session has no certificate, and its handshake fails. */
+        (void) gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, h->current->credentials);
+        h->current->n_refs++;
+        return h->current;
+}
+
+void https_detach(struct https_certificate *c, gnutls_session_t session) {
+        gnutls_credentials_clear(session);
+        certificate_unref(c);
+}

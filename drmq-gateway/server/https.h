@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The gateway's certificate. libmicrohttpd speaks TLS through GnuTLS, but cannot replace its certificate,
+ * so each connection is given the current one here and holds a reference to it. Failures are logged.
+ */
+
+#include <gnutls/gnutls.h>
+
+#include "drmq-gateway/server/gateway.h"
+
+#define HTTPS_PRIORITIES "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1:-RSA:-AES-128-CBC:-AES-256-CBC"
+
+struct https_certificate;
+
+/* Loads --https-cert, or else the credential tls-certificate. If there is neither, g->https stays NULL.
+ * Return: 0; -EINVAL; -ENOMEM. */
+int https_open(struct gateway *g);
+/* Takes NULL, returns NULL. */
+struct https *https_free(struct https *h);
+/* Reads the files again. After a failure, the old certificate stays in use. */
+void https_reload(struct https *h);
+/* When the chain expires, in seconds since 1970; 0 if @h is NULL. */
+uint64_t https_expiry(struct https *h);
+
+/* Gives a new session the certificate, after reloading it if its files have changed. */
+struct https_certificate *https_attach(struct https *h, gnutls_session_t session);
+void https_detach(struct https_certificate *c, gnutls_session_t session);

@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Reads the parameters, headers and JSON body of a request. */
+
+#include <inttypes.h>
+
+#include "base/format.h"
+#include "base/parse.h"
+
+#include "drmq-gateway/server/http.h"
+
+const char *http_header(const struct http_request *q, const char *name) {
+        return MHD_lookup_connection_value(q->connection, MHD_HEADER_KIND, name);
+}
+
+const char *http_query(const struct http_request *q, const char *name) {
+        const char *value = NULL;
+
+        if (MHD_lookup_connection_value_n(
+                    q->connection, MHD_GET_ARGUMENT_KIND, name, strlen(name), &value, NULL) !=
+            MHD_YES)
+                return NULL;
+        return value ?: "";
+}
+
+static bool list_has(const char *list, const char *name) {
+        while (*list) {
+                size_t n = strcspn(list, " ");
+
+                if (n == strlen(name) && strncmp(list, name, n) == 0)
+                        return true;
+                if (n > 0 && list[n - 1] == '*' && strncmp(list, name, n - 1) == 0)
+                        return true;
+                list += n + (list[n] == ' ');
+        }
+        return false;
+}
+
+struct query_check {
+        const char *allowed, *unknown;
+};
+
+static enum MHD_Result check_query(void *userdata,
+                                   _unused_ enum MHD_ValueKind kind,
+                                   const char *name,
+                                   _unused_ const char *value) {
+        struct query_check *check = userdata;
+
+        if (!*name || list_has(check->allowed, name))
+                return MHD_YES;
+        check->unknown = name;
+        return MHD_NO;
+}
+
+int http_query_allow(struct http_request *q, const char *names) {
+        struct query_check check = { .allowed = names };
+
+        (void) MHD_get_connection_values(q->connection, MHD_GET_ARGUMENT_KIND, check_query, &check);
+        if (!check.unknown)
+                return 0;
+        return http_fail(q,
+                         400,
+                         "Unknown query parameter \"%.64s\". Known parameters: %s.",
+                         check.unknown,
+                         *names ? names : "none");
+}
+
+static int fail_range(struct http_request *q, const char *name, uint64_t min, uint64_t max) {
+        return http_fail(q,
+                         400,
+                         "\"%s\" must be an integer from %" PRIu64 " to %" PRIu64 ".",
+                         name,
+                         min,
+                         max);
+}
+
+int http_query_uint(
+        struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value) {
+        const char *text = http_query(q, name);
+
+        if (!text)
+                return 0;
+        return parse_uint64_range(text, min, max, value) < 0 ? fail_range(q, name, min, max) : 1;
+}
+
+int http_query_duration(struct http_request *q, const char *name, usec_t max, usec_t *value) {
+        const char *text = http_query(q, name);
+        char limit[FORMAT_MAX];
+
+        if (!text)
+                return 0;
+        if (parse_duration(text, value) < 0 || *value > max)
+                return http_fail(q,
+                                 400,
+                                 "\"%s\" must be a duration such as 500ms or 30s, and at most %s.",
+                                 name,
+                                 format_duration(limit, max));
+        return 1;
+}
+
+static bool is_too_deep(const char *text, size_t n) {
+        bool is_in_string = false;
+        size_t depth = 0;
+
+        for (size_t i = 0; i < n && depth <= HTTP_JSON_DEPTH_MAX; i++)
+                if (text[i] == '"')
+                        is_in_string = !is_in_string;
+                else if (is_in_string)
+                        i += text[i] == '\\';
+                else if (text[i] == '[' || text[i] == '{')
+                        depth++;
+                else if ((text[i] == ']' || text[i] == '}') && depth > 0)
+                        depth--;
+        return depth > HTTP_JSON_DEPTH_MAX;
+}
+
+int http_json(struct http_request *q, const char *fields) {
+        json_error_t error = { 0 };
+
+        if (q->body_size > HTTP_JSON_BYTES_MAX)
+                return http_fail(q,
+                                 413,
+                                 "The body of this request may have at most %zu bytes.",
+                                 HTTP_JSON_BYTES_MAX);
+        if (is_too_deep(q->body, q->body_size))
+                return http_fail(q,
+                                 400,
+                                 "The body is nested more than %u levels deep.",
+                                 HTTP_JSON_DEPTH_MAX);
+
+        json_decref(q->json);
+        q->json = q->body_size == 0 ? json_object()
+                                    : json_loadb(q->body,
+                                                 q->body_size,
+                                                 JSON_REJECT_DUPLICATES | JSON_DECODE_ANY,
+                                                 &error);
+        if (!q->json)
+                return http_fail(q,
+                                 400,
+                                 "The body is not valid JSON: %s (line %d, column %d).",
+                                 error.text,
+                                 error.line,
+                                 error.column);
+        if (!json_is_object(q->json))
+                return http_fail(q, 400, "The body must be a JSON object.");
+
+        for (void *i = json_object_iter(q->json); fields && i;
+             i = json_object_iter_next(q->json, i))
+                if (!list_has(fields, json_object_iter_key(i)))
+                        return http_fail(q,
+                                         400,
+                                         "Unknown field \"%.64s\". Known fields: %s.",
+                                         json_object_iter_key(i),
+                                         *fields ? fields : "none");
+        return 0;
+}
+
+static json_t *field(const struct http_request *q, const char *name) {
+        json_t *v = json_object_get(q->json, name);
+
+        return json_is_null(v) ? NULL : v;
+}
+
+int http_json_uint(
+        struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value) {
+        json_t *v = field(q, name);
+        json_int_t n = json_integer_value(v);
+
+        if (!v)
+                return 0;
+        if (!json_is_integer(v) || n < 0 || (uint64_t) n < min || (uint64_t) n > max)
+                return fail_range(q, name, min, MIN(max, (uint64_t) INT64_MAX));
+        *value = (uint64_t) n;
+        return 1;
+}
+
+int http_json_string(struct http_request *q, const char *name, const char **value) {
+        json_t *v = field(q, name);
+
+        if (!v)
+                return 0;
+        if (!json_is_string(v))
+                return http_fail(q, 400, "\"%s\" must be a string.", name);
+        *value = json_string_value(v);
+        return 1;
+}
+
+int http_json_bool(struct http_request *q, const char *name, bool *value) {
+        json_t *v = field(q, name);
+
+        if (!v)
+                return 0;
+        if (!json_is_boolean(v))
+                return http_fail(q, 400, "\"%s\" must be true or false.", name);
+        *value = json_is_true(v);
+        return 1;
+}

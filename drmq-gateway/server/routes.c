@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "drmq-gateway/server/routes.h"
+
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+
+#include "drmq-gateway/server/areas.h"
+#include "drmq-gateway/backend/caller.h"
+
+#define AREA_ADDRESS(name) &name##_area,
+static const struct area *const areas[] = { AREAS(AREA_ADDRESS) };
+
+#define FOREACH_ROUTE(route)                                                                       \
+        for (size_t area = 0; area < ELEMENTSOF(areas); area++)                                    \
+                for (const struct route *(route) = areas[area]->routes; (route)->path; (route)++)
+
+/* If @q is given, stores the parameters in it. They point into q->param_text, a copy of @path. */
+static bool match(const char *pattern, const char *path, struct http_request *q) {
+        size_t at = 0, n_params = 0;
+
+        while (*pattern) {
+                const char *end;
+                bool is_rest;
+                size_t n;
+
+                if (*pattern != '{') {
+                        if (*pattern++ != path[at++])
+                                return false;
+                        continue;
+                }
+                end = strchr(pattern, '}');
+                is_rest = end[-1] == '.';
+                n = strcspn(path + at, is_rest ? "" : "/");
+                if (n == 0 && !is_rest)
+                        return false;
+                if (q) {
+                        assert(n_params < HTTP_PARAMS_MAX);
+                        q->params[n_params++] = q->param_text + at;
+                        q->param_text[at + n] = '\0';
+                }
+                at += n;
+                pattern = end + 1;
+        }
+        return path[at] == '\0';
+}
+
+const char *http_param(const struct http_request *q, const char *name) {
+        const size_t n = strlen(name);
+        size_t i = 0;
+
+        for (const char *p = q->route->path; (p = strchr(p, '{')); i++) {
+                p++;
+                if (strncmp(p, name, n) == 0 && (p[n] == '}' || p[n] == '.'))
+                        return q->params[i];
+        }
+        return NULL;
+}
+
+static int call(struct http_request *q, const struct route *route) {
+        uint64_t number = DRMQ_PARTITION_ANY;
+        const char *partition;
+
+        q->route = route;
+        q->param_text = mem_strdup(q->path);
+        if (!q->param_text)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        (void) match(route->path, q->path, q);
+
+        q->topic = http_param(q, "topic");
+        if (q->topic && !topic_name_is_valid(q->topic))
+                return http_fail(q,
+                                 400,
+                                 "\"%.260s\" is not a valid topic name: " TOPIC_NAME_RULE ".",
+                                 q->topic);
+        q->group = http_param(q, "group");
+        if (q->group && !group_name_is_valid(q->group))
+                return http_fail(q,
+                                 400,
+                                 "\"%.260s\" is not a valid group name: " GROUP_NAME_RULE ".",
+                                 q->group);
+        partition = http_param(q, "partition");
+        if (partition && parse_uint64_range(partition, 0, DRMQ_PARTITION_ANY - 1, &number) < 0)
+                return http_fail(q, 400, "\"%.64s\" is not a valid partition number.", partition);
+        q->partition = (uint32_t) number;
+
+        return route->is_open ? route->handle(q) : caller_identify(q);
+}
+
+int routes_run(struct http_request *q) {
+        if (http_check_quota(q, DRMQ_QUOTA_REQUESTS) < 0)
+                return -EAGAIN;
+        return q->route->handle ? q->route->handle(q) : http_work(q, q->route->work);
+}
+
+static int reply_without_route(struct http_request *q) {
+        struct MHD_Response *response;
+        char allowed[128] = "";
+        size_t n = 0;
+
+        FOREACH_ROUTE(route)
+        if (!strstr(allowed, route->method) && match(route->path, q->path, NULL))
+                n += (size_t) snprintf(allowed + n,
+                                       sizeof(allowed) - n,
+                                       "%s%s%s",
+                                       n > 0 ? ", " : "",
+                                       route->method,
+                                       streq(route->method, "GET") ? ", HEAD" : "");
+        if (n == 0)
+                return http_fail(q,
+                                 404,
+                                 "There is no route for %.260s. /openapi.json describes the API.",
+                                 q->path);
+
+        response = response_from_json(
+                q,
+                "application/problem+json",
+                http_problem(
+                        405,
+                        "This path does not support the method. The Allow header lists those that it does."));
+        if (response)
+                (void) MHD_add_response_header(response, "Allow", allowed);
+        return http_reply_response(q, 405, response);
+}
+
+int routes_dispatch(struct http_request *q) {
+        const char *method = streq(q->method, "HEAD") ? "GET" : q->method;
+
+        if (q->has_bad_path)
+                return http_fail(q, 400, "The path contains an escaped slash or NUL.");
+        FOREACH_ROUTE(route)
+        if (streq(route->method, method) && match(route->path, q->path, NULL))
+                return call(q, route);
+        return reply_without_route(q);
+}
+
+int routes_start(struct gateway *g) {
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(areas); i++)
+                r = areas[i]->start ? areas[i]->start(g) : 0;
+        return r;
+}
+
+void routes_stop(struct gateway *g) {
+        for (size_t i = 0; i < ELEMENTSOF(areas); i++)
+                if (areas[i]->stop)
+                        areas[i]->stop(g);
+}
+
+void routes_print(void) {
+        FOREACH_ROUTE(route)
+        if (!route->is_undocumented)
+                printf("%s %s\n", route->method, route->path);
+}

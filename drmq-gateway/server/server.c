@@ -1,0 +1,664 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * libmicrohttpd runs in external epoll mode. The server accepts connections itself, so that it can
+ * reject one with a response. Each connection that is not suspended has a deadline, because
+ * libmicrohttpd's own timeout restarts with every byte.
+ */
+
+#include "drmq-gateway/server/server.h"
+
+#include <inttypes.h>
+#include <sys/socket.h>
+
+#include "base/alloc.h"
+#include "base/fs.h"
+#include "base/parse.h"
+
+#include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/server/guard.h"
+#include "drmq-gateway/server/https.h"
+#include "drmq-gateway/server/reject.h"
+#include "drmq-gateway/server/routes.h"
+
+#define IDLE_USEC (75 * USEC_PER_SEC)
+#define SWEEP_USEC (250 * USEC_PER_MSEC)
+#define ACCEPTS_PER_EVENT 64u
+/* A large body extends the deadline by the time that it takes at this rate. */
+#define SLOWEST_BYTES_PER_SEC (64u << 10)
+/* A request may always buffer this much, so that large requests cannot lock out small ones. */
+#define FREE_BYTES (16u << 10)
+/* Holds a request's headers. libmicrohttpd zeroes it after each request, so its size costs time. */
+#define CONNECTION_BYTES (16u << 10)
+
+struct connection {
+        struct list link;
+        int fd;
+        bool is_unix;
+        gnutls_session_t session; /* NULL: plain HTTP */
+        struct https_certificate *certificate;
+        /* During the TLS handshake: */
+        struct MHD_Connection *mhd;
+        struct list in_handshakes; /* until libmicrohttpd has run */
+        sd_event_source *parked;   /* while it is suspended */
+        struct server *server;
+        usec_t deadline_usec;
+        struct http_request *request;
+};
+
+/* One instance of libmicrohttpd serves either plain HTTP or HTTPS. */
+struct daemon {
+        struct MHD_Daemon *mhd;
+        sd_event_source *io;
+};
+
+struct server {
+        struct gateway *gateway;
+        struct daemon plain, https;
+        sd_event_source *kick, *sweep;
+        sd_event_source *listeners[GATEWAY_LIST_MAX];
+        size_t n_listeners;
+        struct list connections, handshakes;
+        bool is_accepting_unix;
+        usec_t stop_deadline_usec;
+};
+
+/* ---- Running libmicrohttpd ---- */
+
+void server_kick(struct server *s) {
+        (void) sd_event_source_set_enabled(s->kick, SD_EVENT_ONESHOT);
+}
+
+static void unpark(struct connection *c) {
+        if (!c->parked)
+                return;
+        c->parked = sd_event_source_disable_unref(c->parked);
+        list_append(&c->server->handshakes, &c->in_handshakes);
+        MHD_resume_connection(c->mhd);
+        server_kick(c->server);
+}
+
+static int on_handshake_io(_unused_ sd_event_source *source,
+                           _unused_ int fd,
+                           _unused_ uint32_t events,
+                           void *userdata) {
+        unpark(userdata);
+        return 0;
+}
+
+/* With epoll, libmicrohttpd 0.9.75 retries an incomplete TLS handshake without waiting for the socket,
+ * which would occupy the event loop. So such a connection is suspended until its socket is ready. */
+static void park_handshakes(struct server *s) {
+        for (struct connection *c;
+             (c = list_pop(&s->handshakes, struct connection, in_handshakes));) {
+                char *description =
+                        gnutls_session_get_desc(c->session); /* NULL until it is complete */
+                const uint32_t events =
+                        gnutls_record_get_direction(c->session) ? EPOLLOUT : EPOLLIN;
+
+                if (description)
+                        gnutls_free(description);
+                else if (sd_event_add_io(s->gateway->event,
+                                         &c->parked,
+                                         c->fd,
+                                         events,
+                                         on_handshake_io,
+                                         c) >= 0)
+                        MHD_suspend_connection(c->mhd);
+                else
+                        (void) shutdown(c->fd, SHUT_RDWR);
+        }
+}
+
+static void daemon_run(struct server *s, const struct daemon *d) {
+        MHD_UNSIGNED_LONG_LONG wait_ms;
+
+        if (!d->mhd)
+                return;
+        (void) MHD_run(d->mhd);
+        if (d == &s->https)
+                park_handshakes(s);
+        if (MHD_get_timeout(d->mhd, &wait_ms) == MHD_YES && wait_ms == 0)
+                server_kick(s);
+}
+
+static int server_run(struct server *s) {
+        daemon_run(s, &s->plain);
+        daemon_run(s, &s->https);
+        if (s->gateway->is_stopping && s->gateway->n_requests == 0)
+                return sd_event_exit(s->gateway->event, 0);
+        return 0;
+}
+
+static int
+on_io(_unused_ sd_event_source *source, _unused_ int fd, _unused_ uint32_t events, void *userdata) {
+        return server_run(userdata);
+}
+
+static int on_kick(_unused_ sd_event_source *source, void *userdata) {
+        return server_run(userdata);
+}
+
+/* ---- Deadlines and memory ---- */
+
+static usec_t transfer_usec(size_t n_bytes) {
+        return n_bytes * USEC_PER_SEC / SLOWEST_BYTES_PER_SEC;
+}
+
+static void set_deadline(struct http_request *q, size_t n_bytes) {
+        q->peer->deadline_usec = usec_add(now_monotonic_usec() + transfer_usec(n_bytes),
+                                          q->gateway->config.client_timeout_usec);
+}
+
+static void expire(struct server *s, struct connection *c) {
+        c->deadline_usec = USEC_INFINITY;
+        if (c->request && !c->request->is_dispatched)
+                reject_connection(
+                        s->gateway,
+                        c->fd,
+                        c->session,
+                        408,
+                        "The request did not arrive within the gateway's --client-timeout.");
+        (void) shutdown(c->fd, SHUT_RDWR);
+}
+
+static int on_sweep(sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
+        struct server *s = userdata;
+        usec_t now = now_monotonic_usec();
+
+        LIST_FOREACH(&s->connections, c, struct connection, link)
+                if (now >= c->deadline_usec)
+                        expire(s, c);
+        for (size_t i = 0; i < s->n_listeners; i++)
+                (void) sd_event_source_set_enabled(s->listeners[i], SD_EVENT_ON);
+        server_kick(s); /* for libmicrohttpd's own timeouts */
+        if (now >= s->stop_deadline_usec)
+                return sd_event_exit(s->gateway->event, 0);
+        return sd_event_source_set_time(source, now + SWEEP_USEC);
+}
+
+static void charge(struct http_request *q, size_t n) {
+        q->n_charged += n;
+        q->gateway->n_buffered += n;
+}
+
+bool server_charge(struct http_request *q, size_t n) {
+        if (q->n_charged + n > FREE_BYTES &&
+            q->gateway->n_buffered + n > q->gateway->config.max_memory)
+                return false;
+        charge(q, n);
+        return true;
+}
+
+void server_uncharge(struct http_request *q, size_t n) {
+        assert(n <= q->n_charged);
+        q->n_charged -= n;
+        q->gateway->n_buffered -= n;
+}
+
+/* ---- Waiting ---- */
+
+void server_suspend(struct http_request *q) {
+        q->is_suspended = true;
+        q->peer->deadline_usec = USEC_INFINITY;
+        MHD_suspend_connection(q->connection);
+}
+
+void server_resume(struct http_request *q) {
+        if (!q->is_suspended)
+                return;
+        q->is_suspended = false;
+        set_deadline(q, q->n_charged);
+        MHD_resume_connection(q->connection);
+        server_kick(q->gateway->server);
+}
+
+void server_extend(struct http_request *q, usec_t usec) {
+        q->peer->deadline_usec = usec_add(now_monotonic_usec(), usec);
+}
+
+static void unwatch(struct http_request *q) {
+        q->hangup = sd_event_source_disable_unref(q->hangup);
+        q->timer = sd_event_source_disable_unref(q->timer);
+        list_remove(&q->in_watched);
+}
+
+static int wake(struct http_request *q, enum http_wakeup why) {
+        unwatch(q);
+        q->on_wakeup(q, why);
+        return 0;
+}
+
+static int on_hangup(_unused_ sd_event_source *source,
+                     _unused_ int fd,
+                     _unused_ uint32_t events,
+                     void *userdata) {
+        return wake(userdata, HTTP_CLIENT_GONE);
+}
+
+static int on_timer(_unused_ sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
+        return wake(userdata, HTTP_TIMED_OUT);
+}
+
+int http_watch(struct http_request *q, usec_t timeout_usec, http_wakeup_t on_wakeup) {
+        struct gateway *g = q->gateway;
+        int r;
+
+        unwatch(q);
+        q->on_wakeup = on_wakeup;
+        list_append(&g->watched, &q->in_watched);
+        if (g->is_stopping)
+                timeout_usec = 0;
+        r = sd_event_add_io(g->event, &q->hangup, q->peer->fd, EPOLLRDHUP, on_hangup, q);
+        if (r >= 0)
+                r = sd_event_add_time(g->event,
+                                      &q->timer,
+                                      CLOCK_MONOTONIC,
+                                      usec_add(now_monotonic_usec(), timeout_usec),
+                                      USEC_PER_MSEC,
+                                      on_timer,
+                                      q);
+        if (r >= 0)
+                return 0;
+
+        unwatch(q);
+        if (q->status == 0)
+                (void) http_fail_errno(q, -ENOMEM, NULL);
+        return r;
+}
+
+void server_on_reply(struct http_request *q) {
+        unwatch(q);
+        q->body = mem_free(q->body);
+        server_uncharge(q, q->body_capacity);
+        q->body_size = q->body_capacity = 0;
+
+        /* Only the result of a GET can be discarded: other requests have had their effect. */
+        if (q->status != 200 || !streq(q->method, "GET"))
+                charge(q, q->response_size);
+        else if (!server_charge(q, q->response_size)) {
+                MHD_destroy_response(TAKE_PTR(q->response));
+                q->status = 0;
+                (void) http_fail(q, 503, "The gateway's buffers are full (--max-memory).");
+        }
+        server_resume(q);
+}
+
+/* ---- Requests ---- */
+
+bool server_is_unix(const struct http_request *q) {
+        return q->peer->is_unix;
+}
+
+bool server_is_https(const struct http_request *q) {
+        return q->peer->session != NULL;
+}
+
+/* An escaped NUL or slash would change the meaning of the decoded path. */
+static bool has_bad_escape(const char *uri) {
+        for (; *uri && *uri != '?'; uri++)
+                if (*uri == '%' && (strncmp(uri, "%00", 3) == 0 || strncasecmp(uri, "%2f", 3) == 0))
+                        return true;
+        return false;
+}
+
+static void *on_request_line(void *userdata, const char *uri, struct MHD_Connection *connection) {
+        struct server *s = userdata;
+        struct connection *c =
+                MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)
+                        ->socket_context;
+        struct http_request *q = c ? new0(struct http_request, 1) : NULL;
+
+        if (!q)
+                return NULL;
+        q->gateway = s->gateway;
+        q->connection = connection;
+        q->peer = c;
+        q->partition = DRMQ_PARTITION_ANY;
+        q->has_bad_path = !uri || has_bad_escape(uri);
+        list_init(&q->in_watched);
+        c->request = q;
+        set_deadline(q, 0);
+        return q;
+}
+
+static void request_free(struct http_request *q) {
+        unwatch(q);
+        if (q->on_free)
+                q->on_free(q);
+        backend_release(q);
+        if (q->response)
+                MHD_destroy_response(q->response);
+        server_uncharge(q, q->n_charged);
+        q->gateway->n_requests -= q->is_dispatched;
+        q->peer->request = NULL;
+        q->peer->deadline_usec = now_monotonic_usec() + IDLE_USEC;
+        json_decref(q->json);
+        mem_free(q->body);
+        mem_free(q->param_text);
+        mem_free(q);
+}
+
+/* Only libmicrohttpd sees whether a large response makes progress. 0 turns its timeout off. */
+static void limit_stall(struct http_request *q, usec_t usec) {
+        if (q->response_size > SLOWEST_BYTES_PER_SEC)
+                (void) MHD_set_connection_option(
+                        q->connection,
+                        MHD_CONNECTION_OPTION_TIMEOUT,
+                        (unsigned) ((usec + USEC_PER_SEC - 1) / USEC_PER_SEC));
+}
+
+static void on_completed(_unused_ void *userdata,
+                         _unused_ struct MHD_Connection *connection,
+                         void **context,
+                         enum MHD_RequestTerminationCode code) {
+        if (*context && code == MHD_REQUEST_TERMINATED_COMPLETED_OK)
+                limit_stall(*context, 0);
+        if (*context)
+                request_free(TAKE_PTR(*context));
+}
+
+/* Rejects a request whose body has not been read, and closes its connection. */
+static enum MHD_Result reject(struct http_request *q, unsigned status, const char *detail) {
+        reject_connection(q->gateway, q->peer->fd, q->peer->session, status, detail);
+        return MHD_NO;
+}
+
+static enum MHD_Result reject_size(struct http_request *q) {
+        _cleanup_(mem_freep) char *detail =
+                mem_asprintf("The body is larger than the limit of %" PRIu64 " bytes (--max-body).",
+                             q->gateway->config.max_body);
+
+        return reject(q, 413, detail ?: "The body is too large.");
+}
+
+static enum MHD_Result take_headers(struct http_request *q, const char *method, const char *path) {
+        const char *length = http_header(q, "Content-Length");
+
+        q->has_headers = true;
+        q->method = method;
+        q->path = path;
+        if (length &&
+            (parse_uint64(length, &q->content_length) < 0 || http_header(q, "Transfer-Encoding")))
+                return reject(q,
+                              400,
+                              "Content-Length is invalid, or is combined with Transfer-Encoding.");
+        return q->content_length > q->gateway->config.max_body ? reject_size(q) : MHD_YES;
+}
+
+static enum MHD_Result take_body(struct http_request *q, const char *data, size_t n) {
+        size_t size = q->body_size + n, limit = q->content_length ?: q->gateway->config.max_body;
+
+        if (size > limit)
+                return reject_size(q);
+        if (size > q->body_capacity) {
+                size_t capacity = MIN(MAX(size, 2 * q->body_capacity), limit);
+                char *body = server_charge(q, capacity - q->body_capacity)
+                                     ? mem_realloc(q->body, capacity)
+                                     : NULL;
+
+                if (!body)
+                        return reject(q, 503, "The gateway's buffers are full (--max-memory).");
+                q->body = body;
+                q->body_capacity = capacity;
+        }
+        memcpy(q->body + q->body_size, data, n);
+        q->body_size = size;
+        /* Sending quickly earns no time for a later stall. */
+        q->peer->deadline_usec = MIN(usec_add(q->peer->deadline_usec, transfer_usec(n)),
+                                     now_monotonic_usec() + q->gateway->config.client_timeout_usec);
+        return MHD_YES;
+}
+
+static enum MHD_Result send_response(struct http_request *q) {
+        if (!q->response)
+                return reject(q, 503, "The gateway is out of memory.");
+
+        guard_add_headers(q);
+        if (q->gateway->is_stopping && q->status != MHD_HTTP_SWITCHING_PROTOCOLS)
+                (void) MHD_add_response_header(q->response, "Connection", "close");
+        q->gateway->responses[q->status]++;
+        if (q->status == MHD_HTTP_SWITCHING_PROTOCOLS)
+                q->peer->deadline_usec = USEC_INFINITY;
+        else
+                set_deadline(q, q->response_size);
+        limit_stall(q, READ_PATIENCE * q->gateway->config.client_timeout_usec);
+        return MHD_queue_response(q->connection, q->status, q->response);
+}
+
+static enum MHD_Result on_request(_unused_ void *userdata,
+                                  _unused_ struct MHD_Connection *connection,
+                                  const char *path,
+                                  const char *method,
+                                  _unused_ const char *version,
+                                  const char *data,
+                                  size_t *size,
+                                  void **context) {
+        struct http_request *q = *context;
+        size_t n = *size;
+
+        if (!q)
+                return MHD_NO;
+        if (!q->has_headers)
+                return take_headers(q, method, path);
+        if (n > 0) {
+                *size = 0;
+                return take_body(q, data, n);
+        }
+
+        if (!q->is_dispatched) {
+                q->is_dispatched = true;
+                q->gateway->n_requests++;
+                if (q->gateway->is_stopping)
+                        (void) http_fail(q, 503, "The gateway is stopping.");
+                else if (guard_check(q) >= 0)
+                        (void) routes_dispatch(q);
+        }
+        if (!q->is_in_pool && q->status != 0)
+                return send_response(q);
+        server_suspend(q);
+        return MHD_YES;
+}
+
+/* ---- Connections ---- */
+
+static void on_connection(void *userdata,
+                          struct MHD_Connection *connection,
+                          void **context,
+                          enum MHD_ConnectionNotificationCode code) {
+        struct server *s = userdata;
+        struct connection *c = *context;
+
+        if (code == MHD_CONNECTION_NOTIFY_CLOSED) {
+                if (!c)
+                        return;
+                /* libmicrohttpd does not report the end of a request whose headers were invalid. */
+                if (c->request)
+                        request_free(c->request);
+                if (c->session) {
+                        https_detach(c->certificate, c->session);
+                        list_remove(&c->in_handshakes);
+                }
+                s->gateway->n_connections--;
+                list_remove(&c->link);
+                mem_free(c);
+                return;
+        }
+
+        *context = c = new0(struct connection, 1);
+        if (!c)
+                return;
+        c->fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+        c->is_unix = s->is_accepting_unix;
+        if (s->https.mhd && !c->is_unix) {
+                c->session = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION)
+                                     ->tls_session;
+                c->certificate = https_attach(s->gateway->https, c->session);
+                c->mhd = connection;
+                c->server = s;
+                list_append(&s->handshakes, &c->in_handshakes);
+        }
+        c->deadline_usec = usec_add(now_monotonic_usec(), s->gateway->config.client_timeout_usec);
+        list_append(&s->connections, &c->link);
+        s->gateway->n_connections++;
+}
+
+static int
+on_accept(sd_event_source *source, int listener, _unused_ uint32_t events, void *userdata) {
+        struct server *s = userdata;
+        struct gateway *g = s->gateway;
+
+        server_kick(s);
+        for (unsigned i = 0; i < ACCEPTS_PER_EVENT; i++) {
+                struct sockaddr_storage address = { 0 };
+                socklen_t n = sizeof(address);
+                int fd = accept4(
+                        listener, (struct sockaddr *) &address, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
+                const bool is_https = g->https && address.ss_family != AF_UNIX;
+
+                if (fd < 0) /* After an error such as EMFILE, the next sweep tries again. */
+                        return errno == EAGAIN || errno == ECONNABORTED
+                                       ? 0
+                                       : sd_event_source_set_enabled(source, SD_EVENT_OFF);
+                if (g->n_connections >= g->config.max_connections) {
+                        if (!is_https) /* There, a response would cost a handshake. */
+                                reject_connection(
+                                        g,
+                                        fd,
+                                        /* session= */ NULL,
+                                        503,
+                                        "The gateway has too many connections (--max-connections).");
+                        fd_close(fd);
+                        continue;
+                }
+                s->is_accepting_unix = address.ss_family == AF_UNIX;
+                (void) MHD_add_connection(is_https ? s->https.mhd : s->plain.mhd,
+                                          fd,
+                                          (struct sockaddr *) &address,
+                                          n);
+        }
+        return 0;
+}
+
+int server_listen(struct server *s, int fd) {
+        int r = -E2BIG;
+
+        if (s->n_listeners < ELEMENTSOF(s->listeners))
+                r = sd_event_add_io(s->gateway->event,
+                                    &s->listeners[s->n_listeners],
+                                    fd,
+                                    EPOLLIN,
+                                    on_accept,
+                                    s);
+        if (r < 0) {
+                fd_close(fd);
+                return r;
+        }
+        return sd_event_source_set_io_fd_own(s->listeners[s->n_listeners++], true);
+}
+
+static void close_listeners(struct server *s) {
+        while (s->n_listeners > 0)
+                sd_event_source_disable_unref(s->listeners[--s->n_listeners]);
+}
+
+void server_stop(struct server *s) {
+        struct gateway *g = s->gateway;
+
+        close_listeners(s);
+        s->stop_deadline_usec =
+                usec_add(now_monotonic_usec() + USEC_PER_SEC, g->config.timeout_usec);
+        /* A callback may watch its request again. */
+        for (uint64_t n = g->n_requests; n > 0 && !list_is_empty(&g->watched); n--)
+                (void) wake(list_entry(g->watched.next, struct http_request, in_watched),
+                            HTTP_STOPPING);
+        server_kick(s);
+}
+
+/* libmicrohttpd does not start without a source of certificates. https_attach() overrides it. */
+static int no_certificate(void) {
+        return -1;
+}
+
+static int daemon_start(struct server *s, struct daemon *d) {
+        const struct gateway *g = s->gateway;
+        const bool is_https = d == &s->https;
+        struct MHD_OptionItem https_options[] = {
+                { MHD_OPTION_HTTPS_CERT_CALLBACK, 0, (void *) no_certificate },
+                { MHD_OPTION_HTTPS_PRIORITIES, 0, (void *) HTTPS_PRIORITIES },
+                { MHD_OPTION_END, 0, NULL },
+        };
+
+        /* clang-format off */
+        d->mhd = MHD_start_daemon(
+                MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE |
+                        (is_https ? MHD_USE_TLS : 0),
+                0, NULL, NULL, on_request, s,
+                MHD_OPTION_CONNECTION_LIMIT, (unsigned) g->config.max_connections + 1,
+                MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t) CONNECTION_BYTES,
+                MHD_OPTION_URI_LOG_CALLBACK, on_request_line, s,
+                MHD_OPTION_NOTIFY_COMPLETED, on_completed, s,
+                MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,
+                MHD_OPTION_ARRAY, https_options + (is_https ? 0 : ELEMENTSOF(https_options) - 1),
+                MHD_OPTION_END);
+        /* clang-format on */
+        if (!d->mhd)
+                return -EIO;
+        return sd_event_add_io(g->event,
+                               &d->io,
+                               MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
+                               EPOLLIN,
+                               on_io,
+                               s);
+}
+
+static void daemon_stop(struct daemon *d) {
+        sd_event_source_disable_unref(d->io);
+        if (d->mhd)
+                MHD_stop_daemon(d->mhd);
+}
+
+int server_new(struct gateway *g, struct server **ret) {
+        struct server *s = new0(struct server, 1);
+        int r;
+
+        if (!s)
+                return -ENOMEM;
+        s->gateway = g;
+        s->stop_deadline_usec = USEC_INFINITY;
+        list_init(&s->connections);
+        list_init(&s->handshakes);
+        r = daemon_start(s, &s->plain);
+        if (r >= 0 && g->https)
+                r = daemon_start(s, &s->https);
+        if (r >= 0)
+                r = sd_event_add_defer(g->event, &s->kick, on_kick, s);
+        if (r >= 0)
+                r = sd_event_add_time(
+                        g->event, &s->sweep, CLOCK_MONOTONIC, 0, SWEEP_USEC, on_sweep, s);
+        if (r >= 0)
+                r = sd_event_source_set_enabled(s->sweep, SD_EVENT_ON);
+        if (r < 0) {
+                server_free(s);
+                return r;
+        }
+        *ret = s;
+        return 0;
+}
+
+struct server *server_free(struct server *s) {
+        if (!s)
+                return NULL;
+
+        close_listeners(s);
+        LIST_FOREACH(&s->connections, c, struct connection, link)
+                if (c->request)
+                        server_resume(c->request);
+                else
+                        unpark(c);
+        daemon_stop(&s->plain);
+        daemon_stop(&s->https);
+        sd_event_source_disable_unref(s->kick);
+        sd_event_source_disable_unref(s->sweep);
+        return mem_free(s);
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The HTTP server: libmicrohttpd on the event loop, and the limits on connections, time and memory.
+ * Handlers use http.h instead. */
+
+#include "drmq-gateway/server/http.h"
+
+/* A client may pause reading for this many times --client-timeout. Socket buffers hide short pauses
+ * and slow progress alike. */
+#define READ_PATIENCE 6u
+
+int server_new(struct gateway *g, struct server **ret);
+/* All requests must have their replies. Takes NULL, returns NULL. */
+struct server *server_free(struct server *s);
+
+/* Takes a listening socket, also on failure. */
+int server_listen(struct server *s, int fd);
+/* Stops accepting and ends the long polls. The event loop exits after the last request. */
+void server_stop(struct server *s);
+/* Makes libmicrohttpd run soon. Call it after MHD_upgrade_action(). */
+void server_kick(struct server *s);
+
+/* Sends the reply that @q holds. */
+void server_on_reply(struct http_request *q);
+
+/* Counts @n bytes against --max-memory until the request ends. Returns false if they do not fit. */
+bool server_charge(struct http_request *q, size_t n);
+void server_uncharge(struct http_request *q, size_t n);
+
+/* For streamed responses. A client has --client-timeout to read after each server_resume(). */
+void server_suspend(struct http_request *q);
+void server_resume(struct http_request *q);
+/* Moves that deadline to @usec from now. */
+void server_extend(struct http_request *q, usec_t usec);
+
+bool server_is_unix(const struct http_request *q);
+bool server_is_https(const struct http_request *q);

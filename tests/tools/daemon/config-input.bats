@@ -1,0 +1,218 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Configuration files, addresses, sizes and times as people ordinarily write them, and the machine-wide drmq.conf.
+
+load ../../lib/drmq
+
+setup() {
+        cases=$BATS_TEST_DIRNAME/../../cases etc=$BATS_TEST_TMPDIR/etc
+        mkdir "$etc"
+        export DRMQ_CONFIG_PATH=$etc DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/n/socket
+        cd "$BATS_TEST_TMPDIR" || return
+}
+teardown() {
+        [ ! -e "$(drmqd_dir n)/pid" ] || stop_drmqd n
+        rm -rf "$(drmqd_dir n)"
+}
+
+check() { run_timeout drmqd --check-config "$@"; }
+shows() { # KEY VALUE [SOURCE WHERE]
+        local IFS=$'\t'
+
+        [ "$(drmqctl config show "$1" | cut -f "2-$#")" = "${*:2}" ]
+}
+says_only() {
+        # shellcheck disable=SC2154 # bats sets it
+        diff <(printf 'drmqd: %s\n' "$@") <(echo "$stderr")
+}
+
+@test "a key can be written with its full name" {
+        check --config "$cases/dotted-key.conf"
+        says_only "Read configuration $cases/dotted-key.conf"
+        { cat "$cases/dotted-key.conf" && printf '[log]\nlog.reserve=1M\ntopics.partitions=3\nsync=NEVER\n'; } >c.conf
+        start_drmqd_as n --config c.conf
+        shows log.max_age 7d file c.conf:1
+        shows log.reserve 1M
+        shows topics.partitions 3
+        shows log.sync never
+}
+
+@test "a comment or quotes stay part of a path, with a warning" {
+        check --config "$cases/trailing-comment.conf"
+        expect 0
+        says 'trailing-comment.conf:2: node.data_dir is "./queue # big disk", because a comment after a path is part of the path'
+        printf '[node]\ndata_dir="./queue"\n' >c.conf
+        check --config c.conf
+        expect 0
+        says 'c.conf:2: node.data_dir is ""./queue"", because quotes'
+        printf '[node]\ndata_dir=./queue#1\n' >c.conf
+        check --config c.conf
+        says_only "Read configuration c.conf"
+}
+
+@test "comments and quotes are dropped from other values" {
+        printf '%s\n' '[ log ] # retention' 'max_age = 7d # a week' 'max_bytes = "10 GB" ; quoted' "reserve='10mb'" \
+                'sync=never' 'sync= # default' >c.conf
+        start_drmqd_as n --config c.conf
+        shows log.max_age 7d
+        shows log.max_bytes 10G
+        shows log.reserve 10M
+        shows log.sync group
+        # It might be meant as a separator, so it must not hide node 3.
+        printf '[cluster]\npeers=2:localhost:9093 ; 3:localhost:9094\n' >c.conf
+        check --config c.conf
+        expect 78
+}
+
+@test "a file in UTF-16 gets one error that says so" {
+        printf '\xff\xfe[\0l\0o\0g\0]\0\r\0\n\0a\0=\0b\0' >c.conf
+        check --config c.conf
+        expect 78
+        says_only "c.conf:1: the file is encoded as UTF-16, save it as UTF-8" "Read configuration c.conf"
+}
+
+@test "bare numbers are seconds, with a warning" {
+        DRMQ_LIMITS_IDLE=30 check --config "$cases/bare-numbers.conf" --set limits.poll_time=60
+        expect 0
+        says 'bare-numbers.conf:2: log.max_age=604800000 means 7000d, because bare numbers are seconds'
+        says 'bare-numbers.conf:3: log.sync=100 means .*, because bare numbers are seconds'
+        says 'DRMQ_LIMITS_IDLE: limits.idle=30 means 30s'
+        says '--set: limits.poll_time=60 means 1min'
+        start_drmqd_as n --config "$cases/bare-numbers.conf"
+        shows log.max_age 7000d
+        shows log.sync '1min 40s'
+        drmqctl config set limits.idle 45
+        wait_until grep -q 'limits.idle=45 means 45s' "$(drmqd_dir n)/log"
+}
+
+@test "peers may include the node, if it knows its ID" {
+        check --config "$cases/peers-with-self.conf" --data-dir data
+        expect 0
+        says_only "Read configuration $cases/peers-with-self.conf"
+        XDG_RUNTIME_DIR=$PWD run_timeout drmqd --data-dir data --port 0 --peers 1:localhost:1,2:localhost:2
+        expect 78
+        says 'has no ID yet: .* --node-id'
+        [ ! -e data ]
+        check --data-dir data --node-id 2 --peers 2:localhost:9093
+        expect 0
+        says 'lists only node 2, which is this node'
+        start_drmqd_as n --node-id 2 --peers 2:localhost:9093
+        echo one | drmq-send t
+}
+
+@test "a node that listens on a wildcard address advertises its own entry" {
+        (umask 077 && echo "a secret of the cluster" >secret)
+        options=(--data-dir data --listen 0.0.0.0:9092 --set cluster.secret_file=secret --node-id 2)
+        check "${options[@]}" --peers 1:a.example.org,2:b.example.org
+        expect 0
+        check "${options[@]}" --peers 1:a.example.org
+        expect 78
+        says node.advertise
+}
+
+@test "--check-config knows how many nodes can bootstrap a cluster" {
+        peers() { seq "$1" "$2" | sed 's/.*/&:localhost:&/' | paste -sd ,; }
+
+        for first in 1 2; do
+                check --data-dir data --node-id 1 --peers "$(peers $first 32)"
+                expect 0
+                check --data-dir data --node-id 1 --peers "$(peers $first 33)"
+                expect 78
+                says 'a cluster of 33 nodes, .* at most 32'
+        done
+        # A member of a cluster that has grown may list more.
+        start_drmqd_as n
+        check --data-dir "$(drmqd_dir n)/data" --peers "$(peers 1 63)"
+        expect 0
+}
+
+@test "a repeated listen address is named with its port" {
+        check --listen 'tcp://[::1]:9000, [::1]:9000,'
+        expect 78
+        says 'node.listen lists \[::1\]:9000 twice'
+}
+
+@test "drmq.conf applies below NAME.conf, also on a reload" {
+        mkdir "$etc/drmq.conf.d"
+        printf '[topics]\npartitions=2\n[log]\nmax_age=1d\nreserve=1M\n' >"$etc/drmq.conf"
+        printf 'log.max_age=2d\nlog.reserve=2M\n' >"$etc/drmq.conf.d/z.conf"
+        printf 'log.reserve=3M\n' >"$etc/mine.conf"
+        start_drmqd_as n --node mine
+        shows topics.partitions 2 file "$etc/drmq.conf:2"
+        shows log.max_age 2d file "$etc/drmq.conf.d/z.conf:1"
+        shows log.reserve 3M file "$etc/mine.conf:1"
+        run_timeout drmqctl config set topics.partitions 9
+        says 'overrides this key: it uses 2 '
+
+        echo topics.partitions=4 >"$etc/drmq.conf"
+        rm "$etc/mine.conf"
+        kill -HUP "$(cat "$(drmqd_dir n)/pid")"
+        wait_until shows topics.partitions 4 file "$etc/drmq.conf:1"
+        shows log.reserve 2M
+}
+
+@test "--check-config lists the files on stderr, each once" {
+        check
+        expect 0
+        says_only "Read no configuration file: found neither drmq.conf nor node1.conf in $etc"
+        # If a list were read twice, or appended to, it would have this address twice.
+        echo node.listen=127.0.0.1:9000 | tee "$etc/drmq.conf" "$etc/node1.conf" >"$etc/other.conf"
+        check
+        expect 0
+        prints ""
+        says_only "Read configuration $etc/drmq.conf" "Read configuration $etc/node1.conf"
+        check --node drmq
+        says_only "Read configuration $etc/drmq.conf"
+        check --config "$etc/other.conf"
+        says_only "Read configuration $etc/other.conf"
+        echo node.name=other >>"$etc/drmq.conf"
+        check
+        says_only "Read configuration $etc/drmq.conf" "Read configuration $etc/other.conf"
+}
+
+@test "broker lists may have spaces, a trailing comma and tcp://" {
+        start_drmqd_as n
+        a=$(cat "$(drmqd_dir n)/address")
+        ln -s "$(drmqd_dir n)/socket" "my socket"
+        for list in "$a," " $a , $a " "$a $a" "tcp://$a" "tcp://$a, unix:my socket," "unix:my socket"; do
+                drmqctl -b "$list" leader
+                DRMQ_BROKERS=$list drmq-send t <<<one
+                drmq-snapshot -b "$list" list
+        done
+        [ "$(all_of t | wc -l)" -eq 6 ]
+        run_timeout drmqctl -b "http://$a" leader
+        expect 2
+        check --data-dir data --join 'tcp://localhost:1, localhost:2,' --advertise tcp://localhost:3
+        expect 0
+        drmqctl node add 2 tcp://localhost:1
+        drmqctl nodes | grep -q $'\tlocalhost:1\t'
+}
+
+@test "positions and times have their usual names" {
+        start_drmqd_as n
+        seq 3 | drmq-send t
+        for where in earliest yesterday '1 hour ago'; do
+                [ "$(all_of t --from "$where")" = "$(seq 3)" ]
+                [ "$(drmqctl offsets t --at "$where" --json | jq .offset)" = 0 ]
+        done
+        for where in latest tomorrow +1h; do
+                run_timeout drmq-recv t -e --from "$where"
+                expect 0
+                prints ""
+                [ "$(drmqctl offsets t --at "$where" --json | jq .offset)" = 3 ]
+        done
+        run_timeout drmqctl offsets t --at 2
+        expect 2
+
+        echo later | drmq-send delayed --at +1h
+        echo due | drmq-send delayed --at today
+        [ "$(timeout 30 drmq-recv delayed -g g -n 1)" = due ]
+}
+
+@test "a cluster-wide size is stored in a spelling that older nodes read" {
+        start_drmqd_as n
+        drmqctl config set log.max_bytes '10 Gb'
+        wait_until shows log.max_bytes 10G cluster
+        grep -qa 10GB "$(drmqd_dir n)"/data/shard-0/*.log
+}

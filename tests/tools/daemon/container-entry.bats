@@ -1,0 +1,73 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The scripts of the container deployment, without a container. tests/containers runs the image itself.
+
+load ../../lib/drmq
+
+deploy=$BATS_TEST_DIRNAME/../../../deploy
+entry=$deploy/container/drmq-container
+
+teardown() {
+        [ -z "${waiting:-}" ] || kill "$waiting"
+        [ ! -e "$(drmqd_dir)/pid" ] || stop_drmqd
+}
+
+# in_pod NAME [VARIABLE=VALUE]... - prints the arguments and settings that drmqd would get.
+in_pod() {
+        printf '#!/bin/sh\necho "$@"; env | grep -E "^DRMQ_(NODE|CLUSTER)_" | sort\n' | install /dev/stdin "$BATS_TEST_TMPDIR/drmqd"
+        run --separate-stderr env PATH="$BATS_TEST_TMPDIR:$PATH" DRMQ_POD_NAME="$1" DRMQ_POD_DOMAIN=nodes.svc "${@:2}" "$entry" --debug
+}
+
+@test "a pod's name gives its ID and address, and all pods get the same peers" {
+        in_pod my-queue-10
+        expect 0
+        diff - <(echo "$output") <<'END'
+--debug
+DRMQ_CLUSTER_AUTO_JOIN=yes
+DRMQ_CLUSTER_PEERS=1:my-queue-0.nodes.svc:9092,2:my-queue-1.nodes.svc:9092,3:my-queue-2.nodes.svc:9092
+DRMQ_NODE_ADVERTISE=my-queue-10.nodes.svc:9092
+DRMQ_NODE_ID=11
+END
+        in_pod q-0 DRMQ_POD_INITIAL_NODES=2
+        grep -x DRMQ_CLUSTER_PEERS=1:q-0.nodes.svc:9092,2:q-1.nodes.svc:9092 <<<"$output"
+        in_pod ''
+        [ "$output" = --debug ]
+}
+
+@test "wrong settings of a pod are reported" {
+        in_pod drmq-7d9f-x2k
+        expect 78
+        [[ $stderr == *'must end in the ordinal'* ]]
+        in_pod drmq-0 DRMQ_POD_DOMAIN=
+        expect 78
+        in_pod drmq-0 DRMQ_POD_INITIAL_NODES=three
+        expect 78
+}
+
+@test "the health check tells a serving node from a waiting one and from a stopped one" {
+        start_drmqd
+        port=$(sed 's/.*://' "$(drmqd_dir)/address")
+        wait_until "$entry" ready "$port"
+        [ "$("$entry" ready "$port")" = ok ]
+        stop_drmqd
+        run -1 "$entry" alive "$port"
+
+        drmqd --node-id 1 --data-dir "$BATS_TEST_TMPDIR/data" --port 0 --listen "unix:$BATS_TEST_TMPDIR/socket" \
+                --peers "2:unix:$BATS_TEST_TMPDIR/absent" 2>"$BATS_TEST_TMPDIR/log" 3>&- &
+        waiting=$!
+        wait_until grep -q 'Listening on 127.0.0.1' "$BATS_TEST_TMPDIR/log"
+        port=$(sed -n 's/.*Listening on 127.0.0.1:\([0-9]*\).*/\1/p' "$BATS_TEST_TMPDIR/log")
+        wait_until "$entry" alive "$port"
+        run -1 "$entry" ready "$port"
+}
+
+@test "make-secrets.sh writes different secrets into a private directory, and keeps them" {
+        cd "$BATS_TEST_TMPDIR"
+        "$deploy/make-secrets.sh" secrets
+        before=$(grep -Ehx '[0-9a-f]{64}' secrets/*)
+        [ "$(sort -u <<<"$before" | wc -l)" -eq 4 ]
+        [ "$(stat -c %a secrets)" = 700 ]
+        "$deploy/make-secrets.sh" secrets
+        [ "$(grep -h . secrets/*)" = "$before" ]
+}

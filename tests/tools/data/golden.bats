@@ -1,0 +1,180 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Directories that earlier builds wrote, a version of the format each (tests/golden/make.sh): this build reads them, with
+# and without a daemon, after a clean stop and after a kill.
+
+load ../../lib/drmq
+
+golden=$BATS_TEST_DIRNAME/../../golden
+
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+# all_messages VERSION [OPTION]... — as make.sh wrote them down.
+all_messages() {
+        local version=$1 topic
+        shift
+        while read -r topic _; do
+                if [ "$topic" = bulk ]; then
+                        drmq-recv "$topic" -e -f '%o %v\n' "$@" | sha256sum
+                else
+                        drmq-recv "$topic" -e --json "$@" | sed 's/,"origin":{[^{}]*}}$/}/' | sort
+                fi
+        done <"$golden/$version/topics"
+}
+
+# serves VERSION STATE — the daemon on that directory has all of it, goes on, and stops.
+serves() {
+        local version=$1 state=$2 node=$1-$2
+        mkdir -p "$(drmqd_dir "$node")"
+        tar -C "$(drmqd_dir "$node")" -xzf "$golden/$version/$state.tar.gz"
+        start_drmqd_as "$node"
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+        drmqctl status >node.status
+        drmqctl topics list | cut -f 1,2 | cmp - "$golden/$version/topics"
+        all_messages "$version" | cmp - <(zcat "$golden/$version/messages.json.gz")
+        [ "$(drmq-recv numbers --single -g me -n 1 -f %o)" = "$(cat "$golden/$version/position")" ]
+        [ ! -e "$golden/$version/group" ] ||
+                [ "$(drmq-recv numbers -g workers -n 1 -f %o)" = "$(cat "$golden/$version/group")" ]
+        [ ! -e "$golden/$version/setting" ] ||
+                [ "$(drmqctl config show limits.requests --json | jq -r .value)" = "$(cat "$golden/$version/setting")" ]
+        drmq-send numbers --offsets new | grep -q '^numbers	0	2010$'
+        stop_drmqd "$node"
+        drmqctl log verify "$BATS_FILE_TMPDIR/$node/data"
+}
+
+for_each() { # COMMAND...
+        local version state
+        for version in "$golden"/v*/; do
+                for state in stopped killed; do
+                        "$@" "$(basename "$version")" "$state"
+                done
+        done
+}
+
+reads() { # VERSION STATE
+        rm -rf data
+        tar -xzf "$golden/$1/$2.tar.gz"
+        all_messages "$1" --dir data | cmp - <(zcat "$golden/$1/messages.json.gz")
+        drmqctl log dump data >entries.txt
+        [ "$(grep -c '	produce	' entries.txt)" -gt 20 ]
+        grep -q 'create wide: 3 partition(s)' entries.txt
+        grep -q 'me at numbers/0 700' entries.txt
+}
+
+verifies() { # VERSION STATE
+        rm -rf data
+        tar -xzf "$golden/$1/$2.tar.gz"
+        run_timeout drmqctl log verify data
+        expect 0
+        says ' 0 damaged'
+}
+
+salvages() { # VERSION STATE
+        rm -rf data rescued
+        tar -xzf "$golden/$1/$2.tar.gz"
+        run_timeout drmqctl log salvage data --to rescued
+        expect 0
+        all_messages "$1" --dir rescued | cmp - <(zcat "$golden/$1/messages.json.gz")
+        run_timeout drmqctl log verify rescued
+        expect 0
+}
+
+@test "without a daemon all is read, and told" {
+        for_each reads
+}
+
+@test "every byte is as it should be" {
+        for_each verifies
+}
+
+@test "salvaged from, it is the same" {
+        for_each salvages
+}
+
+@test "a daemon serves it, and goes on" {
+        for_each serves
+}
+
+# The directory of tests/golden/make-store.sh.
+stored_messages() { # [OPTION]...
+        local topic
+        for topic in kept sized jobs cut prices; do
+                drmq-recv "$topic" -e -f '%t %p %o %T %k %v\n' "$@" | sort
+        done | cmp - <(zcat "$golden/store/messages.gz")
+}
+
+serves_store() { # NODE
+        local data
+        data=$(drmqd_dir "$1")/data
+        drmqctl log verify "$data"
+        stored_messages --dir "$data"
+
+        start_drmqd_as "$1"
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$1/socket
+        stored_messages
+        drmqctl topics describe kept | grep -q forever
+        drmqctl topics describe jobs | grep -q acked
+        [ "$(drmq-recv jobs -g workers -n 1)" = 151 ]
+        [ "$(drmqctl groups why workers jobs 0 --json | jq -r .state)" = delayed ]
+        [ "$(drmq-recv cut -g inorder --ordered -n 1)" = 70 ]
+        drmqctl groups describe owners --json | jq -e '[.member_list[].name] == ["c1"]'
+        drmqctl topics describe prices --json | jq -e '.cleanup == "compact" and .live_messages == 3'
+        stop_drmqd "$1"
+        drmqctl log verify "$data"
+}
+
+@test "a directory and an archive with packs and a version 7 checkpoint are read" {
+        mkdir "$(drmqd_dir stored)" "$(drmqd_dir restored)"
+        tar -C "$(drmqd_dir stored)" -xzf "$golden/store/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir stored)/data" --groups >files.txt
+        grep -q '	pack	.* batches ' files.txt
+        grep -q '	pack	.* segment ' files.txt
+        drmqctl log salvage "$(drmqd_dir stored)/data" --to rescued
+        stored_messages --dir rescued
+        serves_store stored
+
+        drmq-snapshot restore "$golden/store/backup.tar.zst" --data-dir "$(drmqd_dir restored)/data"
+        serves_store restored
+}
+
+@test "a checkpoint with a rack and a shard class is read" {
+        mkdir "$(drmqd_dir placed)"
+        tar -C "$(drmqd_dir placed)" -xzf "$golden/placement/stopped.tar.gz"
+        drmqctl log verify "$(drmqd_dir placed)/data"
+        drmqctl log salvage "$(drmqd_dir placed)/data" --to rescued-placed
+        drmqctl log dump rescued-placed --shard 0 | grep -q 'shard 2 is for rack-aware topics with 1 replica'
+
+        start_drmqd_as placed --set node.rack=r1
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/placed/socket
+        [ "$(drmq-recv placed -e)" = one ]
+        drmqctl topics create second --replicas 1 --rack-aware
+        drmqctl topics describe second --json | jq -e '.partitions[0].shard == 2'
+        stop_drmqd placed
+}
+
+@test "a directory with users, rules and tokens is read" {
+        mkdir "$(drmqd_dir users)"
+        tar -C "$(drmqd_dir users)" -xzf "$golden/access/killed.tar.gz"
+        start_drmqd_as users
+        local tcp
+        tcp=$(cat "$(drmqd_dir users)/address")
+        [ "$(drmqctl -b "unix:$(drmqd_dir users)/socket" users list)" = $'ann\tuser\tyes\t2\t1\nbob\tmonitor\tyes\t1\t0' ]
+        [ "$(drmq-recv -b "$tcp" --token-file "$golden/access/token" orders -e)" = hello ]
+        drmq-send -b "$tcp" --user ann --password-file <(echo golden) orders again
+        run drmq-send -b "$tcp" orders anonymous
+        stop_drmqd users
+        [ "$status" -eq 6 ]
+}
+
+@test "a directory with a paused balancer and a pinned leader is read" {
+        mkdir "$(drmqd_dir paused)"
+        tar -C "$(drmqd_dir paused)" -xzf "$golden/balancing/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir paused)/data" --shard 0 | grep -q 'pin the leader of shard 1'
+        start_drmqd_as paused
+        run drmqctl -b "unix:$(drmqd_dir paused)/socket" balance --json
+        stop_drmqd paused
+        jq -e '.paused and [.notes[] | [.shard, .kind]] == [[1, "pinned"]]' <<<"$output"
+}

@@ -1,0 +1,105 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2016,SC2154 # commands expand their own variables; lib/workers sets $dir and $worker
+#
+# When drmq-recv exits by itself: -e in a consumer group, and --idle.
+
+load ../../lib/drmq
+load ../../lib/workers
+topic=t$BATS_TEST_NUMBER
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+teardown() {
+        stop_workers
+        [ ! -d "$(drmqd_dir "$topic")" ] || stop_drmqd "$topic" KILL
+        [ ! -d "$(drmqd_dir "$topic-b")" ] || stop_drmqd "$topic-b" KILL
+}
+
+@test "-g -e drains all partitions and topics, and the next run gets nothing" {
+        drmqctl topics create "$topic-a" "$topic-b" --partitions 4
+        seq 20000 | drmq-send "$topic-a"
+        seq 20001 20010 | drmq-send "$topic-b"
+        timeout 30 drmq-recv "$topic-*" -g g -e >"$dir/all"
+        sort -n "$dir/all" | cmp - <(seq 20010)
+        run_timeout drmq-recv "$topic-*" -g g -e --fail-if-empty
+        expect 3
+}
+
+@test "-g -e --exec does not wait for delayed messages or for a backoff" {
+        drmq-send "$topic" --delay 1h later
+        seq 30 | drmq-send "$topic"
+        run_timeout drmq-recv "$topic" -g g -e -P 3 --backoff 1h --exec 'read -r v; echo "$v"; [ "$v" != 7 ]'
+        expect 0
+        sort -n <<<"$output" | cmp - <(seq 30)
+}
+
+@test "-g -e exits although new messages keep arriving" {
+        seq 5 | drmq-send "$topic"
+        run_timeout drmq-recv "$topic" -g g -e --exec 'cat; echo; drmq-send "$DRMQ_TOPIC" more more'
+        expect 0
+        [ "$(head -n 5 <<<"$output")" = "$(seq 5)" ]
+}
+
+@test "-g -e fails if the group is paused with messages left, or if the topic is missing" {
+        run_timeout drmq-recv "$topic" -g g -e
+        expect 1
+        drmq-send "$topic" 1 2
+        drmq-recv "$topic" -g g -n 1
+        drmqctl groups pause g "$topic"
+        run_timeout drmq-recv "$topic" -g g -e
+        expect 1
+        says 'group g is paused'
+        run_timeout drmq-recv "$topic" -g g -e --no-commit
+        expect 2
+}
+
+modes=('' '--single -g single' '-g print' '-g lease --no-commit' '-g exec --exec cat')
+
+# Starts a node of this test's own, and a receiver in each mode, and waits until all have printed a message.
+start_receivers() { # NODE OPTION...
+        local i
+
+        start_drmqd_as "$1"
+        DRMQ_BROKERS=unix:$(drmqd_dir "$1")/socket
+        export DRMQ_BROKERS
+        drmq-send "$topic" first
+        for i in "${!modes[@]}"; do
+                # shellcheck disable=SC2086 # a list of options
+                drmq-recv "$topic" ${modes[i]} "${@:2}" >"$dir/$1-$i" 2>>"$dir/err" 3>&- &
+                workers+=($!)
+        done
+        for i in "${!modes[@]}"; do wait_until grep -qs first "$dir/$1-$i"; done
+}
+
+@test "--idle fails in every mode if the node has died or hangs" {
+        start_receivers "$topic" --idle 1s --timeout 1200ms
+        stop_drmqd "$topic" KILL
+        start_receivers "$topic-b" --idle 1s --timeout 1s
+        kill -STOP "$(cat "$(drmqd_dir "$topic-b")/pid")"
+        for worker in "${workers[@]}"; do
+                status=0
+                wait_until is_gone "$worker"
+                wait "$worker" || status=$?
+                [[ $status == [45] ]]
+        done
+}
+
+@test "--idle receives what a node has when it returns after the idle time" {
+        start_receivers "$topic" --idle 1s
+        kill -STOP "${workers[@]}"
+        stop_drmqd "$topic"
+        start_drmqd_as "$topic"
+        drmq-send "$topic" second
+        stop_drmqd "$topic"
+        kill -CONT "${workers[@]}"
+        # This receiver gives up when the idle time of the others has passed.
+        run_timeout drmq-recv "$topic" --timeout 1s
+        expect 5
+        start_drmqd_as "$topic"
+        for i in "${!modes[@]}"; do
+                worker=${workers[i]}
+                worker_exits 0
+                grep -q second "$dir/$topic-$i"
+        done
+}
