@@ -45,7 +45,7 @@ int64_t delays_due_ms(const struct delays *d, uint64_t partition_id, uint64_t of
 uint64_t group_n_pending(struct group *g);
 uint64_t group_n_due(struct group *g);
 
-/* For group.c and state.c. Those with a result return 0 or -ENOMEM. */
+/* For group*.c and state.c. Those with a result return 0 or -ENOMEM. */
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);
 /* Removes the offsets of a partition that are lower than @below. */
 int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below);

@@ -27,3 +27,13 @@ int lease_new(struct member *m,
               struct lease *like);
 /* It waits, where it says. Takes. */
 void waiting_link(struct group *g, struct waiting *w);
+/* Removes @first..@last, which must lie within @w, and may free @w. Returns 0 or -ENOMEM. */
+int waiting_cut(struct group *g, struct waiting *w, uint64_t first, uint64_t last);
+/* Returns the run in @state with the earliest due time, then the lowest offset, or NULL. */
+struct waiting *group_first_in_state(const struct group *g, enum waiting_state state);
+/* Makes the delayed runs that are due at @time_ms ready. */
+void group_make_ready(struct group *g, int64_t time_ms);
+/* Marks @first..@last as done. Returns 0 or -ENOMEM. */
+int group_finish(struct group *g, uint64_t first, uint64_t last);
+/* The member must have no leases. */
+void member_free(struct member *m);
