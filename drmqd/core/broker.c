@@ -21,6 +21,7 @@
 #include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
+#include "drmqd/core/front/request-table.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/conn.h"
@@ -726,6 +727,7 @@ static const struct broker_hooks hooks = {
         .drop_shard = on_drop_shard,
         .on_bad_pack = scrubber_on_bad_read,
         .make_topic = topics_make_internal,
+        .request_label = request_type_label,
 };
 
 static const struct conn_events conn_events = {

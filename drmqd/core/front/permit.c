@@ -7,11 +7,20 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
-#include "drmqd/core/front/permit-table.h"
+#include "drmqd/core/front/permit-rules.h"
+#include "drmqd/core/front/request-table.h"
 #include "drmqd/core/node/route.h"
 
-const char *permit_operation_name(uint16_t type) {
-        return permit_has_row(type) ? permit_row(type)->name : NULL;
+/* Never returns NULL. */
+static const struct request_type *permit_row(uint16_t type) {
+        static const struct request_type other = {
+                .name = "other",
+                .what = "administer the cluster",
+                .role = ROLE_ADMIN,
+        };
+        const struct request_type *row = request_type_find(type);
+
+        return row && row->what ? row : &other;
 }
 
 /* Messages */
@@ -95,7 +104,7 @@ void permit_deny(struct conn *c,
 /* Decisions */
 
 /* The connection that changes its own password stays open, so that it gets the response. */
-static void keep_login(struct conn *c, const struct permit_row *row, const void *message) {
+static void keep_login(struct conn *c, const struct request_type *row, const void *message) {
         const Drmq__Proto__AccessChangeRequest *q = message;
 
         if (q && row->descriptor == &drmq__proto__access_change_request__descriptor &&
@@ -105,7 +114,7 @@ static void keep_login(struct conn *c, const struct permit_row *row, const void 
 }
 
 /* Sets k->error. */
-static void decide(struct check *k, const struct permit_row *row, const void *message) {
+static void decide(struct check *k, const struct request_type *row, const void *message) {
         k->what = row->what;
         if (k->grants.role == ROLE_ADMIN)
                 return;
@@ -118,7 +127,7 @@ static void decide(struct check *k, const struct permit_row *row, const void *me
                 k->error = DRMQ_ERROR_NOT_PERMITTED;
 }
 
-static void audit(struct conn *c, const struct permit_row *row, const void *message) {
+static void audit(struct conn *c, const struct request_type *row, const void *message) {
         char what[PERMIT_TEXT_MAX] = "";
 
         if (!row->is_change)
@@ -131,7 +140,7 @@ static void audit(struct conn *c, const struct permit_row *row, const void *mess
                 audit_change(c, row->name, what);
 }
 
-static void explain(const struct check *k, const struct permit_row *row, char *text) {
+static void explain(const struct check *k, const struct request_type *row, char *text) {
         if (k->error == DRMQ_ERROR_NOT_PERMITTED)
                 report_denial(k, row->name, text);
         else
@@ -176,14 +185,14 @@ bool permit_await_current(struct request *r, void (*resume)(struct request *r)) 
         return false;
 }
 
-static bool needs_message(const struct check *k, const struct permit_row *row) {
+static bool needs_message(const struct check *k, const struct request_type *row) {
         if (!row->descriptor)
                 return false;
         return row->describe || (k->grants.role != ROLE_ADMIN && row->check);
 }
 
 bool request_permit(struct request *r, void (*resume)(struct request *r)) {
-        const struct permit_row *row = permit_row(r->type);
+        const struct request_type *row = permit_row(r->type);
         _cleanup_(message_freep) void *message = NULL;
         struct check k = { .conn = r->conn, .table = r->frame.table };
         char text[PERMIT_TEXT_MAX];
@@ -229,7 +238,7 @@ enum drmq_error permit_forwarding(struct conn *c,
                                   const void *message,
                                   struct slice table,
                                   char text[static PERMIT_TEXT_MAX]) {
-        const struct permit_row *row = permit_row(type);
+        const struct request_type *row = permit_row(type);
         struct check k = {
                 .conn = c, .grants = conn_grants(c), .table = table, .is_forwarded = true
         };

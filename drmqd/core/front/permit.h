@@ -2,8 +2,8 @@
 #pragma once
 
 /*
- * The one check of every client request against the client's rights (conn/principal.h). A table says what
- * each type of request needs. A type without a row is for administrators only.
+ * The one check of every client request against the client's rights (conn/principal.h). The table of
+ * request-table.h says what each type of request needs.
  *
  *  I1  A request is permitted or denied as a whole, before its handler sees it. The error is
  *      DRMQ_ERROR_NOT_PERMITTED, and its text names the user, the operation and the resource.
@@ -46,6 +46,3 @@ void permit_deny(struct conn *c,
 bool permit_must_wait(struct conn *c);
 /* Returns true if @r waits until shard 0 is up to date, or has failed because that is not possible. */
 bool permit_await_current(struct request *r, void (*resume)(struct request *r));
-
-/* The name of a client's request in the audit; NULL if the type has no row. */
-const char *permit_operation_name(uint16_t type);

@@ -52,6 +52,7 @@ struct broker_hooks {
                           const char *name,
                           uint32_t n_partitions,
                           const char *with);
+        const char *(*request_label)(uint16_t type);
 };
 
 struct broker {

@@ -48,73 +48,6 @@ struct report {
         struct byte_writer labels; /* of all series */
 };
 
-/* NULL: there is no such type. */
-static const char *const request_names[_FRAME_TYPE_MAX] = {
-        [FRAME_ERROR] = "unknown",
-        [FRAME_METADATA] = "metadata",
-        [FRAME_PRODUCE] = "produce",
-        [FRAME_FETCH] = "fetch",
-        [FRAME_OFFSETS] = "offsets",
-        [FRAME_TOPIC_CREATE] = "topic_create",
-        [FRAME_TOPIC_ALTER] = "topic_alter",
-        [FRAME_TOPIC_DELETE] = "topic_delete",
-        [FRAME_POSITION_COMMIT] = "position_commit",
-        [FRAME_POSITION_FETCH] = "position_fetch",
-        [FRAME_PARTITION] = "partition",
-        [FRAME_GROUP_JOIN] = "group_join",
-        [FRAME_GROUP_FETCH] = "group_fetch",
-        [FRAME_GROUP_SETTLE] = "group_settle",
-        [FRAME_GROUP_LEAVE] = "group_leave",
-        [FRAME_GROUPS] = "groups",
-        [FRAME_GROUP_CHANGE] = "group_change",
-        [FRAME_GROUP_WHY] = "group_why",
-        [FRAME_ORDERED_MEMBER] = "ordered_member",
-        [FRAME_ORDERED_GROUPS] = "ordered_groups",
-        [FRAME_ORDERED_OFFSETS] = "ordered_offsets",
-        [FRAME_ORDERED_COMMIT] = "ordered_commit",
-        [FRAME_GROUP_HOLD] = "group_hold",
-        [FRAME_PRODUCE_ONCE] = "produce_once",
-        [FRAME_STATUS] = "status",
-        [FRAME_CONFIG] = "config",
-        [FRAME_METRICS] = "metrics",
-        [FRAME_SNAPSHOT_CREATE] = "snapshot_create",
-        [FRAME_SNAPSHOT_LIST] = "snapshot_list",
-        [FRAME_SNAPSHOT_READ] = "snapshot_read",
-        [FRAME_SNAPSHOT_DELETE] = "snapshot_delete",
-        [FRAME_PEER_HELLO] = "peer_hello",
-        [FRAME_PEER_PROOF] = "peer_proof",
-        [FRAME_RAFT] = "raft",
-        [FRAME_APPEND] = "append",
-        [FRAME_BIRTH] = "birth",
-        [FRAME_JOIN] = "join",
-        [FRAME_CATCH_UP_OPEN] = "catch_up_open",
-        [FRAME_CATCH_UP_READ] = "catch_up_read",
-        [FRAME_CATCH_UP_CLOSE] = "catch_up_close",
-        [FRAME_CATCH_UP_OFFER] = "catch_up_offer",
-        [FRAME_NODES] = "nodes",
-        [FRAME_SHARDS] = "shards",
-        [FRAME_NODE_CHANGE] = "node_change",
-        [FRAME_SHARD_ADD] = "shard_add",
-        [FRAME_TRANSFER_LEADER] = "transfer_leader",
-        [FRAME_WATCH] = "watch",
-        [FRAME_PEER_PING] = "peer_ping",
-        [FRAME_CONFIG_CHANGE] = "config_change",
-        [FRAME_ENTRY_READ] = "entry_read",
-        [FRAME_SHARD_CHANGE] = "shard_change",
-        [FRAME_APPEND_PART] = "append_part",
-        [FRAME_PURGE] = "purge",
-        [FRAME_CLEAN] = "clean",
-        [FRAME_SCRUB] = "scrub",
-        [FRAME_RANGE_READ] = "range_read",
-        [FRAME_LOGIN] = "login",
-        [FRAME_ACCESS_LIST] = "access_list",
-        [FRAME_ACCESS_CHANGE] = "access_change",
-        [FRAME_BALANCE] = "balance",
-        [FRAME_BALANCE_CHANGE] = "balance_change",
-        [FRAME_LOAD] = "load",
-        [FRAME_CONNECTIONS] = "connections",
-};
-
 static void
 single(struct report *r, const char *name, const char *type, const char *help, uint64_t value) {
         exposition_family(&r->e, name, type, help);
@@ -221,12 +154,13 @@ static void report_requests(struct report *r) {
         const struct metrics *m = &r->broker->metrics;
 
         exposition_family(&r->e, "drmq_requests_total", COUNTER, "Requests received, by type.");
-        for (size_t i = 0; i < _FRAME_TYPE_MAX; i++)
-                if (request_names[i])
-                        exposition_number(&r->e,
-                                          &(struct label){ "type", request_names[i] },
-                                          1,
-                                          m->n_requests[i]);
+        for (unsigned i = 0; i < _FRAME_TYPE_MAX; i++) {
+                const char *name = r->broker->hooks->request_label((uint16_t) i);
+
+                if (name)
+                        exposition_number(
+                                &r->e, &(struct label){ "type", name }, 1, m->n_requests[i]);
+        }
 
         exposition_family(
                 &r->e, "drmq_errors_total", COUNTER, "Errors returned to clients, by code.");

@@ -7,7 +7,7 @@
  * Another protocol adds a `struct protocol`, its rows, and a test that its operations all have one.
  */
 
-#include "drmqd/core/front/permit.h"
+#include "drmqd/core/front/request-table.h"
 #include "drmqd/core/kafka/apis.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/kafka-fixture.h"
@@ -314,13 +314,35 @@ TEST(every_native_operation_has_a_row) {
                 if (type == FRAME_PEER_HELLO || type == FRAME_LOGIN ||
                     native_error(&f.admin, &o) == DRMQ_ERROR_UNKNOWN_TYPE)
                         continue;
-                if (!has_row(&native, type) || !permit_operation_name((uint16_t) type))
-                        printf("# frame type %u needs a row here and in front/permit-table.c\n",
-                               type);
+                if (!has_row(&native, type))
+                        printf("# frame type %u needs a row in this file\n", type);
                 ASSERT_TRUE(has_row(&native, type));
-                ASSERT_NOT_NULL(permit_operation_name((uint16_t) type));
         }
         access_fixture_done(&f);
+}
+
+TEST(every_frame_type_has_a_complete_row_in_the_request_table) {
+        for (unsigned type = 0; type <= _FRAME_TYPE_MAX; type++) {
+                const struct request_type *t = request_type_find((uint16_t) type);
+                const bool is_unassigned = type == _FRAME_TYPE_MAX ||
+                                           (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO);
+
+                if (!t != is_unassigned)
+                        printf("# check frame type %u in front/request-table.c\n", type);
+                ASSERT_EQ(!t, is_unassigned);
+                if (!t)
+                        continue;
+
+                ASSERT_EQ(!t->client, !t->what);
+                ASSERT_TRUE(t->client || t->stages == 0);
+                ASSERT_TRUE(!t->is_forwarded || (t->client && !t->peer));
+                ASSERT_TRUE(!t->describe || (t->is_change && t->descriptor));
+                for (unsigned earlier = 0; earlier < type; earlier++) {
+                        const struct request_type *e = request_type_find((uint16_t) earlier);
+
+                        ASSERT_TRUE(!e || !streq(e->name, t->name));
+                }
+        }
 }
 
 TEST(every_kafka_api_has_a_row) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/front/permit-table.h"
+#include "drmqd/core/front/permit-rules.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -148,7 +148,7 @@ static void need_settling(struct check *k, const uint8_t *table, size_t n_bytes)
 
 /* Checks */
 
-static void check_metadata(struct check *k, const void *message) {
+void check_metadata(struct check *k, const void *message) {
         const Drmq__Proto__MetadataRequest *q = message;
 
         /* Only producers ask for a missing topic to be created. */
@@ -156,7 +156,7 @@ static void check_metadata(struct check *k, const void *message) {
                 need(k, q->create ? RIGHT_WRITE : RIGHT_DESCRIBE, RESOURCE_TOPIC, q->topic[i]);
 }
 
-static void check_produce(struct check *k, const void *message) {
+void check_produce(struct check *k, const void *message) {
         const struct produce_slice *rows = (const struct produce_slice *) k->table.data;
         const Drmq__Proto__ProduceRequest *q = message;
 
@@ -167,7 +167,7 @@ static void check_produce(struct check *k, const void *message) {
         need_settling(k, q->settle.data, q->settle.len);
 }
 
-static void check_fetch(struct check *k, const void *message) {
+void check_fetch(struct check *k, const void *message) {
         const struct fetch_want *rows = (const struct fetch_want *) k->table.data;
 
         (void) message;
@@ -175,14 +175,14 @@ static void check_fetch(struct check *k, const void *message) {
                 need_partition(k, RIGHT_READ, le64_get(rows[i].partition_id));
 }
 
-static void check_offsets(struct check *k, const void *message) {
+void check_offsets(struct check *k, const void *message) {
         const Drmq__Proto__OffsetsRequest *q = message;
 
         for (size_t i = 0; i < q->n_query; i++)
                 need_partition(k, RIGHT_DESCRIBE, q->query[i]->partition_id);
 }
 
-static void check_partition(struct check *k, const void *message) {
+void check_partition(struct check *k, const void *message) {
         const Drmq__Proto__PartitionRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition_id; i++)
@@ -198,7 +198,7 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
                (with ? t->partitions <= with->n_partitions : t->if_missing && t->partitions == 0);
 }
 
-static void check_topic_create(struct check *k, const void *message) {
+void check_topic_create(struct check *k, const void *message) {
         const Drmq__Proto__TopicCreateRequest *q = message;
 
         for (size_t i = 0; i < q->n_topic; i++) {
@@ -212,49 +212,49 @@ static void check_topic_create(struct check *k, const void *message) {
         }
 }
 
-static void check_topic_alter(struct check *k, const void *message) {
+void check_topic_alter(struct check *k, const void *message) {
         need(k,
              RIGHT_MANAGE,
              RESOURCE_TOPIC,
              ((const Drmq__Proto__TopicAlterRequest *) message)->name);
 }
 
-static void check_topic_delete(struct check *k, const void *message) {
+void check_topic_delete(struct check *k, const void *message) {
         const Drmq__Proto__TopicDeleteRequest *q = message;
 
         for (size_t i = 0; i < q->n_name; i++)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->name[i]);
 }
 
-static void check_purge(struct check *k, const void *message) {
+void check_purge(struct check *k, const void *message) {
         const Drmq__Proto__PurgeRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition_id; i++)
                 need_partition(k, RIGHT_MANAGE, q->partition_id[i]);
 }
 
-static void check_commit(struct check *k, const void *message) {
+void check_commit(struct check *k, const void *message) {
         const Drmq__Proto__PositionCommitRequest *q = message;
 
         for (size_t i = 0; i < q->n_position; i++)
                 need_group(k, RIGHT_READ, q->group, q->position[i]->partition_id);
 }
 
-static void check_position_fetch(struct check *k, const void *message) {
+void check_position_fetch(struct check *k, const void *message) {
         const Drmq__Proto__PositionFetchRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition_id; i++)
                 need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id[i]);
 }
 
-static void check_group_join(struct check *k, const void *message) {
+void check_group_join(struct check *k, const void *message) {
         const Drmq__Proto__GroupJoinRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition; i++)
                 need_group(k, RIGHT_READ, q->group, q->partition[i]->partition_id);
 }
 
-static void check_group_fetch(struct check *k, const void *message) {
+void check_group_fetch(struct check *k, const void *message) {
         const struct group_want *rows = (const struct group_want *) k->table.data;
 
         (void) message;
@@ -262,13 +262,13 @@ static void check_group_fetch(struct check *k, const void *message) {
                 need_group_id(k, le64_get(rows[i].partition_id), le64_get(rows[i].group_id));
 }
 
-static void check_group_hold(struct check *k, const void *message) {
+void check_group_hold(struct check *k, const void *message) {
         (void) message;
         need_settling(k, k->table.data, k->table.size);
 }
 
 /* A failure report ends up in a dead letter. It names a group on the shard of the rows that still exist. */
-static void check_group_settle(struct check *k, const void *message) {
+void check_group_settle(struct check *k, const void *message) {
         const struct settle_row *rows = (const struct settle_row *) k->table.data;
         const Drmq__Proto__GroupSettleRequest *q = message;
         uint64_t partition_id = 0;
@@ -283,42 +283,42 @@ static void check_group_settle(struct check *k, const void *message) {
                 need_group_id(k, partition_id, q->failure[i]->group_id);
 }
 
-static void check_group_leave(struct check *k, const void *message) {
+void check_group_leave(struct check *k, const void *message) {
         const Drmq__Proto__GroupLeaveRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition_id; i++)
                 need_group(k, RIGHT_READ, q->group, q->partition_id[i]);
 }
 
-static void check_group_change(struct check *k, const void *message) {
+void check_group_change(struct check *k, const void *message) {
         const Drmq__Proto__GroupChangeRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition; i++)
                 need_group(k, RIGHT_MANAGE, q->group, q->partition[i]->partition_id);
 }
 
-static void check_group_why(struct check *k, const void *message) {
+void check_group_why(struct check *k, const void *message) {
         const Drmq__Proto__GroupWhyRequest *q = message;
 
         need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
 }
 
 /* A listing is filtered. Asking for one hidden group is denied, so that it does not seem to be missing. */
-static void check_groups(struct check *k, const void *message) {
+void check_groups(struct check *k, const void *message) {
         const Drmq__Proto__GroupsRequest *q = message;
 
         if (q->group[0] && !streq(q->group, REDRIVE_GROUP))
                 need(k, RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
 }
 
-static void check_ordered_groups(struct check *k, const void *message) {
+void check_ordered_groups(struct check *k, const void *message) {
         const Drmq__Proto__OrderedGroupsRequest *q = message;
 
         if (q->group[0] && !streq(q->group, REDRIVE_GROUP))
                 need(k, RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
 }
 
-static void check_ordered_member(struct check *k, const void *message) {
+void check_ordered_member(struct check *k, const void *message) {
         const Drmq__Proto__OrderedMemberRequest *q = message;
 
         need(k, RIGHT_READ, RESOURCE_GROUP, q->group);
@@ -326,12 +326,12 @@ static void check_ordered_member(struct check *k, const void *message) {
                 need(k, RIGHT_READ, RESOURCE_TOPIC, q->topic[i]);
 }
 
-static void check_clean(struct check *k, const void *message) {
+void check_clean(struct check *k, const void *message) {
         if (((const Drmq__Proto__CleanRequest *) message)->start)
                 deny_operation(k, "start the cluster's cleaner");
 }
 
-static void check_scrub(struct check *k, const void *message) {
+void check_scrub(struct check *k, const void *message) {
         if (((const Drmq__Proto__ScrubRequest *) message)->start)
                 deny_operation(k, "start the cluster's scrubber");
 }
@@ -340,7 +340,7 @@ static bool is_caller(const struct check *k, const char *user) {
         return k->grants.user && streq(k->grants.user->name, user);
 }
 
-static void check_access_list(struct check *k, const void *message) {
+void check_access_list(struct check *k, const void *message) {
         const Drmq__Proto__AccessListRequest *q = message;
 
         if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
@@ -350,7 +350,7 @@ static void check_access_list(struct check *k, const void *message) {
 
 /* Users may change their own passwords and tokens. A token must not outlive itself by making another
  * credential, and a uid must not be turned into a login from elsewhere. */
-static void check_access_change(struct check *k, const void *message) {
+void check_access_change(struct check *k, const void *message) {
         const Drmq__Proto__AccessChangeRequest *q = message;
         const struct access_token *t = access_find_token(&metadata(k)->access, q->token_id);
         const bool is_own = is_caller(k, q->user) && k->grants.user->has_password &&
@@ -391,7 +391,7 @@ static const char *topic_of(const struct broker *b, uint64_t partition_id) {
         return tp ? tp->topic->name : "?";
 }
 
-static void describe_metadata(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_metadata(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__MetadataRequest *q = message;
         const char *first = NULL;
         size_t count = 0;
@@ -402,8 +402,7 @@ static void describe_metadata(const struct broker *b, const void *message, char 
         describe_topics("create", first, count, dest, n);
 }
 
-static void
-describe_topic_create(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_topic_create(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__TopicCreateRequest *q = message;
         const char *first = NULL;
         size_t count = 0;
@@ -416,15 +415,13 @@ describe_topic_create(const struct broker *b, const void *message, char *dest, s
         describe_topics("create", first, count, dest, n);
 }
 
-static void
-describe_topic_alter(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_topic_alter(const struct broker *b, const void *message, char *dest, size_t n) {
         (void) b;
         describe_topics(
                 "alter", ((const Drmq__Proto__TopicAlterRequest *) message)->name, 1, dest, n);
 }
 
-static void
-describe_topic_delete(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_topic_delete(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__TopicDeleteRequest *q = message;
 
         (void) b;
@@ -432,7 +429,7 @@ describe_topic_delete(const struct broker *b, const void *message, char *dest, s
                 describe_topics("delete", q->name[0], q->n_name, dest, n);
 }
 
-static void describe_purge(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_purge(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__PurgeRequest *q = message;
 
         if (q->n_partition_id > 0)
@@ -443,8 +440,7 @@ static const char *word_of(const char *const *words, size_t n_words, int value) 
         return value >= 0 && (size_t) value < n_words ? words[value] : "change";
 }
 
-static void
-describe_group_change(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_group_change(const struct broker *b, const void *message, char *dest, size_t n) {
         static const char *const verbs[] = { "pause", "resume", "delete", "reset" };
         const Drmq__Proto__GroupChangeRequest *q = message;
 
@@ -457,20 +453,19 @@ describe_group_change(const struct broker *b, const void *message, char *dest, s
                                 topic_of(b, q->partition[0]->partition_id));
 }
 
-static void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {
         (void) b;
         if (((const Drmq__Proto__CleanRequest *) message)->start)
                 (void) snprintf(dest, n, "start the cleaner");
 }
 
-static void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n) {
         (void) b;
         if (((const Drmq__Proto__ScrubRequest *) message)->start)
                 (void) snprintf(dest, n, "start the scrubber");
 }
 
-static void
-describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__SnapshotCreateRequest *q = message;
 
         (void) b;
@@ -478,8 +473,7 @@ describe_backup_create(const struct broker *b, const void *message, char *dest, 
 }
 
 /* Every download begins with the table of contents. */
-static void
-describe_backup_read(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_backup_read(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__SnapshotReadRequest *q = message;
 
         (void) b;
@@ -487,16 +481,14 @@ describe_backup_read(const struct broker *b, const void *message, char *dest, si
                 (void) snprintf(dest, n, "read backup \"%.64s\"", q->name);
 }
 
-static void
-describe_backup_delete(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_backup_delete(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__SnapshotDeleteRequest *q = message;
 
         (void) b;
         (void) snprintf(dest, n, "delete backup \"%.64s\"", q->name);
 }
 
-static void
-describe_node_change(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_node_change(const struct broker *b, const void *message, char *dest, size_t n) {
         static const char *const verbs[] = { "add", "remove", "drain", "undrain", "replace" };
         const Drmq__Proto__NodeChangeRequest *q = message;
 
@@ -508,8 +500,7 @@ describe_node_change(const struct broker *b, const void *message, char *dest, si
                         q->node_id);
 }
 
-static void
-describe_config_change(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_config_change(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__ConfigChangeRequest *q = message;
 
         (void) b;
@@ -540,8 +531,7 @@ static void describe_rules(const Drmq__Proto__AccessChangeRequest *q, char *dest
                         q->user);
 }
 
-static void
-describe_access_change(const struct broker *b, const void *message, char *dest, size_t n) {
+void describe_access_change(const struct broker *b, const void *message, char *dest, size_t n) {
         static const char *const verbs[] = {
                 "add",
                 "remove",
@@ -570,115 +560,4 @@ describe_access_change(const struct broker *b, const void *message, char *dest, 
                                 q->user,
                                 has_role ? " with role " : "",
                                 has_role ? access_role_name((enum access_role) q->role) : "");
-}
-
-/* The table */
-
-#define MESSAGE(name) (&drmq__proto__##name##_request__descriptor)
-
-/* clang-format off */
-static const struct permit_row rows[_FRAME_TYPE_MAX] = {
-        /* Topics and messages */
-        [FRAME_METADATA] = { "metadata", "use this cluster", ROLE_USER, true,
-                MESSAGE(metadata), check_metadata, describe_metadata },
-        [FRAME_PRODUCE] = { "produce", "produce", ROLE_USER, false, MESSAGE(produce), check_produce, NULL },
-        [FRAME_PRODUCE_ONCE] = { "produce_once", "produce", ROLE_USER, false,
-                MESSAGE(produce), check_produce, NULL },
-        [FRAME_FETCH] = { "fetch", "consume", ROLE_USER, false, NULL, check_fetch, NULL },
-        [FRAME_OFFSETS] = { "offsets", "look up offsets", ROLE_USER, false,
-                MESSAGE(offsets), check_offsets, NULL },
-        [FRAME_PARTITION] = { "partition", "describe partitions", ROLE_USER, false,
-                MESSAGE(partition), check_partition, NULL },
-        [FRAME_TOPIC_CREATE] = { "topic_create", "create topics", ROLE_USER, true,
-                MESSAGE(topic_create), check_topic_create, describe_topic_create },
-        [FRAME_TOPIC_ALTER] = { "topic_alter", "alter topics", ROLE_USER, true,
-                MESSAGE(topic_alter), check_topic_alter, describe_topic_alter },
-        [FRAME_TOPIC_DELETE] = { "topic_delete", "delete topics", ROLE_USER, true,
-                MESSAGE(topic_delete), check_topic_delete, describe_topic_delete },
-        [FRAME_PURGE] = { "purge", "purge topics", ROLE_USER, true, MESSAGE(purge), check_purge, describe_purge },
-
-        /* Groups and committed offsets */
-        [FRAME_POSITION_COMMIT] = { "position_commit", "commit offsets", ROLE_USER, false,
-                MESSAGE(position_commit), check_commit, NULL },
-        [FRAME_ORDERED_COMMIT] = { "ordered_commit", "commit offsets", ROLE_USER, false,
-                MESSAGE(position_commit), check_commit, NULL },
-        [FRAME_POSITION_FETCH] = { "position_fetch", "read committed offsets", ROLE_USER, false,
-                MESSAGE(position_fetch), check_position_fetch, NULL },
-        [FRAME_ORDERED_OFFSETS] = { "ordered_offsets", "read committed offsets", ROLE_USER, false,
-                MESSAGE(position_fetch), check_position_fetch, NULL },
-        [FRAME_GROUP_JOIN] = { "group_join", "join groups", ROLE_USER, false,
-                MESSAGE(group_join), check_group_join, NULL },
-        [FRAME_GROUP_FETCH] = { "group_fetch", "consume", ROLE_USER, false, NULL, check_group_fetch, NULL },
-        [FRAME_GROUP_SETTLE] = { "group_settle", "acknowledge messages", ROLE_USER, false,
-                MESSAGE(group_settle), check_group_settle, NULL },
-        [FRAME_GROUP_HOLD] = { "group_hold", "hold leases", ROLE_USER, false, NULL, check_group_hold, NULL },
-        [FRAME_GROUP_LEAVE] = { "group_leave", "leave groups", ROLE_USER, false,
-                MESSAGE(group_leave), check_group_leave, NULL },
-        [FRAME_GROUPS] = { "groups", "list groups", ROLE_USER, false, MESSAGE(groups), check_groups, NULL },
-        [FRAME_GROUP_CHANGE] = { "group_change", "change groups", ROLE_USER, true,
-                MESSAGE(group_change), check_group_change, describe_group_change },
-        [FRAME_GROUP_WHY] = { "group_why", "describe groups", ROLE_USER, false,
-                MESSAGE(group_why), check_group_why, NULL },
-        [FRAME_ORDERED_MEMBER] = { "ordered_member", "join groups", ROLE_USER, false,
-                MESSAGE(ordered_member), check_ordered_member, NULL },
-        [FRAME_ORDERED_GROUPS] = { "ordered_groups", "list groups", ROLE_USER, false,
-                MESSAGE(ordered_groups), check_ordered_groups, NULL },
-
-        /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
-        [FRAME_STATUS] = { "status", "read the cluster's status", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_NODES] = { "nodes", "list the cluster's nodes", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_SHARDS] = { "shards", "list the cluster's shards", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_WATCH] = { "watch", "watch the cluster's events", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_METRICS] = { "metrics", "read the cluster's metrics", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_BALANCE] = { "balance", "read the cluster's balance", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_CONFIG] = { "config", "read the cluster's settings", ROLE_MONITOR, false, NULL, NULL, NULL },
-        [FRAME_CONNECTIONS] = { "connections", "list the cluster's connections", ROLE_MONITOR, false,
-                NULL, NULL, NULL },
-        [FRAME_CLEAN] = { "clean", "use the cluster's cleaner", ROLE_MONITOR, true,
-                MESSAGE(clean), check_clean, describe_clean },
-        [FRAME_SCRUB] = { "scrub", "use the cluster's scrubber", ROLE_MONITOR, true,
-                MESSAGE(scrub), check_scrub, describe_scrub },
-
-        /* Administration */
-        [FRAME_SNAPSHOT_CREATE] = { "snapshot_create", "create backups of the cluster", ROLE_ADMIN, true,
-                MESSAGE(snapshot_create), NULL, describe_backup_create },
-        [FRAME_SNAPSHOT_LIST] = { "snapshot_list", "list the cluster's backups", ROLE_ADMIN, false,
-                NULL, NULL, NULL },
-        [FRAME_SNAPSHOT_READ] = { "snapshot_read", "read the cluster's backups", ROLE_ADMIN, true,
-                MESSAGE(snapshot_read), NULL, describe_backup_read },
-        [FRAME_SNAPSHOT_DELETE] = { "snapshot_delete", "delete the cluster's backups", ROLE_ADMIN, true,
-                MESSAGE(snapshot_delete), NULL, describe_backup_delete },
-        [FRAME_NODE_CHANGE] = { "node_change", "change the cluster's nodes", ROLE_ADMIN, true,
-                MESSAGE(node_change), NULL, describe_node_change },
-        [FRAME_SHARD_ADD] = { "shard_add", "add a shard to the cluster", ROLE_ADMIN, true, NULL, NULL, NULL },
-        [FRAME_SHARD_CHANGE] = { "shard_change", "change a shard of the cluster", ROLE_ADMIN, true,
-                NULL, NULL, NULL },
-        [FRAME_TRANSFER_LEADER] = { "transfer_leader", "move a leader of the cluster", ROLE_ADMIN, true,
-                NULL, NULL, NULL },
-        [FRAME_BALANCE_CHANGE] = { "balance_change", "change the cluster's balancer", ROLE_ADMIN, true,
-                NULL, NULL, NULL },
-        [FRAME_CONFIG_CHANGE] = { "config_change", "change the cluster's settings", ROLE_ADMIN, true,
-                MESSAGE(config_change), NULL, describe_config_change },
-
-        /* Users. Anyone may log in. */
-        [FRAME_LOGIN] = { "login", "log in", ROLE_USER, false, NULL, NULL, NULL },
-        [FRAME_ACCESS_LIST] = { "access_list", "list the cluster's users", ROLE_USER, false,
-                MESSAGE(access_list), check_access_list, NULL },
-        [FRAME_ACCESS_CHANGE] = { "access_change", "change the cluster's users", ROLE_USER, true,
-                MESSAGE(access_change), check_access_change, describe_access_change },
-};
-/* clang-format on */
-
-bool permit_has_row(uint16_t type) {
-        return type < _FRAME_TYPE_MAX && rows[type].name;
-}
-
-const struct permit_row *permit_row(uint16_t type) {
-        static const struct permit_row other = {
-                .name = "other",
-                .what = "administer the cluster",
-                .role = ROLE_ADMIN,
-        };
-
-        return permit_has_row(type) ? rows + type : &other;
 }

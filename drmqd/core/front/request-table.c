@@ -1,0 +1,250 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/front/request-table.h"
+
+#include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/cluster/balancer.h"
+#include "drmqd/core/cluster/birth.h"
+#include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/cluster/load-report.h"
+#include "drmqd/core/cluster/users.h"
+#include "drmqd/core/front/login.h"
+#include "drmqd/core/front/permit-rules.h"
+#include "drmqd/core/repair/mend.h"
+#include "drmqd/core/repair/refill.h"
+#include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/repair/ship.h"
+#include "drmqd/core/report/report.h"
+#include "drmqd/core/report/users.h"
+#include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/clean.h"
+#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
+
+#define MESSAGE(name) (&drmq__proto__##name##_request__descriptor)
+
+/* clang-format off */
+static const struct request_type types[_FRAME_TYPE_MAX] = {
+        /* Topics and messages */
+        [FRAME_METADATA] = {
+                .name = "metadata", .client = handle_metadata,
+                .what = "use this cluster", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(metadata), .check = check_metadata, .describe = describe_metadata },
+        [FRAME_PRODUCE] = {
+                .name = "produce", .client = handle_produce, .stages = HELD_HANDING_OVER,
+                .what = "produce", .role = ROLE_USER,
+                .descriptor = MESSAGE(produce), .check = check_produce },
+        [FRAME_PRODUCE_ONCE] = {
+                .name = "produce_once", .client = handle_produce, .stages = HELD_HANDING_OVER,
+                .what = "produce", .role = ROLE_USER,
+                .descriptor = MESSAGE(produce), .check = check_produce },
+        [FRAME_FETCH] = {
+                .name = "fetch", .client = handle_fetch, .stages = SERVED_HANDING_OVER,
+                .what = "consume", .role = ROLE_USER,
+                .check = check_fetch },
+        [FRAME_OFFSETS] = {
+                .name = "offsets", .client = handle_offsets,
+                .what = "look up offsets", .role = ROLE_USER,
+                .descriptor = MESSAGE(offsets), .check = check_offsets },
+        [FRAME_PARTITION] = {
+                .name = "partition", .client = handle_partition, .peer = handle_partition,
+                .what = "describe partitions", .role = ROLE_USER,
+                .descriptor = MESSAGE(partition), .check = check_partition },
+        [FRAME_TOPIC_CREATE] = {
+                .name = "topic_create", .client = handle_topic_create, .peer = handle_topic_create,
+                .what = "create topics", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(topic_create), .check = check_topic_create,
+                .describe = describe_topic_create },
+        [FRAME_TOPIC_ALTER] = {
+                .name = "topic_alter", .client = handle_topic_alter, .peer = handle_topic_alter,
+                .what = "alter topics", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(topic_alter), .check = check_topic_alter,
+                .describe = describe_topic_alter },
+        [FRAME_TOPIC_DELETE] = {
+                .name = "topic_delete", .client = handle_topic_delete, .peer = handle_topic_delete,
+                .what = "delete topics", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(topic_delete), .check = check_topic_delete,
+                .describe = describe_topic_delete },
+        [FRAME_PURGE] = {
+                .name = "purge", .client = handle_purge,
+                .what = "purge topics", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(purge), .check = check_purge, .describe = describe_purge },
+
+        /* Groups and committed offsets */
+        [FRAME_POSITION_COMMIT] = {
+                .name = "position_commit", .client = handle_position_commit, .stages = HELD_HANDING_OVER,
+                .what = "commit offsets", .role = ROLE_USER,
+                .descriptor = MESSAGE(position_commit), .check = check_commit },
+        [FRAME_ORDERED_COMMIT] = {
+                .name = "ordered_commit", .client = handle_position_commit, .is_forwarded = true,
+                .what = "commit offsets", .role = ROLE_USER,
+                .descriptor = MESSAGE(position_commit), .check = check_commit },
+        [FRAME_POSITION_FETCH] = {
+                .name = "position_fetch", .client = handle_position_fetch,
+                .what = "read committed offsets", .role = ROLE_USER,
+                .descriptor = MESSAGE(position_fetch), .check = check_position_fetch },
+        [FRAME_ORDERED_OFFSETS] = {
+                .name = "ordered_offsets", .client = handle_ordered_offsets, .is_forwarded = true,
+                .what = "read committed offsets", .role = ROLE_USER,
+                .descriptor = MESSAGE(position_fetch), .check = check_position_fetch },
+        [FRAME_GROUP_JOIN] = {
+                .name = "group_join", .client = handle_group_join,
+                .what = "join groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(group_join), .check = check_group_join },
+        [FRAME_GROUP_FETCH] = {
+                .name = "group_fetch", .client = handle_group_fetch,
+                .what = "consume", .role = ROLE_USER,
+                .check = check_group_fetch },
+        [FRAME_GROUP_SETTLE] = {
+                .name = "group_settle", .client = handle_group_settle,
+                .what = "acknowledge messages", .role = ROLE_USER,
+                .descriptor = MESSAGE(group_settle), .check = check_group_settle },
+        [FRAME_GROUP_HOLD] = {
+                .name = "group_hold", .client = handle_group_hold,
+                .what = "hold leases", .role = ROLE_USER,
+                .check = check_group_hold },
+        [FRAME_GROUP_LEAVE] = {
+                .name = "group_leave", .client = handle_group_leave,
+                .what = "leave groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(group_leave), .check = check_group_leave },
+        [FRAME_GROUPS] = {
+                .name = "groups", .client = handle_groups, .is_forwarded = true,
+                .what = "list groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(groups), .check = check_groups },
+        [FRAME_GROUP_CHANGE] = {
+                .name = "group_change", .client = handle_group_change, .is_forwarded = true,
+                .what = "change groups", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(group_change), .check = check_group_change,
+                .describe = describe_group_change },
+        [FRAME_GROUP_WHY] = {
+                .name = "group_why", .client = handle_group_why,
+                .what = "describe groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(group_why), .check = check_group_why },
+        [FRAME_ORDERED_MEMBER] = {
+                .name = "ordered_member", .client = handle_ordered_member,
+                .what = "join groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(ordered_member), .check = check_ordered_member },
+        [FRAME_ORDERED_GROUPS] = {
+                .name = "ordered_groups", .client = handle_ordered_groups,
+                .what = "list groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(ordered_groups), .check = check_ordered_groups },
+
+        /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
+        [FRAME_STATUS] = {
+                .name = "status", .client = handle_status, .stages = SERVED_STARTING | SERVED_STOPPING,
+                .what = "read the cluster's status", .role = ROLE_USER },
+        [FRAME_NODES] = {
+                .name = "nodes", .client = handle_nodes, .stages = SERVED_STARTING | SERVED_STOPPING,
+                .what = "list the cluster's nodes", .role = ROLE_USER },
+        [FRAME_SHARDS] = {
+                .name = "shards", .client = handle_shards, .peer = handle_shards, .stages = SERVED_STOPPING,
+                .what = "list the cluster's shards", .role = ROLE_USER },
+        [FRAME_WATCH] = {
+                .name = "watch", .client = handle_watch,
+                .what = "watch the cluster's events", .role = ROLE_USER },
+        [FRAME_METRICS] = {
+                .name = "metrics", .client = handle_metrics, .stages = SERVED_STOPPING,
+                .what = "read the cluster's metrics", .role = ROLE_USER },
+        [FRAME_BALANCE] = {
+                .name = "balance", .client = handle_balance,
+                .what = "read the cluster's balance", .role = ROLE_USER },
+        [FRAME_CONFIG] = {
+                .name = "config", .client = handle_config,
+                .what = "read the cluster's settings", .role = ROLE_MONITOR },
+        [FRAME_CONNECTIONS] = {
+                .name = "connections", .client = handle_connections,
+                .what = "list the cluster's connections", .role = ROLE_MONITOR },
+        [FRAME_CLEAN] = {
+                .name = "clean", .client = handle_clean,
+                .what = "use the cluster's cleaner", .role = ROLE_MONITOR, .is_change = true,
+                .descriptor = MESSAGE(clean), .check = check_clean, .describe = describe_clean },
+        [FRAME_SCRUB] = {
+                .name = "scrub", .client = handle_scrub, .stages = SERVED_STARTING | SERVED_STOPPING,
+                .what = "use the cluster's scrubber", .role = ROLE_MONITOR, .is_change = true,
+                .descriptor = MESSAGE(scrub), .check = check_scrub, .describe = describe_scrub },
+
+        /* Administration */
+        [FRAME_SNAPSHOT_CREATE] = {
+                .name = "snapshot_create", .client = handle_snapshot_create,
+                .what = "create backups of the cluster", .role = ROLE_ADMIN, .is_change = true,
+                .descriptor = MESSAGE(snapshot_create), .describe = describe_backup_create },
+        [FRAME_SNAPSHOT_LIST] = {
+                .name = "snapshot_list", .client = handle_snapshot_list,
+                .what = "list the cluster's backups", .role = ROLE_ADMIN },
+        [FRAME_SNAPSHOT_READ] = {
+                .name = "snapshot_read", .client = handle_snapshot_read,
+                .what = "read the cluster's backups", .role = ROLE_ADMIN, .is_change = true,
+                .descriptor = MESSAGE(snapshot_read), .describe = describe_backup_read },
+        [FRAME_SNAPSHOT_DELETE] = {
+                .name = "snapshot_delete", .client = handle_snapshot_delete,
+                .what = "delete the cluster's backups", .role = ROLE_ADMIN, .is_change = true,
+                .descriptor = MESSAGE(snapshot_delete), .describe = describe_backup_delete },
+        [FRAME_NODE_CHANGE] = {
+                .name = "node_change", .client = handle_node_change,
+                .what = "change the cluster's nodes", .role = ROLE_ADMIN, .is_change = true,
+                .descriptor = MESSAGE(node_change), .describe = describe_node_change },
+        [FRAME_SHARD_ADD] = {
+                .name = "shard_add", .client = handle_shard_add,
+                .what = "add a shard to the cluster", .role = ROLE_ADMIN, .is_change = true },
+        [FRAME_SHARD_CHANGE] = {
+                .name = "shard_change", .client = handle_shard_change,
+                .what = "change a shard of the cluster", .role = ROLE_ADMIN, .is_change = true },
+        [FRAME_TRANSFER_LEADER] = {
+                .name = "transfer_leader", .client = handle_transfer_leader, .peer = handle_preference,
+                .what = "move a leader of the cluster", .role = ROLE_ADMIN, .is_change = true },
+        [FRAME_BALANCE_CHANGE] = {
+                .name = "balance_change", .client = handle_balance_change,
+                .what = "change the cluster's balancer", .role = ROLE_ADMIN, .is_change = true },
+        [FRAME_CONFIG_CHANGE] = {
+                .name = "config_change", .client = handle_config_change,
+                .what = "change the cluster's settings", .role = ROLE_ADMIN, .is_change = true,
+                .descriptor = MESSAGE(config_change), .describe = describe_config_change },
+
+        /* Users. Anyone may log in. */
+        [FRAME_LOGIN] = {
+                .name = "login", .client = handle_login, .stages = SERVED_STARTING | SERVED_STOPPING,
+                .what = "log in", .role = ROLE_USER },
+        [FRAME_ACCESS_LIST] = {
+                .name = "access_list", .client = handle_access_list,
+                .what = "list the cluster's users", .role = ROLE_USER,
+                .descriptor = MESSAGE(access_list), .check = check_access_list },
+        [FRAME_ACCESS_CHANGE] = {
+                .name = "access_change", .client = handle_access_change,
+                .what = "change the cluster's users", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(access_change), .check = check_access_change,
+                .describe = describe_access_change },
+
+        /* Requests between nodes */
+        [FRAME_BIRTH] = { .name = "birth", .peer = handle_birth },
+        [FRAME_JOIN] = { .name = "join", .peer = handle_join },
+        [FRAME_CATCH_UP_OFFER] = { .name = "catch_up_offer", .peer = handle_catch_up_offer },
+        [FRAME_CATCH_UP_OPEN] = { .name = "catch_up_open", .peer = handle_catch_up_open },
+        [FRAME_CATCH_UP_READ] = { .name = "catch_up_read", .peer = handle_catch_up_read },
+        [FRAME_CATCH_UP_CLOSE] = { .name = "catch_up_close", .peer = handle_catch_up_close },
+        [FRAME_ENTRY_READ] = { .name = "entry_read", .peer = handle_entry_read },
+        [FRAME_RANGE_READ] = { .name = "range_read", .peer = handle_range_read },
+        [FRAME_LOAD] = { .name = "load", .peer = handle_load },
+
+        /* Frames that the links between nodes handle without a request */
+        [FRAME_PEER_HELLO] = { .name = "peer_hello" },
+        [FRAME_PEER_PROOF] = { .name = "peer_proof" },
+        [FRAME_RAFT] = { .name = "raft" },
+        [FRAME_APPEND] = { .name = "append" },
+        [FRAME_PEER_PING] = { .name = "peer_ping" },
+        [FRAME_APPEND_PART] = { .name = "append_part" },
+
+        /* Requests of a type that has no handler are counted under this name. */
+        [FRAME_ERROR] = { .name = "unknown" },
+        [FRAME_THROTTLE] = { .name = "throttle", .is_notice = true },
+};
+/* clang-format on */
+
+const struct request_type *request_type_find(uint16_t type) {
+        return type < _FRAME_TYPE_MAX && types[type].name ? types + type : NULL;
+}
+
+const char *request_type_label(uint16_t type) {
+        const struct request_type *t = request_type_find(type);
+
+        return t && !t->is_notice ? t->name : NULL;
+}
