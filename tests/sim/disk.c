@@ -1656,6 +1656,30 @@ bool sim_disk_has_flipped(struct sim_disk *d, const char *path_part) {
         return is_there;
 }
 
+static bool inode_has_flipped(const struct inode *i) {
+        if (!i)
+                return false;
+
+        LIST_FOREACH(&i->flips, f, struct flip, link)
+                if (!is_overwritten(i, f))
+                        return true;
+        return false;
+}
+
+bool sim_disk_name_has_flipped(struct sim_disk *d, const char *path) {
+        struct inode *dir;
+        char name[256];
+
+        if (find_parent(d, path, &dir, name) < 0)
+                return false;
+
+        LIST_FOREACH(&d->acts, a, struct act, link)
+                if (a->to == dir && streq(a->to_name, name) && inode_has_flipped(a->target))
+                        return true;
+        return inode_has_flipped(directory_find(&dir->cached_names, name)) ||
+               inode_has_flipped(directory_find(&dir->durable_names, name));
+}
+
 int sim_disk_break_range(struct sim_disk *d, const char *path, uint64_t pos, uint64_t n) {
         struct inode *i;
         int r;

@@ -149,6 +149,9 @@ int sim_disk_flip_bit(struct sim_disk *d, const char *path, uint64_t pos, unsign
 /* Whether a bit that was flipped in a file whose path held @path_part may still be read, now or after
  * a power cut: the file is there, or somebody has it open, and nothing else was written there. */
 bool sim_disk_has_flipped(struct sim_disk *d, const char *path_part);
+/* Whether a flipped bit may be read under the name @path, now or after a power cut. Other names of a file
+ * that was replaced, such as a hard link in a backup, do not count. */
+bool sim_disk_name_has_flipped(struct sim_disk *d, const char *path);
 /* Reads that touch this range of the file, from the disk itself, give -EIO; @n 0: no more. Return:
  * 0; -ENOENT. */
 int sim_disk_break_range(struct sim_disk *d, const char *path, uint64_t pos, uint64_t n);

@@ -67,7 +67,7 @@ bool sim_rot_is_healed(const struct sim_rot *rot) {
                 uint64_t size;
 
                 if (sim_disk_peek_size(rot->server->disk, rot->paths[i], &size) >= 0 &&
-                    sim_disk_has_flipped(rot->server->disk, rot->paths[i]))
+                    sim_disk_name_has_flipped(rot->server->disk, rot->paths[i]))
                         return false;
         }
         return true;

@@ -557,6 +557,25 @@ TEST(a_flipped_bit_is_known_until_it_can_come_back_no_more) {
         ASSERT_FALSE(sim_disk_has_flipped(d, "a"));
 }
 
+TEST(a_replaced_name_has_no_flipped_bit_although_a_link_keeps_it) {
+        _cleanup_(sim_disk_freep) struct sim_disk *d = NULL;
+
+        ASSERT_OK(sim_disk_new(1, &d));
+        io_file_unref(create_synced(d, "a", 'A', SECTOR));
+        ASSERT_OK(io_link(sim_disk_io(d), "a", "backup"));
+        io_file_unref(create_synced(d, "new", 'B', SECTOR));
+        ASSERT_FALSE(sim_disk_name_has_flipped(d, "a"));
+        ASSERT_OK(sim_disk_flip_bit(d, "a", 7, 0));
+        ASSERT_TRUE(sim_disk_name_has_flipped(d, "a"));
+
+        /* A power cut could still undo the rename. */
+        ASSERT_OK(io_rename(sim_disk_io(d), "new", "a"));
+        ASSERT_TRUE(sim_disk_name_has_flipped(d, "a"));
+        ASSERT_OK(io_sync_dir(sim_disk_io(d), ""));
+        ASSERT_FALSE(sim_disk_name_has_flipped(d, "a"));
+        ASSERT_TRUE(sim_disk_name_has_flipped(d, "backup"));
+}
+
 /* A file replaced as it should be: at every crash the name holds the old content or the new,
  * whole. */
 TEST(crash_at_walks_through_every_operation) {
