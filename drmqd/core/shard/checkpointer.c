@@ -16,6 +16,7 @@ struct checkpoint_job {
         uint64_t bad_indexes[4];
         uint64_t copy_log_start_index;
         usec_t begun_usec;
+        bool is_submitted;
         struct checkpoint_outcome outcome;
         void (*on_done)(void *userdata, const struct checkpoint_outcome *outcome);
         void *userdata;
@@ -32,13 +33,27 @@ static struct checkpoint_job *checkpoint_job_free(struct checkpoint_job *j) {
 }
 DEFINE_CLEANUP(struct checkpoint_job *, checkpoint_job_free)
 
+/* Lists the checkpoints that are newer than the newest intact one. The scrubber finds any that this misses. */
+static void note_bad(struct checkpoint_job *j, uint64_t good_index) {
+        size_t n_names, n = 0;
+        uint64_t index;
+        char **names;
+
+        if (io_list(j->io, j->dir, &names, &n_names) < 0)
+                return;
+        for (size_t i = n_names; i > 0 && n < ELEMENTSOF(j->outcome.bad_indexes); i--)
+                if (checkpoint_name_parse(names[i - 1], &index) && index > good_index)
+                        j->outcome.bad_indexes[n++] = index;
+        io_names_free(names, n_names);
+}
+
 static int checkpoint_run(struct io_job *job) {
         struct checkpoint_job *j = CONTAINER_OF(job, struct checkpoint_job, job);
         _cleanup_(checkpoint_done) struct checkpoint before = {};
         _cleanup_(state_freep) struct state *s = NULL;
         struct byte_writer w;
         struct entry e;
-        unsigned n_bad;
+        unsigned n_bad = 0;
         int r;
 
         r = state_new(&s);
@@ -57,6 +72,8 @@ static int checkpoint_run(struct io_job *job) {
                 s->time_ms = before.append_time_ms;
                 checkpoint_done(&before); /* it can be large */
         }
+        if (n_bad > 0)
+                note_bad(j, s->index);
         j->outcome.log_start_index = s->log_start_index;
         if (s->index < j->outcome.base_index) {
                 /* the newest went bad: next time from this one on */
@@ -199,13 +216,26 @@ int checkpoint_begin(struct io *io,
         j->begun_usec = io_now(io);
         j->outcome.base_index = order->base_index;
         j->outcome.index = order->index;
+        j->outcome.is_copy = order->state != NULL;
         j->on_done = on_done;
         j->userdata = userdata;
         j->job.run = order->state ? copy_run : checkpoint_run;
         j->job.done = checkpoint_finish;
-        io_submit(io, IO_LANE_BACKGROUND, &j->job);
+        checkpoint_resume(j, log);
         *ret = TAKE_PTR(j);
         return 0;
+}
+
+void checkpoint_resume(struct checkpoint_job *j, struct shard_log *log) {
+        if (!j || j->is_submitted)
+                return;
+        if (shard_log_durable_index(log) < j->outcome.index) { /* I4 of shard.h */
+                (void) shard_log_sync(log);                    /* a failure is fatal to the shard */
+                return;
+        }
+
+        j->is_submitted = true;
+        io_submit(j->io, IO_LANE_BACKGROUND, &j->job);
 }
 
 struct checkpoint_job *checkpoint_cancel(struct checkpoint_job *j) {

@@ -20,7 +20,7 @@ struct checkpoint_order {
         uint64_t number;     /* the shard */
         const char *dir;     /* borrows until return */
         uint64_t base_index; /* the checkpoint that it goes on from; 0: none */
-        uint64_t index;      /* what it is of: synced */
+        uint64_t index;      /* the last entry that it covers */
         enum entry_verify verify;
         /* If set, this state is written instead of a replayed one, and then the corrupt checkpoints in
          * bad_indexes are removed. Borrows until return. */
@@ -36,6 +36,8 @@ struct checkpoint_outcome {
         uint64_t base_index;      /* the newest but for this one that is good; 0: none */
         uint64_t log_start_index; /* what the newest says of it */
         usec_t took_usec;
+        bool is_copy;            /* of checkpoint_order.state */
+        uint64_t bad_indexes[4]; /* the corrupt checkpoints that a replay skipped; 0: unused */
 };
 
 /**
@@ -43,6 +45,8 @@ struct checkpoint_outcome {
  * @log: borrows until return
  * @on_done: called on the loop; the job is freed behind it
  * @ret: to cancel it
+ *
+ * If @order->index is not synced yet, the job waits for checkpoint_resume().
  *
  * Return: 0; -ENOMEM; the errors of shard_log_scan().
  */
@@ -52,5 +56,8 @@ int checkpoint_begin(struct io *io,
                      void (*on_done)(void *userdata, const struct checkpoint_outcome *outcome),
                      void *userdata,
                      struct checkpoint_job **ret);
+/* Starts a waiting job if its entries are synced, and otherwise requests a sync. Call it after each sync
+ * of @log. NULL is fine. */
+void checkpoint_resume(struct checkpoint_job *j, struct shard_log *log);
 /* Ends it (waits for what is running) and frees. NULL is fine. */
 struct checkpoint_job *checkpoint_cancel(struct checkpoint_job *j);

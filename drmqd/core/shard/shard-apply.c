@@ -42,6 +42,29 @@ void shard_on_bad_checkpoint(struct shard *s, uint64_t good_index, uint64_t log_
         (void) shard_checkpoint(s); /* or with the next one who meets it */
 }
 
+/* Whether a replay failed because no intact checkpoint reaches the start of the log. */
+static bool lacks_base(const struct shard *s, const struct checkpoint_outcome *o) {
+        return o->error == -EBADMSG && !o->is_copy &&
+               o->base_index + 1 < shard_log_first_index(s->log);
+}
+
+/* Return: as shard_replace_checkpoints(). */
+static int shard_rewrite_checkpoint(struct shard *s, const struct checkpoint_outcome *o) {
+        int r;
+
+        r = shard_replace_checkpoints(s, o->bad_indexes, (const uint64_t[2]){ o->base_index });
+        if (r < 0)
+                return r;
+
+        trace(s->tracer,
+              LOG_WARNING,
+              DRMQ_MESSAGE_CORRUPTION_FOUND,
+              FIELDS(FIELD_SHARD(s->number), FIELD_INDEX(s->state->index), FIELD_FILE(s->dir)),
+              "Shard %" PRIu64 " has no usable checkpoint: writing one from the state in memory",
+              s->number);
+        return 0;
+}
+
 void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
         struct shard *s = userdata;
 
@@ -63,6 +86,9 @@ void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
                 retention_check(s->retention);
                 cleaner_check(s->cleaner);
         } else {
+                const bool has_no_base = lacks_base(s, o);
+                int r = 0;
+
                 shard_go_back_to(s, o->base_index, o->log_start_index);
                 s->n_checkpoint_failures++;
                 trace(s->tracer,
@@ -73,10 +99,18 @@ void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
                       s->number,
                       o->index,
                       strerrordesc_np(-o->error));
+                /* Without a base, the next start would have no state. */
+                if (has_no_base)
+                        r = shard_rewrite_checkpoint(s, o);
+                if (has_no_base && r >= 0) {
+                        /* A stop or a backup that waits gets the outcome of the new job. */
+                        s->events->on_event_done(s->userdata);
+                        return;
+                }
+
                 retention_on_checkpoint_failed(s->retention);
-                /* Where all are bad, and the log begins later, the next start would have no state. */
-                if (o->error == -EBADMSG && o->base_index + 1 < shard_log_first_index(s->log) &&
-                    !shard_is_damaged(s) && shard_has_others(s))
+                /* -EBUSY: a pending checkpoint tries again, or the log is being replaced. */
+                if (has_no_base && r != -EBUSY && !shard_is_damaged(s) && shard_has_others(s))
                         shard_take_damage(s, shard_log_first_index(s->log));
                 else if (o->error == -EBADMSG)
                         (void) shard_on_unreadable(s, o->base_index + 1, io_now(s->io));

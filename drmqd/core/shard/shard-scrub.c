@@ -31,10 +31,6 @@ int shard_replace_checkpoints(struct shard *s,
         if (s->has_failed || !s->raft || s->has_gap || s->cannot_apply || s->is_overruled ||
             index == 0 || index < s->checkpoint_index || index < good[0])
                 return -EBADMSG;
-        if (shard_log_durable_index(s->log) < index) {
-                (void) shard_log_sync(s->log); /* I4 of shard.h */
-                return -EBUSY;
-        }
         if (shard_is_repairing(s, /* of_checkpoints= */ true))
                 return -EBUSY;
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The repairs that the scrubber (repair/scrub.h) asks of a shard. */
+/* The repairs that the scrubber (repair/scrub.h), or a failed checkpoint, asks of a shard. */
 
 #include "drmqd/core/shard/shard.h"
 #include "log/file-check.h"

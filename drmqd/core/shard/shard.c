@@ -359,6 +359,7 @@ static void on_log_durable(void *userdata, uint64_t durable_index) {
         struct shard *s = userdata;
 
         (void) durable_index;
+        checkpoint_resume(s->checkpoint_job, s->log);
         shard_checkpoint_marked(s);
         s->events->on_event_done(s->userdata);
 }

@@ -1785,21 +1785,20 @@ TEST(a_bit_that_flips_meanwhile_is_no_drift_either, .timeout_sec = 60) {
         group_done(&g);
 }
 
-/* What it has applied is right; but no other state can be made of what is on its disk. */
-TEST(one_whose_checkpoints_have_all_rotted_is_replaced, .timeout_sec = 60) {
-        struct shard_log_segment first;
+/* Its state in memory is right, so it needs no files from the leader. */
+TEST(one_whose_checkpoints_have_all_rotted_writes_one_from_memory, .timeout_sec = 60) {
         struct replica *m;
         struct trio g;
 
         group_init(&g, 75);
         m = a_follower(&g);
+        produce(&g, 20);
+        drop_first_segment(&g);
         for (unsigned i = 0; i < 2; i++) {
-                produce(&g, 8);
+                produce(&g, 3);
                 checkpoint_all(&g);
         }
-        shard_log_segment(m->shard->log, 0, &first);
-        ASSERT_LE(first.last_index, m->shard->previous_checkpoint_index);
-        ASSERT_OK(shard_log_drop(m->shard->log, first.last_index));
+        ASSERT_GT(shard_log_first_index(m->shard->log), 1);
         for (unsigned i = 0; i < 2; i++) {
                 _cleanup_(mem_freep) char *path = checkpoint_path(
                         DIR,
@@ -1809,12 +1808,21 @@ TEST(one_whose_checkpoints_have_all_rotted_is_replaced, .timeout_sec = 60) {
         }
         produce(&g, 3);
         ASSERT_EQ(shard_checkpoint(wait_leader(&g)->shard), 0);
-        wait_installed(&g, m, 1);
+        for (unsigned i = 0; m->shard->n_checkpoint_failures == 0 || m->shard->checkpoint_job;
+             i++) {
+                ASSERT_LT(i, 2000);
+                step(&g);
+                ASSERT_FALSE(shard_is_damaged(m->shard));
+        }
+        member_close(m, true);
+        member_open(m);
+        ASSERT_FALSE(shard_is_damaged(m->shard));
         wait_level(&g);
         produce(&g, 3);
         checkpoint_all(&g);
         check_same_checkpoints(&g);
         check_same(&g);
+        ASSERT_EQ(m->n_installed, 0);
         group_done(&g);
 }
 

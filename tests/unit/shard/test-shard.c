@@ -6,6 +6,8 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "drmqd/core/shard/shard-scrub.h"
+#include "log/checkpoint.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
@@ -698,6 +700,83 @@ TEST(a_damaged_checkpoint_is_passed_over_for_the_one_before) {
         ASSERT_GT(f.n_warnings, 0);
         ASSERT_EQ(f.shard->n_replayed, 2); /* a batch and a mark */
         ASSERT_EQ(next_offset(&f, PARTITION), 3);
+        done(&f);
+}
+
+/* Leaves one checkpoint, @path, which covers @n batches, and a log that lacks the first of them. */
+static void keep_one_checkpoint(struct fixture *f, unsigned n, char path[static 128]) {
+        _cleanup_(mem_freep) char *previous = NULL;
+
+        start(f);
+        for (unsigned i = 0; i < n; i++) {
+                (void) produce(f, PARTITION, SEGMENT_BYTES_MIN / 4, NULL);
+                run(f);
+        }
+        shard_set_retention(f->shard, &(struct retention_limits){ .max_bytes = SEGMENT_BYTES_MIN });
+        for (unsigned i = 0; shard_log_first_index(f->shard->log) == 1; i++) {
+                ASSERT_LT(i, 1000);
+                run(f);
+        }
+        shard_set_retention(f->shard, &(struct retention_limits){});
+        run(f);
+        previous = checkpoint_path(DIR, f->shard->previous_checkpoint_index);
+        ASSERT_OK(io_unlink(f->io, previous));
+        newest_checkpoint(f, path);
+}
+
+TEST(the_only_checkpoint_is_rewritten_from_memory) {
+        enum { BAD_HEADER, BAD_BODY, MISSING, N_CASES };
+
+        for (unsigned how = 0; how < N_CASES; how++) {
+                struct fixture f;
+                char path[128];
+                uint64_t size;
+
+                init(&f, 1);
+                keep_one_checkpoint(&f, 8, path);
+                if (how == MISSING)
+                        ASSERT_OK(io_unlink(f.io, path));
+                else
+                        ASSERT_OK(sim_disk_flip_bit(f.disk, path, how == BAD_BODY ? 70 : 20, 1));
+                (void) produce(&f, PARTITION, 10, NULL);
+                run(&f);
+
+                f.n_checkpoints = f.n_warnings = 0;
+                ASSERT_EQ(shard_checkpoint(f.shard), 0);
+                run(&f);
+                ASSERT_EQ(f.n_checkpoints, 1); /* a stop that waits for it sees no failure */
+                ASSERT_OK(f.checkpoint_error);
+                ASSERT_GT(f.n_warnings, 0);
+                ASSERT_ERROR(sim_disk_peek_size(f.disk, path, &size), ENOENT);
+
+                end(&f, /* power_cut= */ true);
+                ASSERT_OK(open_shard(&f));
+                ASSERT_FALSE(shard_is_damaged(f.shard));
+                ASSERT_EQ(f.shard->n_replayed, 0);
+                ASSERT_EQ(next_offset(&f, PARTITION), 9);
+                done(&f);
+        }
+}
+
+/* Under load the state may always be ahead of the last sync, so the copy is taken first and waits. */
+TEST(a_checkpoint_from_memory_waits_for_its_entries_to_be_synced) {
+        uint64_t bad[FILE_CHECK_CHECKPOINTS_MAX] = {}, index;
+        struct fixture f;
+        char path[128];
+
+        init(&f, 1);
+        f.config.sync_usec = USEC_PER_HOUR;
+        keep_one_checkpoint(&f, 8, path);
+        bad[0] = f.shard->checkpoint_index;
+        (void) produce(&f, PARTITION, 10, NULL);
+        run(&f);
+        index = f.shard->state->index;
+        ASSERT_LT(shard_log_durable_index(f.shard->log), index);
+
+        ASSERT_OK(shard_replace_checkpoints(f.shard, bad, (const uint64_t[2]){}));
+        run(&f);
+        ASSERT_EQ(f.shard->checkpoint_index, index);
+        ASSERT_GE(shard_log_durable_index(f.shard->log), index);
         done(&f);
 }
 
