@@ -43,6 +43,7 @@ spec:
             - --allow-host=drmq-gateway
             - --allow-host=drmq-gateway.$(POD_NAMESPACE)
             - --allow-host=drmq-gateway.$(POD_NAMESPACE).svc
+            - --allow-host=drmq-gateway.$(POD_NAMESPACE).svc.cluster.local
           env:
             - name: POD_NAMESPACE
               valueFrom:

@@ -152,6 +152,7 @@ upgrade_under_load() {
                 [ ! -e /usr/bin/drmqd ]
                 [ -z "$(systemctl list-units --no-legend --state=active 'drmq*@*')" ]
                 [ "$action" = remove ] || [ -z "$(find /etc/systemd/system -name 'drmq*@*')" ]
+                [ "$action" = remove ] || [ ! -e "$package_defaults" ]
                 [ -e /etc/drmq/workers/billing.conf ]
 
                 install_drmq

@@ -71,3 +71,20 @@ END
         "$deploy/make-secrets.sh" secrets
         [ "$(grep -h . secrets/*)" = "$before" ]
 }
+
+@test "the Kubernetes gateway accepts each name of its service, and no other" {
+        mapfile -t options < <(sed -n 's/[$](POD_NAMESPACE)/queues/; s/^ *- \(--allow-host=.*\)/\1/p' "$deploy/kubernetes/gateway.yaml")
+        log=$BATS_TEST_TMPDIR/gateway
+        drmq-gateway -b "unix:$BATS_TEST_TMPDIR/absent" --listen 127.0.0.1:0 "${options[@]}" >"$log" 2>&1 </dev/null 3>&- &
+        waiting=$!
+        wait_until grep -q 'Listening on http' "$log"
+        status_for() {
+                curl -s --noproxy '*' -m 10 -o /dev/null -w '%{http_code}' -H "Host: $1:8080" \
+                        "$(sed -n 's/.*Listening on //p' "$log")metrics?scope=gateway"
+        }
+
+        for name in drmq-gateway{,.queues{,.svc{,.cluster.local}}}; do
+                [ "$(status_for "$name")" = 200 ]
+        done
+        [ "$(status_for drmq-gateway.other.svc.cluster.local)" = 403 ]
+}
