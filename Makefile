@@ -43,8 +43,8 @@ CLANG ?= clang
 FUZZ_SECONDS ?= 10
 SOAK ?= 60s
 SOAK_FIRST ?= 1000000
-# The commit that later builds stay compatible with.
-RELEASE := f0783d1
+# The commits that later builds stay compatible with.
+RELEASES := f0783d1 14f2cf83
 PROVE_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)
@@ -151,7 +151,7 @@ help:
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
 	@echo 'make check-interop        the same with clients that are large or slow to install; needs micromamba'
-	@echo 'make check-upgrade        data, tools and a cluster of release $(RELEASE) against this build'
+	@echo 'make check-upgrade        data, tools and a cluster of each release against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
 	@echo 'make check-containers     the image under runc, the compose file and the Kubernetes manifests; needs root and'
@@ -397,9 +397,13 @@ check-security: deps-more deps-kafka all build/kafka-node/installed
 
 .PHONY: check-upgrade check-long release
 release: deps-more
-	$(quiet)tests/upgrade/build-release.sh $(RELEASE) build/release
-check-upgrade: all release
-	$(call run_tests,$(sort $(wildcard tests/upgrade/*.bats)),DRMQ_RELEASE='$(abspath build/release)')
+	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
+# SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
+# The first release has no gateway and none of the features in features.bats.
+upgrade_suites = $(addsuffix @$(1),$(filter-out $(2:%=tests/upgrade/%.bats),$(wildcard tests/upgrade/*.bats)))
+check-upgrade: deps-kafka all release
+	$(call run_tests,$(sort $(call upgrade_suites,f0783d1,features gateway) \
+	  $(foreach r,$(filter-out f0783d1,$(RELEASES)),$(call upgrade_suites,$(r),first-release))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.
 DRMQ_INSTALL ?= deb

@@ -24,6 +24,10 @@ case $name in
         [[ $test != *tests/systemd/* ]] || exec tests/systemd/container.sh bats --tap "tests/systemd/$name" </dev/null
         exec bats --tap "$test"
         ;;
+*.bats@*)
+        # An upgrade suite, and the commit of the release that it tests.
+        DRMQ_RELEASE=$PWD/build/release/${name#*@} exec bats --tap "${test%@*}"
+        ;;
 *.sh)
         exec bash "$test"
         ;;

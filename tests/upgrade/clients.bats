@@ -25,16 +25,6 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
 }
 
-# keeps COMMAND...: every line that the command prints for the release, it also prints for the current build.
-keeps() {
-        use_node old
-        old "$@" | sort -u >before
-        use_node new
-        "$@" | sort -u >after
-        [ -s before ] || { echo "The release prints nothing for: $*" >&2 && return 1; }
-        ! comm -23 before after | sed "s|^|$*: missing: |" | grep . >&2
-}
-
 # Commands that only read, and that print something after fill().
 queries=(status leader nodes shards 'topics list' 'topics describe wide' 'offsets wide' 'groups list'
         'groups describe workers' 'groups why workers numbers 5' 'dlq list' 'config show')
@@ -42,14 +32,11 @@ queries=(status leader nodes shards 'topics list' 'topics describe wide' 'offset
 symbols() {
         nm -D --defined-only "$(dirname "$(command -v drmqd)")/../lib/libdrmq.so.0" | cut -d ' ' -f 3
 }
-options() {
-        "$1" --help | sed -nE 's/^ +(-.*)/\1/p' | sed -E 's/  .*//' | grep -oE -- '--?[a-zA-Z0-9][a-z0-9-]*'
-}
 keys() {
         drmqctl config show --json | jq -r .key
 }
 metrics() {
-        drmqctl metrics | metric_families | perl -ne 'my ($m, @l) = split /[:,] |\n/; print "$m $_\n" for "", @l'
+        drmqctl metrics | metric_names
 }
 
 @test "functions, options, configuration keys and metrics are kept" {
@@ -59,10 +46,6 @@ metrics() {
         done
         keeps keys
         keeps metrics
-}
-
-fields() {
-        "$@" --json | jq -r 'paths as $p | "\($p | map(numbers = "*") | join(".")): \(getpath($p) | type)"'
 }
 
 @test "JSON fields keep their names and types" {
@@ -76,11 +59,7 @@ fields() {
 @test "piped lists keep their columns" {
         for query in leader nodes shards 'topics list' 'offsets wide' 'groups list' 'dlq list'; do
                 # shellcheck disable=SC2086 # several words
-                old drmqctl $query >before
-                # shellcheck disable=SC2086
-                drmqctl $query | cut -f "1-$(head -n 1 before | awk -F '\t' '{ print NF }')" >after
-                # Ages and log positions advance between the two calls.
-                diff <(sed -E 's/[0-9]+/0/g' before) <(sed -E 's/[0-9]+/0/g' after)
+                keeps_columns $query
         done
 }
 
@@ -98,15 +77,6 @@ status_of() {
 
         [ "$(curl -fsS --unix-socket "$(drmqd_dir new)/socket" http://node/health)" = ok ]
         curl -fsS --unix-socket "$(drmqd_dir new)/socket" http://node/metrics | grep -q '^drmq_'
-}
-
-@test "a replica count is rejected for the released daemon, which would ignore it" {
-        use_node old
-        run ! drmqctl topics create replicated --replicas 1
-        [[ $output == *'feature level 7'* ]]
-        run ! drmqctl topics describe replicated
-        drmqctl topics describe wide --json | jq -e 'all(.partitions[]; .replicas == [1] and .in_sync == [1])'
-        use_node new
 }
 
 # The tests from here on change the data, so they come after the comparisons.

@@ -18,39 +18,6 @@ teardown() {
         [ ! -e "$(drmqd_dir "$node")/pid" ] || stop_drmqd "$node" KILL
 }
 
-write_with_release() { # [OPTION]...
-        old start_drmqd_as "$node" --set log.segment_size=1M "$@"
-        old fill
-        old contents >expected
-        old group_states >states
-        [ "$(wc -l <expected)" -gt 5000 ]
-}
-
-opens_with_current() {
-        drmqctl log verify "$data"
-        start_drmqd_as "$node"
-        contents | cmp - expected
-        group_states | diff - states
-        contents --dir "$data" | cmp - expected
-        continues
-        stop_drmqd "$node"
-        drmqctl log verify "$data"
-}
-
-# The first byte of the body of shard 1's newest checkpoint.
-checkpoint_version() {
-        local files=("$data"/shard-1/checkpoint-*)
-
-        od -A n -t u1 -j 64 -N 1 "${files[-1]}" | tr -d ' '
-}
-
-# The last run failed, printed nothing, and blamed the format.
-rejects_format() {
-        [ "$status" -ne 0 ]
-        [ -z "$output" ]
-        says 'newer|Protocol not supported|feature level'
-}
-
 @test "a directory after a clean stop, with cluster settings" {
         write_with_release
         old drmqctl config set limits.requests 600
@@ -69,7 +36,7 @@ rejects_format() {
 @test "a directory with a version 4 checkpoint" {
         write_with_release --set cluster.feature_level=2
         stop_drmqd "$node"
-        [ "$(checkpoint_version)" = 4 ]
+        [ "$(checkpoint_version 1)" = 4 ]
         opens_with_current
 }
 
@@ -93,7 +60,7 @@ rejects_format() {
         stop_drmqd "$node"
 
         start_drmqd_as "$node" --set log.segment_size=1M
-        wait_until is_at_level 8
+        wait_until is_at_level "$current_level"
         drmqctl topics purge secret --yes
         drmqctl clean --wait
         [ "$(grep -rl SECRET- "$data" | wc -l)" -eq 0 ]
@@ -103,37 +70,8 @@ rejects_format() {
         opens_with_current
 }
 
-@test "the released tools fail clearly on packs, and write nothing" {
-        start_drmqd_as "$node" --set log.segment_size=1M
-        fill
-        contents >expected
-        group_states >states
-        drmqctl topics create purged --partitions 8
-        seq 100 | sed 's/$/:value/' | drmq-send purged -K :
-        drmqctl topics purge purged --yes
-        drmqctl clean --wait
-        [ -e "$data/shard-1/manifest" ]
-        drmq-snapshot create --to new.tar.zst
-        old run_timeout drmq-snapshot create --to old.tar.zst
-        rejects_format
-        stop_drmqd "$node"
-
-        for command in "drmqd --data-dir $data --port 0" "drmq-recv numbers -e --dir $data" \
-                "drmqctl log verify $data" "drmqctl log dump $data --shard 1" \
-                "drmqctl log salvage $data --to salvaged" "drmqctl log accept-loss $data --yes" \
-                "drmq-snapshot create --dir $data --to old.tar.zst" 'drmq-snapshot verify new.tar.zst' \
-                'drmq-snapshot restore new.tar.zst --data-dir restored'; do
-                echo "$command"
-                # shellcheck disable=SC2086 # a list of words
-                old run_timeout $command
-                rejects_format
-        done
-        [ -z "$(find . -name 'old.tar*' -o -name 'salvaged*' -o -name 'restored*')" ]
-        opens_with_current
-}
-
-@test "the released tools read a current directory at feature level 5 completely" {
-        start_drmqd_as "$node" --set cluster.feature_level=5
+@test "the released tools read a current directory at their feature level completely" {
+        start_drmqd_as "$node" --set cluster.feature_level="$release_level"
         fill
         contents >expected
         group_states >states
@@ -146,10 +84,10 @@ rejects_format() {
         opens_with_current
 }
 
-@test "the release runs on a directory that was kept at feature level 5, and refuses level 8" {
+@test "the release runs on a directory that was kept at its feature level, and rejects a higher one" {
         write_with_release
         stop_drmqd "$node"
-        start_drmqd_as "$node" --set cluster.feature_level=5
+        start_drmqd_as "$node" --set cluster.feature_level="$release_level"
         drmq-send extra one
         stop_drmqd "$node"
         old start_drmqd_as "$node"
@@ -158,11 +96,12 @@ rejects_format() {
         stop_drmqd "$node"
 
         start_drmqd_as "$node"
-        wait_until is_at_level 8
+        wait_until is_at_level "$current_level"
         stop_drmqd "$node"
         run -78 old timeout 20 drmqd --data-dir "$data" --port 0
-        [[ $output == *'feature level 8'* ]]
+        [[ $output == *"feature level $current_level"* ]]
+        # An offline reader needs only the formats that are in use. It must never return a part of a topic.
+        old run_timeout drmq-recv numbers -e --dir "$data"
+        if [ "$status" -eq 0 ]; then prints "$(seq 2000)"; else rejects_format; fi
         opens_with_current
 }
-
-is_at_level() { drmqctl log dump "$data" --shard 0 --json | jq -r '.what[]?' | grep -qx "feature level $1"; }

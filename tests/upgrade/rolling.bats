@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154 # lib/cluster sets it
+# shellcheck disable=SC2154 # lib/cluster and upgrade.bash set them
 #
 # A three-node cluster of the release is upgraded one node at a time, while released tools send and consume.
 
@@ -37,7 +37,7 @@ has_consumed() { # N
 }
 
 @test "a rolling upgrade under load fails no send and loses no message" {
-        # With a secret, the versions use the old handshake with each other, and upgraded nodes encrypt their links.
+        # With a secret, upgraded nodes encrypt their links, and use the old handshake with nodes of the first release.
         (umask 077 && echo 'the secret of this cluster' >secret)
         old cluster_start 3 --set "cluster.secret_file=$PWD/secret"
         old drmqctl topics create numbers
@@ -49,6 +49,7 @@ has_consumed() { # N
                 # Each node is stopped as a leader, so that the release hands over to the current build.
                 lead_from "$node"
                 runs_from "$node" "$DRMQ_RELEASE/build"
+                run ! grep "All nodes support feature level $current_level" "$cluster"/[123]/log
                 cluster_kill "$node" TERM
                 cluster_node_start "$node"
                 cluster_wait_healthy 60
@@ -64,19 +65,15 @@ has_consumed() { # N
         cluster_until 60 has_consumed "$(cluster_acked)"
 
         for node in 1 2; do grep "Node $node .* is connected over an encrypted link" "$cluster/3/log"; done
-        cluster_until 20 grep -q 'All nodes support feature level 8' "$cluster"/[123]/log
+        cluster_until 20 grep -q "All nodes support feature level $current_level" "$cluster"/[123]/log
         drmqctl topics create later
         cluster_until 20 drmqctl -b "$(cluster_address 1)" topics describe later
         cluster_add_node 4
         old cluster_node_start 4 --join "$(cluster_address 1)" --set "cluster.secret_file=$PWD/secret"
-        cluster_until 20 grep 'Node 4 .* cannot encrypt its links' "$cluster/1/log"
-}
-
-@test "a new node without an ID counts as node 1 in a cluster of the release, as it did there" {
-        old cluster_start 3
-        cluster_kill 1
-        cluster_wipe 1
-        cluster_node_start 1 --join "$(cluster_brokers 2 3)" --node-id auto
-        cluster_wait_healthy
-        grep -q 'Node 1 joined an existing cluster' "$cluster/1/log"
+        if [ "$release_level" -lt 7 ]; then
+                cluster_until 20 grep 'Node 4 .* cannot encrypt its links' "$cluster/1/log"
+        else
+                cluster_until 20 grep 'feature levels .* no level in common' "$cluster/4/log"
+                [ "$(drmqctl nodes | wc -l)" -eq 3 ]
+        fi
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154 # lib/cluster sets $cluster
+# shellcheck disable=SC2154 # lib/cluster sets $cluster, and upgrade.bash sets the levels
 #
 # A log that is padded to 4096-byte sectors is valid for the release: as a directory, in a backup, and when it is sent to
 # another node. A log of the release is padded from its first start with the current build.
@@ -22,7 +22,7 @@ teardown() {
 }
 
 # The release rejects feature levels above its own, whatever the padding.
-padded=(--set log.sector_size=4096 --set log.segment_size=1M --set cluster.feature_level=5)
+padded=(--set log.sector_size=4096 --set log.segment_size=1M --set cluster.feature_level="$release_level")
 
 # group_writes DIR: prints "POSITION FIRST LAST BYTES" for each group write of shard 1.
 group_writes() {
@@ -128,7 +128,7 @@ opens_with_release() {
         [ "/proc/$(cluster_pid 3)/exe" -ef "$DRMQ_RELEASE/build/bin/drmqd" ]
         cluster_kill 3 TERM
         old drmqctl log verify "$(cluster_data 3)"
-        # The release never writes consecutive empty group writes like these itself.
+        # The padding, which is consecutive empty group writes, has arrived too.
         group_writes "$(cluster_data 3)" | awk '$3 < $2' | cut -d ' ' -f 2 | uniq -c | awk '$1 >= 7 { n++ } END { exit n < 10 }'
 }
 
