@@ -1814,7 +1814,8 @@ TEST(one_whose_checkpoints_have_all_rotted_writes_one_from_memory, .timeout_sec 
                 step(&g);
                 ASSERT_FALSE(shard_is_damaged(m->shard));
         }
-        member_close(m, true);
+        ASSERT_EQ(m->shard->checkpoint_index, m->shard->state->index);
+        member_close(m, /* power_cut= */ false);
         member_open(m);
         ASSERT_FALSE(shard_is_damaged(m->shard));
         wait_level(&g);
