@@ -225,6 +225,8 @@ static void round_end(struct enforcer *e, int error) {
                 e->must_rescan = e->must_sync_all = true;
                 e->round_usec = usec_add(io_now(e->broker->io), ROUND_USEC);
         }
+        /* A cancelled task may still hold a read, which keeps the cleaner from unlinking its files. */
+        trim_forget(e->trim);
         byte_writer_done(&e->ops);
         e->n_tasks = 0;
         e->is_busy = false;
@@ -326,7 +328,6 @@ static void take_due(struct enforcer *e, int64_t now_ms) {
 
         /* The partitions of a topic then follow each other, and share one search for its groups. */
         qsort(e->tasks, e->n_tasks, sizeof(e->tasks[0]), task_compare);
-        trim_forget(e->trim);
 }
 
 /* Puts a partition that was examined back into the schedule. Return: 0; -ENOMEM. */

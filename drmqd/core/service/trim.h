@@ -43,7 +43,8 @@ struct trim *trim_free(struct trim *t);
 
 /* Whether the partition may have something to delete, regardless of age. */
 bool trim_is_due(const struct state *state, const struct partition *p);
-/* Forgets what earlier tasks have found out. Call it before each series of tasks. */
+/* Releases the files and the results of earlier tasks. Call it after each series of tasks, even if the
+ * series was cancelled. */
 void trim_forget(struct trim *t);
 /* Returns true when the task is complete. Otherwise, call it again after on_ready(). */
 bool trim_run(struct trim *t, struct trim_task *task, struct byte_writer *ops);

@@ -309,6 +309,36 @@ TEST(a_reader_keeps_its_pack_until_it_is_done) {
         end(&n);
 }
 
+/* A change of the settings cancels the search, as the loss of the leadership does. No other search follows. */
+TEST(a_cancelled_retention_search_keeps_no_pack) {
+        struct sim_disk_speed slow = sim_disk_speed_default;
+        struct node n;
+
+        begin(&n, 1);
+        n.f.config.idle_usec = USEC_PER_DAY;
+        broker_reconfigure(n.f.broker, &n.f.config);
+        prepare(&n);
+        broker_fixture_run(&n.f, 20 * USEC_PER_SEC);
+        produce(&n, n.kept, 'K', 1);
+        flush(&n);
+
+        slow.read_min = slow.read_max = 4 * USEC_PER_SEC;
+        sim_process_set_speed(n.f.process, &slow);
+        set_retention(&n, "kept", 15000);
+        broker_fixture_run(&n.f, 2 * USEC_PER_SEC);
+        ASSERT_GT(store_of(&n)->n_refs, 1);
+        set_retention(&n, "kept", RETENTION_FOREVER);
+        sim_process_set_speed(n.f.process, &sim_disk_speed_default);
+        broker_fixture_run(&n.f, 4 * USEC_PER_SEC);
+
+        delete_both(&n);
+        broker_fixture_run(&n.f, 2 * WITHIN_USEC);
+        ASSERT_FALSE(status_of(&n).is_overdue);
+        ASSERT_FALSE(disk_has(&n, 'P'));
+        ASSERT_EQ(count(&n, n.kept, 0, 'K'), 4);
+        end(&n);
+}
+
 TEST(uniform_retention_copies_no_batch) {
         struct shard_log_stats log;
         struct node n;
