@@ -265,6 +265,7 @@ static int collect_headers(struct directory *d, const struct record *record) {
 
 static int print_record(struct directory *d,
                         const struct source *s,
+                        const struct entry_slice *slice,
                         const struct record *record,
                         bool is_uncommitted) {
         struct shown shown = {
@@ -273,6 +274,8 @@ static int print_record(struct directory *d,
                 .partition = s->number,
                 .offset = (uint64_t) record->offset,
                 .timestamp_ms = record->timestamp_ms,
+                .deliver_at_ms = slice->not_before_ms,
+                .expires_at_ms = slice->expires_at_ms,
                 .key = record->key,
                 .n_key = record->key_size,
                 .value = record->value,
@@ -298,6 +301,7 @@ static int print_record(struct directory *d,
 static int print_batch(struct directory *d,
                        const struct log *l,
                        struct source *s,
+                       const struct entry_slice *slice,
                        const struct batch_view *v,
                        bool is_uncommitted) {
         struct batch_iterator it;
@@ -314,7 +318,7 @@ static int print_batch(struct directory *d,
                                 continue;
                         if (d->n == d->config->output->n_max)
                                 break;
-                        r = print_record(d, s, &record, is_uncommitted);
+                        r = print_record(d, s, slice, &record, is_uncommitted);
                         if (r < 0)
                                 break;
                 }
@@ -362,7 +366,7 @@ static int take_slice(struct directory *d,
         if (has_expired(d, l, slice->expires_at_ms) ||
             next_live(l, s, slice->base_offset) >= s->next_offset)
                 return 1;
-        return print_batch(d, l, s, &v, e->index > offline_log_commit_index(l->log));
+        return print_batch(d, l, s, slice, &v, e->index > offline_log_commit_index(l->log));
 }
 
 /* Return: 1 go on; negative errno, logged unless -EPIPE. */

@@ -346,7 +346,10 @@ static int parse_backoff(const struct options *o, const char *value) {
         if (*min < USEC_PER_MSEC || MAX(*min, *max) > USEC_PER_DAY)
                 return options_error(
                         o, "Option --backoff: '%s' is not between 1ms and a day", value);
-        if (!colon)
+        options_check_unit(o, first, /* min_usec= */ 100 * USEC_PER_SEC);
+        if (colon)
+                options_check_unit(o, colon + 1, OPTIONS_UNITLESS_USEC);
+        else
                 *max = MAX(*min, BACKOFF_MAX_USEC);
         if (*max < *min)
                 return options_error(

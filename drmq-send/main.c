@@ -196,7 +196,7 @@ static int parse_milliseconds(const struct options *o, const char *value, int64_
         usec_t usec;
         int r;
 
-        r = options_duration(o, value, &usec);
+        r = options_delay(o, value, &usec);
         if (r < 0)
                 return r;
         if (usec == 0 || usec > DELAY_MAX_USEC)
@@ -211,8 +211,8 @@ static int parse_milliseconds(const struct options *o, const char *value, int64_
 static int parse_at(const struct options *o, const char *value) {
         int r;
 
-        r = parse_time_ms(value, now_wall_ms(), &arg_config.at_ms);
-        if (r < 0 || arg_config.at_ms <= 0)
+        r = parse_time_ms(value, now_wall_ms(), &arg_config.times.deliver_at_ms);
+        if (r < 0 || arg_config.times.deliver_at_ms <= 0)
                 return options_error(
                         o, "Option --at: '%s' is not a time such as 2026-12-24T08:00:00Z", value);
         return 0;
@@ -278,7 +278,7 @@ static int parse_option(struct options *o, int id, const char *value) {
                         arg_config.acks = (enum drmq_acks)(which % 3);
                 return r;
         case ARG_LINGER:
-                r = options_duration(o, value, &arg_config.linger_usec);
+                r = options_delay(o, value, &arg_config.linger_usec);
                 if (r >= 0 && arg_config.linger_usec >= USEC_PER_DAY)
                         return options_error(
                                 o, "Option --linger: '%s' must be less than one day", value);
@@ -288,11 +288,11 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_RATE:
                 return options_rate(o, value, &arg_config.rate);
         case ARG_DELAY:
-                return parse_milliseconds(o, value, &arg_config.delay_ms);
+                return parse_milliseconds(o, value, &arg_config.times.delay_ms);
         case ARG_AT:
                 return parse_at(o, value);
         case ARG_TTL:
-                return parse_milliseconds(o, value, &arg_config.ttl_ms);
+                return parse_milliseconds(o, value, &arg_config.times.ttl_ms);
         case ARG_ATOMIC:
                 arg_config.is_atomic = true;
                 return 0;

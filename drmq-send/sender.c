@@ -106,9 +106,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .is_atomic = config->is_atomic,
                 .has_offsets = config->has_offsets,
                 .rate = config->rate,
-                .at_ms = config->at_ms,
-                .delay_ms = config->delay_ms,
-                .ttl_ms = config->ttl_ms,
+                .times = config->times,
         };
         r = writer_init(&s->offsets, STDOUT_FILENO, OFFSETS_BYTES);
         if (r < 0)
@@ -205,27 +203,15 @@ int sender_pace(struct sender *s) {
         return 0;
 }
 
-/* @after_ms from now. What shares a batch has one time: so it is exact to a hundredth, up to a second
- * late, or each millisecond would begin another batch. */
-static int64_t time_in(int64_t after_ms) {
-        int64_t step = MAX(MIN(after_ms / 100, (int64_t) 1000), (int64_t) 1);
-
-        return (now_wall_ms() + after_ms + step - 1) / step * step;
-}
-
-int sender_send_timed(struct sender *s, const struct drmq_outgoing *m) {
+int sender_send_timed(struct sender *s,
+                      const struct drmq_outgoing *m,
+                      const struct message_times *times) {
         struct drmq_outgoing timed = *m;
 
-        /* All of an atomic request has the same times. */
-        if (!s->is_atomic || (s->deliver_at_ms == 0 && s->expires_at_ms == 0)) {
-                s->deliver_at_ms = s->delay_ms > 0 ? time_in(s->delay_ms) : s->at_ms;
-                if (s->ttl_ms > 0)
-                        s->expires_at_ms = s->deliver_at_ms > now_wall_ms()
-                                                   ? s->deliver_at_ms + s->ttl_ms
-                                                   : time_in(s->ttl_ms);
-        }
-        timed.deliver_at_ms = s->deliver_at_ms;
-        timed.expires_at_ms = s->expires_at_ms;
+        /* In an atomic request, the messages of a partition must have the same times. */
+        if (!s->is_atomic || s->now_ms == 0)
+                s->now_ms = now_wall_ms();
+        message_times_apply(times, s->now_ms, /* may_round= */ true, &timed);
         return drmq_producer_send(s->producer, &timed);
 }
 

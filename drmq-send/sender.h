@@ -9,6 +9,7 @@
 #include "cli/progress.h"
 #include "cli/writer.h"
 #include "drmq.h"
+#include "input/times.h"
 
 struct sender {
         drmq_client *client;     /* borrowed */
@@ -17,9 +18,9 @@ struct sender {
         bool has_offsets;
         struct writer offsets;
         struct progress progress;
-        double rate;                          /* messages a second; 0: as fast as it goes */
-        int64_t at_ms, delay_ms, ttl_ms;      /* as in the configuration */
-        int64_t deliver_at_ms, expires_at_ms; /* of the last message */
+        double rate;                /* messages a second; 0: as fast as it goes */
+        struct message_times times; /* as in the configuration */
+        int64_t now_ms;             /* that the last delay or time to live counted from */
         uint64_t n_paced;
         usec_t paced_since_usec;
         uint64_t n_consumed; /* of the whole that the progress goes up to */
@@ -37,9 +38,7 @@ struct sender_config {
         usec_t linger_usec;   /* USEC_INFINITY: the library's default */
         uint64_t batch_bytes; /* 0: the library's default */
         double rate;
-        int64_t at_ms;    /* no group gets a message before that time; 0: at once */
-        int64_t delay_ms; /* or before it is so old */
-        int64_t ttl_ms;   /* so long after that it is gone; 0: never */
+        struct message_times times;
         bool is_atomic, has_offsets;
         enum progress_when progress;
         uint64_t total; /* progress_init() */
@@ -54,11 +53,14 @@ void sender_done(struct sender *s);
  * drmq_producer_poll() says. */
 int sender_pace(struct sender *s);
 
-/* The same with the times that it is to have. */
-int sender_send_timed(struct sender *s, const struct drmq_outgoing *m);
+/* The part of sender_send() for a message with a delay or a time to live. */
+int sender_send_timed(struct sender *s,
+                      const struct drmq_outgoing *m,
+                      const struct message_times *times);
 
 /* As drmq_producer_send(), at the pace that was asked for. */
-static inline int sender_send(struct sender *s, const struct drmq_outgoing *m) {
+static inline int
+sender_send(struct sender *s, const struct drmq_outgoing *m, const struct message_times *times) {
         int r;
 
         if (s->rate > 0) {
@@ -66,8 +68,8 @@ static inline int sender_send(struct sender *s, const struct drmq_outgoing *m) {
                 if (r < 0)
                         return r;
         }
-        if (s->at_ms > 0 || s->delay_ms > 0 || s->ttl_ms > 0)
-                return sender_send_timed(s, m);
+        if (message_times_are_set(times))
+                return sender_send_timed(s, m, times);
         return drmq_producer_send(s->producer, m);
 }
 

@@ -39,14 +39,14 @@ static int send_value(const struct source *src, struct sender *s, const char *p,
         if (src->is_tombstone) {
                 m.key = p;
                 m.key_size = n;
-                return sender_send(s, &m);
+                return sender_send(s, &m, &s->times);
         }
 
         m.value = p;
         m.value_size = n;
         if (src->key_separator)
                 split_key(src, &m);
-        return sender_send(s, &m);
+        return sender_send(s, &m, &s->times);
 }
 
 static int interrupted(struct sender *s) {
@@ -256,7 +256,7 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
 
                 warn_of_object(s, j, j->message.field_warning);
                 warn_of_object(s, j, j->message.time_warning);
-                r = sender_send(s, &j->message.outgoing);
+                r = sender_send(s, &j->message.outgoing, &j->message.times);
                 if (r < 0)
                         return refused(s, r, place_of(j));
         }
@@ -294,7 +294,7 @@ send_input(const struct source *src, struct sender *s, struct input *in, struct 
 }
 
 int source_send_stream(const struct source *src, struct sender *s, int fd) {
-        struct json_source json = { 0 };
+        struct json_source json = { .message.default_times = s->times };
         struct input in;
         int r;
 

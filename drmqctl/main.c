@@ -896,7 +896,7 @@ static int parse_option(struct options *o, int id, const char *value) {
                         arg_view.partition = (uint32_t) v;
                 return r;
         case ARG_DELAY:
-                return options_duration(o, value, &arg_view.delay_usec);
+                return options_delay(o, value, &arg_view.delay_usec);
         case ARG_RATE:
                 return options_rate(o, value, &arg_view.rate);
         case ARG_INTERVAL:

@@ -593,6 +593,8 @@ uint64_t drmq_message_offset(const drmq_message *m);
 int64_t drmq_message_timestamp_ms(const drmq_message *m);
 /* Groups get it then, not before; 0: at once, or a member has it now. Who reads alone gets it at any time. */
 int64_t drmq_message_deliver_at_ms(const drmq_message *m);
+/* When its time to live ends; 0: never. */
+int64_t drmq_message_expires_at_ms(const drmq_message *m);
 /* NULL: no key, no value. */
 const void *drmq_message_key(const drmq_message *m, size_t *ret_size);
 const void *drmq_message_value(const drmq_message *m, size_t *ret_size);
@@ -1382,6 +1384,13 @@ int drmq_send_once(drmq_client *c,
                    const struct drmq_outgoing *messages,
                    size_t n,
                    drmq_operation **ret);
+/* Like drmq_send_once(), with DRMQ_PARTITIONER_MURMUR2 or DRMQ_PARTITIONER_CRC32 as the rule for keys. */
+int drmq_send_once_partitioned(drmq_client *c,
+                               const char *idempotency_key,
+                               enum drmq_partitioner partitioner,
+                               const struct drmq_outgoing *messages,
+                               size_t n,
+                               drmq_operation **ret);
 /* Where message @i of a successful drmq_send_once() is. Return: 1 if all messages had been appended before,
  * otherwise 0; -EINVAL. */
 int drmq_operation_position(const drmq_operation *op,

@@ -49,7 +49,8 @@ int produce_once(struct produce *p, const char *key) {
         if (!server_charge(q, q->body_size))
                 return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");
 
-        r = drmq_send_once(c, key, p->messages, p->n_messages, &p->operation);
+        r = drmq_send_once_partitioned(
+                c, key, p->partitioner, p->messages, p->n_messages, &p->operation);
         if (r < 0)
                 return http_fail_errno(q, r, drmq_client_error(c));
         return drmq_operation_set_ready_callback(p->operation, on_sent, p);

@@ -7,13 +7,12 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/format.h"
 #include "base/parse.h"
 
 #include "drmq-gateway/backend/produce.h"
 #include "drmq-gateway/server/server.h"
 #include "input/json.h"
-
-#define DURATION_MAX_USEC (3650 * USEC_PER_DAY)
 
 struct parser {
         struct produce *produce;
@@ -69,11 +68,7 @@ static int add_message(struct parser *s, const struct drmq_outgoing *m) {
         if (!server_charge(s->request, sizeof(*m) + sizeof(*p->results)) ||
             !grow(p->messages, p->n_messages_allocated, p->n_messages + 1))
                 return fail_memory(s);
-        p->messages[p->n_messages] = *m;
-        /* As with drmq-send, the TTL counts from when the message is due. */
-        if (m->expires_at_ms != 0 && m->deliver_at_ms != 0)
-                p->messages[p->n_messages].expires_at_ms += m->deliver_at_ms - s->now_ms;
-        p->n_messages++;
+        p->messages[p->n_messages++] = *m;
         return 0;
 }
 
@@ -103,27 +98,53 @@ static enum MHD_Result on_query(void *userdata,
         return s->error < 0 ? MHD_NO : MHD_YES;
 }
 
-static int64_t time_after(const struct parser *s, usec_t usec) {
-        return usec == 0 ? 0 : s->now_ms + (int64_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC);
+/* Reads the parameter @name, a duration, or the parameter @name_ms, a number of milliseconds. */
+static int
+parse_query_duration(struct parser *s, const char *name, const char *name_ms, int64_t *ret_ms) {
+        struct http_request *q = s->request;
+        const char *text = http_query(q, name);
+        char meaning[FORMAT_MAX];
+        usec_t usec = 0;
+        uint64_t ms = 0;
+
+        if (text && http_query(q, name_ms))
+                return http_fail(
+                        q, 400, "\"%s\" and \"%s\" cannot be used together.", name, name_ms);
+        if (http_query_duration(q, name, JSON_DURATION_MAX_MS * USEC_PER_MSEC, &usec) < 0 ||
+            http_query_uint(q, name_ms, 0, JSON_DURATION_MAX_MS, &ms) < 0)
+                return -EINVAL;
+        *ret_ms = (int64_t) (ms + (usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC);
+
+        if (!text || usec == 0 || !duration_lacks_unit(text) || s->produce->warning)
+                return 0;
+        s->produce->warning = mem_asprintf(
+                "%s=%s has no unit and was read as seconds (%s). Add a unit, or use %s.",
+                name,
+                text,
+                format_duration(meaning, usec),
+                name_ms);
+        return s->produce->warning ? 0 : fail_memory(s);
 }
 
 static int parse_query(struct parser *s) {
         struct http_request *q = s->request;
+        struct message_times *times = &s->message.default_times;
+        const char *partitioner = http_query(q, "partitioner") ?: "murmur2";
         uint64_t partition = DRMQ_PARTITION_ANY;
-        usec_t delay = 0, ttl = 0;
 
-        if (http_query_allow(q, "partition key header.* delay ttl") < 0 ||
+        if (http_query_allow(q, "partition partitioner key header.* delay delay_ms ttl ttl_ms") <
+                    0 ||
             http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
-            http_query_duration(q, "delay", DURATION_MAX_USEC, &delay) < 0 ||
-            http_query_duration(q, "ttl", DURATION_MAX_USEC, &ttl) < 0)
+            parse_query_duration(s, "delay", "delay_ms", &times->delay_ms) < 0 ||
+            parse_query_duration(s, "ttl", "ttl_ms", &times->ttl_ms) < 0)
                 return -EINVAL;
+        if (streq(partitioner, "crc32"))
+                s->produce->partitioner = DRMQ_PARTITIONER_CRC32;
+        else if (!streq(partitioner, "murmur2"))
+                return http_fail(q, 400, "\"partitioner\" must be murmur2 or crc32.");
 
-        s->defaults = (struct drmq_outgoing){
-                .topic = q->topic,
-                .partition = (uint32_t) partition,
-                .deliver_at_ms = time_after(s, delay),
-                .expires_at_ms = time_after(s, ttl),
-        };
+        s->defaults =
+                (struct drmq_outgoing){ .topic = q->topic, .partition = (uint32_t) partition };
         (void) MHD_get_connection_values_n(q->connection, MHD_GET_ARGUMENT_KIND, on_query, s);
         s->n_default_headers = s->produce->n_headers;
         return s->error;
@@ -143,27 +164,11 @@ static int add_with_headers(struct parser *s, struct drmq_outgoing m) {
 
 /* ---- JSON ---- */
 
-static int parse_milliseconds(struct parser *s, struct json_text value, int64_t *ret_ms) {
-        char text[24] = "";
-        uint64_t ms;
-
-        if (json_text_is(value, "null"))
-                return 0;
-        if (value.n < sizeof(text))
-                memcpy(text, value.p, value.n);
-        if (parse_uint64_range(text, 0, DURATION_MAX_USEC / USEC_PER_MSEC, &ms) < 0)
-                return fail_message(
-                        s,
-                        400,
-                        "\"delay_ms\" and \"ttl_ms\" must be whole numbers of milliseconds, up to 10 years");
-        *ret_ms = time_after(s, ms * USEC_PER_MSEC);
-        return 0;
-}
-
 static bool is_message_field(struct json_text name) {
-        static const char *const names[] = { "value",        "key",        "headers",
-                                             "value_base64", "key_base64", "partition",
-                                             "timestamp",    "topic",      "offset" };
+        static const char *const names[] = { "value",      "key",       "headers",   "value_base64",
+                                             "key_base64", "partition", "timestamp", "topic",
+                                             "offset",     "delay_ms",  "ttl_ms",    "deliver_at",
+                                             "expires_at" };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
                 if (json_text_equals(name, names[i]))
@@ -171,28 +176,22 @@ static bool is_message_field(struct json_text name) {
         return false;
 }
 
-/* Reads the fields that drmq-send does not know. */
-static int parse_other_fields(struct parser *s, struct json_text object) {
-        struct drmq_outgoing *m = &s->message.outgoing;
+/* Rejects a field that drmq-send would ignore with a warning. */
+static int check_fields(struct parser *s, struct json_text object) {
         struct json_text name, value;
         char why[256];
-        int r = 0;
 
-        while (r >= 0 && json_text_next_field(&object, &name, &value))
-                if (json_text_equals(name, "delay_ms"))
-                        r = parse_milliseconds(s, value, &m->deliver_at_ms);
-                else if (json_text_equals(name, "ttl_ms"))
-                        r = parse_milliseconds(s, value, &m->expires_at_ms);
-                else if (!is_message_field(name)) {
+        while (json_text_next_field(&object, &name, &value))
+                if (!is_message_field(name)) {
                         (void) snprintf(
                                 why,
                                 sizeof(why),
-                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms",
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at expires_at",
                                 (int) MIN(name.n, (size_t) 64),
                                 name.p);
-                        r = fail_message(s, 400, why);
+                        return fail_message(s, 400, why);
                 }
-        return r;
+        return 0;
 }
 
 static const void *relocate(const struct json_message *m, const void *p, const char *dest) {
@@ -230,9 +229,16 @@ static int parse_object(struct parser *s, struct json_text object) {
                         "the \"value\" field is missing. To send the body as it is, use Content-Type: application/octet-stream");
         if (r < 0)
                 return fail_message(s, 400, m->error);
-        if (*m->field_warning && parse_other_fields(s, object) < 0)
+        if (*m->field_warning && check_fields(s, object) < 0)
                 return -EINVAL;
+        if (*m->time_warning && !s->produce->warning) {
+                s->produce->warning = mem_asprintf(
+                        "Message %zu: %s.", s->produce->n_messages + 1, m->time_warning);
+                if (!s->produce->warning)
+                        return fail_memory(s);
+        }
 
+        message_times_apply(&m->times, s->now_ms, /* may_round= */ false, &m->outgoing);
         keep_bytes(m, s->request->body + (object.p - s->request->body));
         return add_with_headers(s, m->outgoing);
 }
@@ -282,6 +288,8 @@ static int parse_body(struct parser *s) {
         if (has_type(type, "application/octet-stream")) {
                 s->defaults.value = q->body ?: "";
                 s->defaults.value_size = q->body_size;
+                message_times_apply(
+                        &s->message.default_times, s->now_ms, /* may_round= */ false, &s->defaults);
                 return add_with_headers(s, s->defaults);
         }
         s->produce->is_bulk =

@@ -18,6 +18,7 @@ static void produce_free(struct http_request *q) {
         mem_free(p->headers);
         mem_free(p->results);
         mem_free(p->error_text);
+        mem_free(p->warning);
         mem_free(p);
 }
 
@@ -95,6 +96,10 @@ void produce_reply(struct produce *p) {
                 put_results(&w, p, n_stored);
         else
                 put_position(&w, p->results);
+        if (p->warning) {
+                writer_put_string(&w, ",\"warning\":");
+                writer_put_json(&w, p->warning, strlen(p->warning));
+        }
         writer_put_string(&w, "}\n");
         response = response_from_writer(q, "application/json", &w);
         if (response && p->is_replayed)

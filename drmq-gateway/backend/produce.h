@@ -20,6 +20,8 @@ struct produce {
         struct http_request *request;
         usec_t begin_usec;
         bool is_bulk;
+        enum drmq_partitioner partitioner; /* murmur2 or crc32 */
+        char *warning;                     /* the first one, for the response */
 
         /* These point into the request's body. There is one result for each message. */
         struct drmq_outgoing *messages;

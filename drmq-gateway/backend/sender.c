@@ -141,6 +141,8 @@ static void check_partitions(struct produce *p, uint32_t n_partitions) {
 static void send_messages(struct sender *s, struct produce *p, uint32_t n_partitions) {
         const char *topic = p->request->topic;
         const uint32_t turn = s->turns[murmur2(topic, strlen(topic)) % ELEMENTSOF(s->turns)]++;
+        const enum partitioner rule =
+                p->partitioner == DRMQ_PARTITIONER_CRC32 ? PARTITIONER_CRC32 : PARTITIONER_MURMUR2;
         drmq_producer *producer = p->outlet->producer;
 
         assert(n_partitions > 0);
@@ -153,11 +155,9 @@ static void send_messages(struct sender *s, struct produce *p, uint32_t n_partit
                 int r;
 
                 if (m.partition == DRMQ_PARTITION_ANY)
-                        m.partition = m.key ? partitioner_pick(PARTITIONER_MURMUR2,
-                                                               m.key,
-                                                               m.key_size,
-                                                               n_partitions)
-                                            : turn % n_partitions;
+                        m.partition =
+                                m.key ? partitioner_pick(rule, m.key, m.key_size, n_partitions)
+                                      : turn % n_partitions;
                 p->results[i].produce = p;
                 m.tag = (uintptr_t) &p->results[i];
                 p->n_pending++;

@@ -249,6 +249,16 @@ _public_ int drmq_send_once(drmq_client *c,
                             const struct drmq_outgoing *messages,
                             size_t n,
                             drmq_operation **ret) {
+        return drmq_send_once_partitioned(
+                c, idempotency_key, DRMQ_PARTITIONER_MURMUR2, messages, n, ret);
+}
+
+_public_ int drmq_send_once_partitioned(drmq_client *c,
+                                        const char *idempotency_key,
+                                        enum drmq_partitioner partitioner,
+                                        const struct drmq_outgoing *messages,
+                                        size_t n,
+                                        drmq_operation **ret) {
         _cleanup_(mem_freep) struct producer_message *converted = NULL;
         _cleanup_(mem_freep) struct record_header *headers = NULL;
         drmq_operation *op;
@@ -257,6 +267,9 @@ _public_ int drmq_send_once(drmq_client *c,
         int r;
 
         assert_return(c && idempotency_key && messages && n > 0 && ret, -EINVAL);
+        assert_return(partitioner == DRMQ_PARTITIONER_MURMUR2 ||
+                              partitioner == DRMQ_PARTITIONER_CRC32,
+                      -EINVAL);
 
         r = outgoing_check(c, messages, n, &n_headers);
         if (r < 0)
@@ -277,6 +290,9 @@ _public_ int drmq_send_once(drmq_client *c,
                              .key = idempotency_key,
                              .messages = converted,
                              .n_messages = n,
+                             .partitioner = partitioner == DRMQ_PARTITIONER_CRC32
+                                                    ? PARTITIONER_CRC32
+                                                    : PARTITIONER_MURMUR2,
                              .deadline_usec = client_deadline(c),
                      },
                      &op->once);

@@ -282,11 +282,34 @@ int options_size(const struct options *o,
         return bad_value(o, value, what);
 }
 
-int options_duration(const struct options *o, const char *value, usec_t *ret_usec) {
-        int r;
+void options_check_unit(const struct options *o, const char *value, usec_t min_usec) {
+        char text[FORMAT_MAX];
+        usec_t usec;
 
-        r = parse_duration(value, ret_usec);
-        return r < 0 ? bad_value(o, value, "a duration such as 30s, 5min or 100ms") : 0;
+        if (duration_lacks_unit(value) && parse_duration(value, &usec) >= 0 && usec >= min_usec)
+                log_warning(
+                        "Option --%s: '%s' has no unit and is read as seconds (%s). Write %ss or %sms",
+                        o->current->name,
+                        value,
+                        format_duration(text, usec),
+                        value,
+                        value);
+}
+
+static int
+read_duration(const struct options *o, const char *value, usec_t unitless_usec, usec_t *ret_usec) {
+        if (parse_duration(value, ret_usec) < 0)
+                return bad_value(o, value, "a duration such as 30s, 5min or 100ms");
+        options_check_unit(o, value, unitless_usec);
+        return 0;
+}
+
+int options_duration(const struct options *o, const char *value, usec_t *ret_usec) {
+        return read_duration(o, value, OPTIONS_UNITLESS_USEC, ret_usec);
+}
+
+int options_delay(const struct options *o, const char *value, usec_t *ret_usec) {
+        return read_duration(o, value, /* unitless_usec= */ 1, ret_usec);
 }
 
 int options_choice(const struct options *o,

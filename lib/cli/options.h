@@ -143,7 +143,13 @@ int options_size(const struct options *o,
                  uint64_t min,
                  uint64_t max,
                  uint64_t *ret_bytes);
+/* A number without a unit is seconds. From 1000 on, it gets a warning. */
 int options_duration(const struct options *o, const char *value, usec_t *ret_usec);
+/* For a duration that other systems give in milliseconds: any number without a unit, except 0, gets the warning. */
+int options_delay(const struct options *o, const char *value, usec_t *ret_usec);
+/* Warns if @value is a duration of at least @min_usec that has no unit. */
+void options_check_unit(const struct options *o, const char *value, usec_t min_usec);
+#define OPTIONS_UNITLESS_USEC (1000 * USEC_PER_SEC)
 /* Which of @names (ends in NULL) it is. */
 int options_choice(const struct options *o,
                    const char *value,

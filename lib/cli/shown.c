@@ -26,6 +26,8 @@ int message_show(const drmq_message *m, struct headers *h, struct shown *ret) {
                 .partition = drmq_message_partition(m),
                 .offset = drmq_message_offset(m),
                 .timestamp_ms = drmq_message_timestamp_ms(m),
+                .deliver_at_ms = drmq_message_deliver_at_ms(m),
+                .expires_at_ms = drmq_message_expires_at_ms(m),
         };
 
         shown.key = drmq_message_key(m, &shown.n_key);
@@ -285,6 +287,35 @@ void shown_print_headers_json(struct writer *w, const struct shown *m) {
         writer_put_byte(w, '}');
 }
 
+static bool has_binary_name(const struct shown *m) {
+        for (size_t i = 0; i < m->n_headers; i++)
+                if (!utf8_is_valid(m->headers[i].name, m->headers[i].n_name))
+                        return true;
+        return false;
+}
+
+/* [{"key":name,"value":value},…], which can also hold names that are not UTF-8. */
+static void print_header_list(struct writer *w, const struct shown *m) {
+        for (size_t i = 0; i < m->n_headers; i++) {
+                writer_put_string(w, i == 0 ? "[{\"key\":" : "},{\"key\":");
+                print_header_value(w, m->headers[i].name, m->headers[i].n_name);
+                writer_put_string(w, ",\"value\":");
+                print_header_value(w, m->headers[i].value, m->headers[i].n_value);
+        }
+        writer_put_string(w, "}]");
+}
+
+void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t expires_at_ms) {
+        if (deliver_at_ms > 0) {
+                writer_put_string(w, ",\"deliver_at\":");
+                writer_put_int(w, deliver_at_ms);
+        }
+        if (expires_at_ms > 0) {
+                writer_put_string(w, ",\"expires_at\":");
+                writer_put_int(w, expires_at_ms);
+        }
+}
+
 static void print_json(struct writer *w, const struct shown *m) {
         writer_put_string(w, "{\"topic\":\"");
         writer_put_string(w, m->topic); /* names need no escapes */
@@ -300,8 +331,12 @@ static void print_json(struct writer *w, const struct shown *m) {
         print_member(w, "value", m->value, m->n_value);
         if (m->n_headers > 0) {
                 writer_put_string(w, ",\"headers\":");
-                shown_print_headers_json(w, m);
+                if (has_binary_name(m))
+                        print_header_list(w, m);
+                else
+                        shown_print_headers_json(w, m);
         }
+        shown_print_times_json(w, m->deliver_at_ms, m->expires_at_ms);
         if (m->is_uncommitted)
                 writer_put_string(w, ",\"uncommitted\":true");
         if (m->delivery > 0) {

@@ -23,7 +23,8 @@ struct shown {
         uint32_t partition;
         uint64_t offset;
         int64_t timestamp_ms;
-        const void *key; /* NULL: none */
+        int64_t deliver_at_ms, expires_at_ms; /* 0: none */
+        const void *key;                      /* NULL: none */
         size_t n_key;
         const void *value; /* NULL: none */
         size_t n_value;
@@ -84,6 +85,9 @@ void format_done(struct format *f);
 /* Prints the headers as a JSON object with one field per name, in order of first occurrence. The
  * values of a repeated name form an array. Running out of memory becomes the writer's error. */
 void shown_print_headers_json(struct writer *w, const struct shown *m);
+
+/* Prints the JSON fields "deliver_at" and "expires_at", each after a comma, unless its time is 0. */
+void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t expires_at_ms);
 
 /* Whether headers are shown at all. */
 bool format_wants_headers(const struct format *f);

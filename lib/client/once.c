@@ -33,6 +33,7 @@ struct once {
         usec_t deadline_usec;
         char *topic, *key;
         uint64_t fingerprint;
+        enum partitioner partitioner;
         struct item *items;
         struct item **sorted; /* by partition, then in the caller's order */
         size_t n_items;
@@ -130,6 +131,9 @@ static int once_copy(struct once *o, const struct producer_message *messages, si
 
         o->n_items = n;
         o->fingerprint = FNV_OFFSET;
+        /* The default adds nothing, so that retries match the keys that earlier releases stored. */
+        if (o->partitioner != PARTITIONER_MURMUR2)
+                fingerprint_number(o, o->partitioner);
         for (size_t i = 0; i < n; i++) {
                 struct producer_message *m = &o->items[i].message;
 
@@ -171,7 +175,7 @@ static const struct item *once_place(struct once *o) {
                         item->partition = m->partition;
                 else if (m->key)
                         item->partition = partitioner_pick(
-                                PARTITIONER_MURMUR2, m->key, m->key_size, o->n_partitions);
+                                o->partitioner, m->key, m->key_size, o->n_partitions);
                 else
                         item->partition = keyless;
                 if (item->partition >= o->n_partitions)
@@ -482,6 +486,7 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
                 return -ENOMEM;
         o->roster = c;
         o->deadline_usec = config->deadline_usec;
+        o->partitioner = config->partitioner;
         o->is_duplicate = true;
         o->result = -EINPROGRESS;
         call_init(&o->call, on_call_done, o);

@@ -15,6 +15,7 @@
  *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
  */
 
+#include "batch/partitioner.h"
 #include "client/producer.h"
 
 struct once;
@@ -24,6 +25,7 @@ struct once_config {
         /* All for one topic, at least one. Their times are not part of the fingerprint. */
         const struct producer_message *messages;
         size_t n_messages;
+        enum partitioner partitioner;
         usec_t deadline_usec;
 };
 

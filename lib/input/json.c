@@ -26,6 +26,10 @@ enum field {
         FIELD_VALUE,
         FIELD_VALUE_BASE64,
         FIELD_HEADERS,
+        FIELD_DELIVER_AT,
+        FIELD_DELAY_MS,
+        FIELD_EXPIRES_AT,
+        FIELD_TTL_MS,
         /* kcat's names for the value and the timestamp. */
         FIELD_PAYLOAD,
         FIELD_TS,
@@ -50,6 +54,10 @@ static const char *const field_names[N_FIELDS] = {
         [FIELD_VALUE] = "value",
         [FIELD_VALUE_BASE64] = "value_base64",
         [FIELD_HEADERS] = "headers",
+        [FIELD_DELIVER_AT] = "deliver_at",
+        [FIELD_DELAY_MS] = "delay_ms",
+        [FIELD_EXPIRES_AT] = "expires_at",
+        [FIELD_TTL_MS] = "ttl_ms",
         [FIELD_PAYLOAD] = "payload",
         [FIELD_TS] = "ts",
         [FIELD_OFFSET] = "offset",
@@ -371,8 +379,8 @@ static void check_unit(struct json_message *m, enum field field, int64_t ms) {
                                    : "thousands of years from now. Convert it to milliseconds");
 }
 
-static int read_timestamp(struct json_message *m, struct json_text v, enum field field) {
-        int64_t *ms = &m->outgoing.timestamp_ms;
+/* Returns 1 if the time is a number, whose unit may be wrong; 0 if it is a time string or absent. */
+static int read_time(struct json_message *m, struct json_text v, enum field field, int64_t *ms) {
         char *text;
         size_t n;
         int r;
@@ -387,8 +395,80 @@ static int read_timestamp(struct json_message *m, struct json_text v, enum field
                               "\"%s\" must be milliseconds since 1970 or a time string such as "
                               "\"2026-11-20T10:00:00Z\"",
                               field_names[field]);
-        check_unit(m, field, *ms);
+        return 1;
+}
+
+static int read_timestamp(struct json_message *m, struct json_text v, enum field field) {
+        const int r = read_time(m, v, field, &m->outgoing.timestamp_ms);
+
+        if (r > 0)
+                check_unit(m, field, m->outgoing.timestamp_ms);
+        return MIN(r, 0);
+}
+
+/* A wrong unit would make the message due or expired at once, so it is an error. */
+static int
+read_deadline(struct json_message *m, const struct fields *f, enum field field, int64_t *ms) {
+        const int r = read_time(m, f->of[field], field, ms);
+
+        if (r < 0)
+                return r;
+        if (*ms < 0 ||
+            (*ms > 0 && !f->is_received && (*ms < SECONDS_END || *ms >= MICROSECONDS_MIN)))
+                return reject(m,
+                              "\"%s\" is out of range: it must be milliseconds since 1970",
+                              field_names[field]);
         return 0;
+}
+
+static int
+read_duration(struct json_message *m, struct json_text v, enum field field, int64_t *ms) {
+        char *text;
+        size_t n;
+        int r;
+
+        r = read_text(m, v, field, &text, &n);
+        if (r < 0 || !text)
+                return r;
+        if (is_string(v) || parse_int64(without_zero_fraction(text), ms) < 0 || *ms < 0 ||
+            *ms > JSON_DURATION_MAX_MS)
+                return reject(
+                        m,
+                        "\"delay_ms\" and \"ttl_ms\" must be whole numbers of milliseconds, up to 10 years");
+        return 0;
+}
+
+/* Reads a time from the field @at or the field @after. Changes nothing if both are absent. */
+static int read_time_pair(struct json_message *m,
+                          const struct fields *f,
+                          enum field at,
+                          enum field after,
+                          int64_t *at_ms,
+                          int64_t *after_ms) {
+        if (is_set(f->of[at]) && is_set(f->of[after]))
+                return reject(m,
+                              "\"%s\" and \"%s\" cannot be used together",
+                              field_names[at],
+                              field_names[after]);
+        if (!is_set(f->of[at]) && !is_set(f->of[after]))
+                return 0;
+        *at_ms = *after_ms = 0;
+        return is_set(f->of[at]) ? read_deadline(m, f, at, at_ms)
+                                 : read_duration(m, f->of[after], after, after_ms);
+}
+
+static int read_times(struct json_message *m, const struct fields *f) {
+        struct message_times *t = &m->times;
+        int r;
+
+        *t = m->default_times;
+        r = read_time_pair(m, f, FIELD_DELIVER_AT, FIELD_DELAY_MS, &t->deliver_at_ms, &t->delay_ms);
+        if (r < 0)
+                return r;
+        /* A message that is already due is like any other: a compacted topic accepts it. */
+        if (is_set(f->of[FIELD_DELIVER_AT]) && t->deliver_at_ms <= now_wall_ms())
+                *t = m->default_times;
+        return read_time_pair(m, f, FIELD_EXPIRES_AT, FIELD_TTL_MS, &t->expires_at_ms, &t->ttl_ms);
 }
 
 /* ---- Ignored fields ---- */
@@ -458,6 +538,8 @@ static int read_fields(struct json_message *m, const struct fields *f, bool igno
                 r = read_partition(m, f->of[FIELD_PARTITION]);
         if (r >= 0)
                 r = read_timestamp(m, f->of[f->timestamp], f->timestamp);
+        if (r >= 0)
+                r = read_times(m, f);
         return r < 0 ? r : read_headers(m, f->of[FIELD_HEADERS]);
 }
 

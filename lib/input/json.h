@@ -14,14 +14,20 @@
 
 #include "input/json-stream.h"
 #include "input/json-text.h"
+#include "input/times.h"
 
 /* No message can have more: a header takes at least 2 bytes of a 16M request. */
 #define JSON_HEADERS_MAX ((size_t) 8 << 20)
 
+/* The limit of "delay_ms" and "ttl_ms": 10 years. */
+#define JSON_DURATION_MAX_MS (INT64_C(3650) * 24 * 3600 * 1000)
+
 /* Start with {} and reuse it for all objects. The results are valid until the next parse. */
 struct json_message {
-        size_t headers_max; /* may be set to a lower limit than JSON_HEADERS_MAX */
+        size_t headers_max;                 /* may be set to a lower limit than JSON_HEADERS_MAX */
+        struct message_times default_times; /* may be set: for an object without its own */
         struct drmq_outgoing outgoing;
+        struct message_times times; /* the caller applies them to outgoing */
         /* The id of the cluster that the message was read from, if its "topic" field still names
          * the topic that it was read from. Otherwise absent. */
         struct json_text returns_to;
