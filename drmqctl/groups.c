@@ -575,9 +575,14 @@ static int warn_of_offset(const struct view *v,
                           uint32_t partition,
                           uint64_t offset) {
         const struct drmq_partition_info *p;
+        const struct drmq_topic_usage *usage;
         const struct drmq_topic_info *t;
+        bool is_acked;
+        size_t n;
         int r;
 
+        is_acked = drmq_topics_usage(v->client, topic, &usage, &n) >= 0 &&
+                   usage->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
         r = drmq_topic_describe(v->client, topic, &t);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe %s", topic);
@@ -585,7 +590,7 @@ static int warn_of_offset(const struct view *v,
                 return 0; /* which is refused */
 
         p = &t->partitions[partition];
-        if (offset > p->next_offset)
+        if (offset > p->next_offset && !is_acked)
                 log_warning("Offset %" PRIu64 " is past the end of %s/%" PRIu32 ": group %s "
                             "will resume at the end, offset %" PRIu64,
                             offset,

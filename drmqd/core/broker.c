@@ -25,6 +25,7 @@
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/conn.h"
+#include "drmqd/core/kafka/rejections.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
@@ -869,6 +870,7 @@ struct broker *broker_free(struct broker *b) {
         io_timer_cancel(b->io, &b->stop_timer);
         broker_close_conns(b);
         b->classic = classic_free(b->classic);
+        b->rejections = kafka_rejections_free(b->rejections);
         cluster_free(b);
         b->balancer = balancer_free(b->balancer);
         for (size_t i = 0; i < b->n_shards; i++)

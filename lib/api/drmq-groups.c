@@ -831,6 +831,16 @@ _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *to
         return r < 0 ? r : delete_all(c, infos, n);
 }
 
+static int topic_is_acked(drmq_client *c, const char *topic) {
+        const struct drmq_topic_usage *usage;
+        size_t n;
+        const int r = drmq_topics_usage(c, topic, &usage, &n);
+
+        if (r < 0)
+                return r == -EOPNOTSUPP ? 0 : r;
+        return usage->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
+}
+
 /* Where each partition of @topic shall go on: the nearest offset that there is. Returns new: by number. */
 static int reset_offsets(drmq_client *c,
                          const char *topic,
@@ -842,6 +852,7 @@ static int reset_offsets(drmq_client *c,
         const struct drmq_offset_info *infos;
         uint64_t *offsets;
         size_t n, n_first;
+        bool is_past_end = false;
         int r;
 
         r = drmq_topic_offsets(c, topic, from_end ? DRMQ_FROM_END : from, value, &infos, &n);
@@ -852,13 +863,18 @@ static int reset_offsets(drmq_client *c,
                 return client_no_memory(c);
         for (size_t i = 0; i < n; i++) {
                 offsets[i] = infos[i].offset;
+                is_past_end |= from == DRMQ_FROM_OFFSET && (uint64_t) value > infos[i].offset;
                 if (from == DRMQ_FROM_LAST)
                         offsets[i] -= MIN((uint64_t) value, infos[i].offset);
                 else if (from == DRMQ_FROM_OFFSET)
                         offsets[i] = MIN((uint64_t) value, infos[i].offset);
         }
+        r = is_past_end ? topic_is_acked(c, topic) : 0;
+        for (size_t i = 0; r > 0 && i < n; i++)
+                offsets[i] = (uint64_t) value; /* the node rejects it, and logs that */
         if (from_end) {
-                r = drmq_topic_offsets(c, topic, DRMQ_FROM_BEGINNING, 0, &infos, &n_first);
+                if (r >= 0)
+                        r = drmq_topic_offsets(c, topic, DRMQ_FROM_BEGINNING, 0, &infos, &n_first);
                 if (r < 0) {
                         mem_free(offsets);
                         return r;

@@ -312,20 +312,28 @@ int batch_iterator_next(struct batch_iterator *it, struct record *ret) {
         return -EBADMSG;
 }
 
-static void skip_plain_records(struct batch_iterator *it, int64_t *max_ms) {
+static void skip_plain_records(struct batch_iterator *it, int64_t *max_ms, bool *lacks_key) {
         struct batch_iterator local = *it;
         int64_t ms = *max_ms;
+        bool is_keyless = false;
         struct record record;
 
         if (!batch_iterator_may_be_plain(&local))
                 return;
-        while (batch_iterator_next_plain(&local, &record))
+        while (batch_iterator_next_plain(&local, &record)) {
                 ms = MAX(ms, record.timestamp_ms);
+                is_keyless |= !record.key;
+        }
+        *lacks_key |= is_keyless;
         *max_ms = ms;
         batch_iterator_move_to(it, &local);
 }
 
 int batch_verify_records(struct batch_view *v) {
+        return batch_inspect_records(v, &(struct batch_contents){});
+}
+
+int batch_inspect_records(struct batch_view *v, struct batch_contents *contents) {
         struct batch_header *h = (struct batch_header *) v->data;
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         int64_t max_ms = INT64_MIN;
@@ -333,12 +341,15 @@ int batch_verify_records(struct batch_view *v) {
         int r;
 
         r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        if (r >= 0)
+                contents->n_bytes = (size_t) (it.end - it.p);
         while (r >= 0) {
-                skip_plain_records(&it, &max_ms);
+                skip_plain_records(&it, &max_ms, &contents->lacks_key);
                 r = batch_iterator_next(&it, &record);
                 if (r <= 0)
                         break;
                 max_ms = MAX(max_ms, record.timestamp_ms);
+                contents->lacks_key |= !record.key;
         }
         if (r < 0 || max_ms == v->max_timestamp_ms)
                 return r == -EBADMSG ? -EPROTO : r;

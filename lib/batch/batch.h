@@ -87,6 +87,13 @@ int batch_verify_produced(const struct batch_view *v, unsigned flags);
  * Return: 0; -EPROTO the records are invalid; -EMSGSIZE over BATCH_UNPACKED_BYTES_MAX; -ENOMEM. */
 int batch_verify_records(struct batch_view *v);
 
+struct batch_contents {
+        size_t n_bytes; /* of the records, decompressed; unchanged if decompression fails */
+        bool lacks_key; /* set if a record has none */
+};
+/* Like batch_verify_records(), and fills in @contents. */
+int batch_inspect_records(struct batch_view *v, struct batch_contents *contents);
+
 static inline bool batch_lacks_max_timestamp(const struct batch_view *v) {
         return v->max_timestamp_ms < v->base_timestamp_ms;
 }

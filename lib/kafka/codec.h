@@ -155,7 +155,8 @@ size_t kafka_decode_limit(size_t n_bytes);
 int kafka_peek_header(struct kafka_bytes message, struct kafka_header *ret);
 
 /* Decode a message, including its length prefix, into a new struct in @arena. Like Kafka, they
- * ignore bytes after the last field. Return 0, -EBADMSG, -ENOMEM, or -EMSGSIZE at the arena's limit. */
+ * ignore bytes after the last field. Return 0, -EBADMSG, -ENOMEM, or -EMSGSIZE at the arena's limit or
+ * if the arrays have too many elements. */
 int kafka_decode_request(const struct kafka_wire *wire,
                          struct kafka_bytes message,
                          struct arena *arena,

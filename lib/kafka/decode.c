@@ -4,13 +4,17 @@
 #include "kafka/codec.h"
 
 #define DECODED_BYTES_MAX ((size_t) 16 << 20)
+/* Strings and structs in all arrays of a message. Each costs a handler a lookup and a result, even if it
+ * is one byte long. This leaves room for 65536 topics of one partition each. */
+#define ITEMS_MAX 140000u
 
 struct decoder {
         struct byte_reader in;
         struct arena *arena;
         int16_t version;
         bool is_flexible;
-        int error; /* of the arena */
+        size_t n_items;
+        int error; /* of the arena, or of ITEMS_MAX */
 };
 
 static void decode_struct(struct decoder *d, const struct kafka_schema *schema, uint8_t *to);
@@ -161,6 +165,13 @@ static void decode_field(struct decoder *d, const struct kafka_field *f, uint8_t
                 return;
 
         n = count < 0 ? 0 : (size_t) count;
+        if (f->type >= KAFKA_UUID)
+                d->n_items += n;
+        if (d->n_items > ITEMS_MAX && !d->in.failed) {
+                d->error = -EMSGSIZE;
+                d->in.failed = true;
+                return;
+        }
         size = kafka_field_size(f);
         items = allocated(d, arena_alloc(d->arena, n, size));
         for (size_t i = 0; i < n && !d->in.failed; i++)
@@ -186,6 +197,7 @@ static void decode_tags(struct decoder *d, const struct kafka_field *fields, uin
                         decode_field(&inner, f, to);
                         d->in.failed = inner.in.failed;
                         d->error = inner.error;
+                        d->n_items = inner.n_items;
                         break;
                 }
         }

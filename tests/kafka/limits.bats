@@ -37,3 +37,21 @@ start_nodes() { # COUNT
         drmqctl topics create wide --partitions 10000
         py_case limits many_groups
 }
+
+@test "the size of a request bounds its response, however often it repeats a name" {
+        start_nodes 1
+        drmqctl topics create wide --partitions 1000
+        py_case limits response_sizes wide
+}
+
+@test "one request makes a node decompress only so much, and the rest can be retried" {
+        start_nodes 1
+        drmqctl topics create table --partitions 100 --cleanup compact
+        py_case limits inflating_batches table
+}
+
+@test "the batches after a retriable rejection get a retriable error" {
+        cluster_start 1 --set log.segment_size=1M --set log.max_bytes=3M
+        drmqctl topics create kept --retention forever
+        KAFKA=$DRMQ_BROKERS py_case messages behind_a_rejection kept
+}

@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Small requests that cost the node much memory or time."""
 import select
+import struct
 import subprocess
 
-from group_wire import Connection, until
+from kafka.record.default_records import DefaultRecordBatchBuilder
+
+from batches import CODECS, batch, produce, produce_request
+from group_wire import Connection, encode_struct, until
 
 MIB = 1 << 20
 
@@ -57,8 +61,63 @@ def repeated_offsets(topic, pid):
 def many_groups():
     """The node would need minutes for this request."""
     admin = Connection()
-    admin.start("delete", groups=["none"] * 400000)
+    admin.start("delete", groups=["none"] * 130000)
     sample = b'drmq_kafka_requests_total{api="DeleteGroups"} 1\n'
     until(lambda: sample in subprocess.check_output(["drmqctl", "metrics"]))
     assert Connection().commit("g", "wide", {0: 1}) == [0]
     assert not select.select([admin.socket], [], [], 0)[0]
+
+
+def cost(key, version, layout, values):
+    """Returns the sizes of the request and of the response, which is 0 if the node closes the connection."""
+    c = Connection()
+    request = c.frame(key, version, b"\0" + encode_struct(layout, values))
+    c.socket.sendall(request)
+    prefix = c.input.read(4)
+    c.close()
+    return len(request), struct.unpack(">i", prefix)[0] if prefix else 0
+
+
+def response_sizes(topic):
+    """No request can multiply the work for one large object by naming it many times."""
+    member = Connection()
+    joined = member.ask("join", group="large", session=60000, rebalance=60000, member="", instance="one", type="other",
+                        protocols=[dict(name="p", metadata=bytes(10000))])
+    assert member.ask("sync", group="large", generation=joined.generation, member=joined.member).error == 0
+    until(lambda: member.ask("beat", group="new", member="m", rebalance=60000, topics=[topic], owned=[]).error == 0)
+
+    def items(layout, item, *rest):
+        return [("items", layout) if isinstance(layout, list) else "items:[" + layout, *rest], item
+
+    resource = ["type:b", "name:S", "keys:[S"]
+    partitions = ["name:S", ("partitions", ["index:i", "offset:q"])]
+    creation = ["name:S", "partitions:i", "replicas:h", ("assignments", []), ("configs", [])]
+    table = [  # name, key, version, whether 20,000 items are served, layout, item
+        ("DescribeConfigs, node", 32, 4, True, *items(resource, dict(type=4, name="1"), "a:b", "b:b")),
+        ("DescribeConfigs, topic", 32, 4, True, *items(resource, dict(type=2, name=topic), "a:b", "b:b")),
+        ("Metadata", 3, 12, True, *items(["id:U", "name:S"], dict(name=topic), "a:b", "b:b")),
+        ("DescribeGroups", 15, 5, True, *items("S", "large", "a:b")),
+        ("ConsumerGroupDescribe", 69, 1, True, *items("S", "new", "a:b")),
+        ("ShareGroupDescribe", 77, 1, False, *items("S", "new", "a:b")),
+        ("DeleteRecords", 21, 2, True, *items(partitions, dict(name=topic, partitions=[{}]), "timeout:i")),
+        ("CreateTopics", 19, 7, False, *items(creation, dict(name="x", partitions=1, replicas=1), "timeout:i", "a:b")),
+        ("DeleteTopics", 20, 5, False, *items("S", "x", "timeout:i")),
+        ("AlterConfigs", 33, 2, False, *items(["type:b", "name:S", ("configs", [])], dict(type=2, name="x"), "a:b")),
+    ]
+    for name, key, version, is_served, layout, item in table:
+        _, single = cost(key, version, layout, dict(items=[item]))
+        request, response = cost(key, version, layout, dict(items=[item] * 20000))
+        assert single > 0 and (response > 0) == is_served, (name, single, response)
+        assert response <= 10 * single + 4 * request, (name, single, request, response)
+        assert cost(key, version, layout, dict(items=[item] * 140001))[1] == 0, name
+
+
+def inflating_batches(topic):
+    """Each batch has 60 MiB of records in 2 KiB, and the node must check their keys."""
+    builder = DefaultRecordBatchBuilder(2, CODECS["zstd"], False, -1, -1, -1, 1 << 30)
+    for i in range(60):
+        builder.append(i, 1000, b"key", bytes(MIB), [])
+    data, c = bytes(builder.build()), Connection()
+    results = c.call(produce_request(topic, {i: data for i in range(100)})).topics[0][1]
+    assert [r[1] for r in results] == [0] * 5 + [6] * 95, results
+    assert produce(c, topic, batch([bytes(200)], codec="zstd"))[0] == 87

@@ -120,3 +120,23 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         echo last | drmq-send "$topic" --partition 0
         [ "$(py_case messages python_kafka_consume "$topic" | xargs)" = "kept last" ]
 }
+
+@test "an uncompressed message of more than 8 MiB is rejected" {
+        py_case messages largest_message "$topic"
+}
+
+@test "a commit or a reset past the end of an acked topic changes nothing, and is logged" {
+        drmqctl topics create queue --partitions 2 --cleanup acked
+        py_case messages commit_past_the_end queue "$topic"
+        seq 5 | drmq-send queue --partition 0
+        drmq-recv queue -g workers -n 1 >/dev/null
+
+        for group in g workers; do
+                run drmqctl groups reset "$group" queue --partition 0 --to 99 --yes
+                [ "$status" -ne 0 ]
+                [[ $output == *"past the end"* && $output != *"will resume"* ]]
+                grep "Offset 99 of group $group was not committed" "$(drmqd_dir)/log"
+        done
+        grep "Offset 5 of group g was not committed" "$(drmqd_dir)/log"
+        drmq-recv queue --partition 0 -e | cmp - <(seq 5)
+}

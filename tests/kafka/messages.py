@@ -13,6 +13,7 @@ from kafka.record.legacy_records import LegacyRecordBatchBuilder
 
 from batches import CODECS, batch, fetch, fetch_request, fetched, list_offset, new_producer_id
 from batches import produce, produce_request
+from group_wire import Connection as GroupConnection, until
 from wire import Connection
 
 PADDING = b"." * 200
@@ -270,3 +271,48 @@ def recreated_topic(topic):
         assert subprocess.check_output(["drmq-recv", topic, "-e"], text=True).split() == [value] * 2, results
         subprocess.run(["drmqctl", "topics", "delete", topic, "--yes"], check=True)
     assert results == [0, 1, 0, 1], results
+
+
+def largest_message(topic):
+    c, limit = Connection(), 8 << 20
+    stored = [produce(c, topic, batch(values)) for values in ([b"x", bytes(limit + 1)], [bytes(limit)])]
+    assert stored == [(10, -1), (0, 0)], stored
+
+
+def behind_a_rejection(topic):
+    """The first batch is rejected, and the cause is gone when the next ones arrive."""
+    c, large = Connection(), batch([bytes(500000)])
+
+    def run(*command):
+        subprocess.run(["drmqctl", *command], check=True)
+
+    def send(name, sequence):
+        return produce(c, name, batch([b"x"], producer=producer, epoch=0, sequence=sequence))[0]
+
+    def rejected_for_space(sequence):
+        until(lambda: produce(c, topic, large)[0] == 56)
+        error = send(topic, sequence)
+        run("topics", "purge", topic, "--yes")
+        until(lambda: produce(c, topic, batch([b"probe"]))[0] == 0)
+        return error
+
+    producer = new_producer_id(c)
+    assert [send(topic, 0), rejected_for_space(1), send(topic, 2), send(topic, 3)] == [0, 56, 56, 56]
+    assert [send(topic, i) for i in (1, 2, 3, 5)] == [0, 0, 0, 45]
+
+    # A producer that never fills the gap is told so.
+    assert [rejected_for_space(4), send(topic, 5), send(topic, 5)] == [56, 56, 45]
+
+    assert send("late", 0) == 3
+    run("topics", "create", "late")
+    assert [send("late", i) for i in (1, 0, 1)] == [3, 0, 0]
+
+
+def commit_past_the_end(topic, other):
+    c = GroupConnection()
+    assert c.commit("g", topic, {0: 0, 1: 0}) == [0, 0]
+    assert produce(Connection(), topic, {1: batch([b"x"])}) == (0, 0)
+    assert c.commit("g", topic, {0: 5, 1: 1}) == [0, 0]
+    assert [p.offset for p in c.offsets("g", topic, [0, 1]).topics[0].partitions] == [0, 1]
+    assert c.commit("g", other, {0: 5}) == [0]
+    assert c.offsets("g", other, [0]).topics[0].partitions[0].offset == 5

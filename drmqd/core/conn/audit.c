@@ -20,8 +20,8 @@ static const char *printable(char *dest, size_t n, const char *text) {
 }
 
 /* Returns whether another entry may be logged. @suffix then counts those that were left out. */
-static bool take_turn(struct conn *c, struct audit_window *w, char suffix[static SUFFIX_MAX]) {
-        const usec_t now = io_now(c->broker->io);
+static bool take_turn(struct broker *b, struct audit_window *w, char suffix[static SUFFIX_MAX]) {
+        const usec_t now = io_now(b->io);
 
         if (now >= w->end_usec) {
                 w->end_usec = usec_add(now, WINDOW_USEC);
@@ -61,7 +61,7 @@ void audit_change(struct conn *c, const char *operation, const char *what) {
 void audit_denial(struct conn *c, const char *operation, const char *what) {
         char text[1024], suffix[SUFFIX_MAX];
 
-        if (take_turn(c, &c->broker->auth->denials, suffix))
+        if (take_turn(c->broker, &c->broker->auth->denials, suffix))
                 trace(c->broker->tracer,
                       LOG_NOTICE,
                       DRMQ_MESSAGE_ACCESS_DENIED,
@@ -79,7 +79,7 @@ void audit_failed_login(struct conn *c, const char *user, const char *mechanism,
         char name[USER_NAME_MAX + 1], suffix[SUFFIX_MAX];
 
         (void) printable(name, sizeof(name), user[0] ? user : "unknown");
-        if (take_turn(c, &c->broker->auth->failed_logins, suffix))
+        if (take_turn(c->broker, &c->broker->auth->failed_logins, suffix))
                 trace(c->broker->tracer,
                       LOG_WARNING,
                       DRMQ_MESSAGE_LOGIN_FAILED,
@@ -91,5 +91,31 @@ void audit_failed_login(struct conn *c, const char *user, const char *mechanism,
                       conn_address(c),
                       mechanism,
                       why,
+                      suffix);
+}
+
+void audit_commit_past_end(struct broker *b,
+                           const char *group,
+                           const struct topic_partition *tp,
+                           uint64_t offset,
+                           uint64_t end_offset) {
+        char name[TOPIC_NAME_MAX + 1], suffix[SUFFIX_MAX];
+
+        (void) printable(name, sizeof(name), group);
+        if (take_turn(b, &b->auth->commits_past_end, suffix))
+                trace(b->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_COMMIT_PAST_END,
+                      FIELDS(FIELD_TOPIC(tp->topic->name),
+                             FIELD_PARTITION(tp->number),
+                             FIELD_GROUP(name)),
+                      "Offset %" PRIu64 " of group %s was not committed: it is past the end of "
+                      "%s/%" PRIu32 ", which is offset %" PRIu64
+                      ", and the topic deletes acknowledged messages%s",
+                      offset,
+                      name,
+                      tp->topic->name,
+                      tp->number,
+                      end_offset,
                       suffix);
 }

@@ -7,9 +7,17 @@
 
 #include "drmqd/core/conn/conn.h"
 
+struct topic_partition;
+
 /* @what completes "User X requested to": "delete topic \"orders\"". */
 void audit_change(struct conn *c, const char *operation, const char *what);
 /* @what completes "User X may not". */
 void audit_denial(struct conn *c, const char *operation, const char *what);
 /* @user is the name that the client claimed. */
 void audit_failed_login(struct conn *c, const char *user, const char *mechanism, const char *why);
+/* Has a rate limit too. It names no user, because another node may have forwarded the commit. */
+void audit_commit_past_end(struct broker *b,
+                           const char *group,
+                           const struct topic_partition *tp,
+                           uint64_t offset,
+                           uint64_t end_offset);

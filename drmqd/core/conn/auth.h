@@ -54,7 +54,7 @@ struct auth {
         struct rights_slot *cache; /* AUTH_CACHE_SLOTS, allocated on first use */
         usec_t throttle[AUTH_THROTTLE_SLOTS];
         unsigned n_password_jobs;
-        struct audit_window failed_logins, denials;
+        struct audit_window failed_logins, denials, commits_past_end;
         struct map accounts; /* quota.h */
 };
 

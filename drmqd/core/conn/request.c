@@ -183,7 +183,7 @@ static void request_free(struct request *r) {
         if (r->on_free)
                 r->on_free(r);
         mem_free(r->batch_offsets);
-        mem_free(r->batch_results);
+        mem_free(r->opened);
         frame_done(&r->frame);
         budget_release(r->budget, r->charged_bytes);
         mem_free(r);

@@ -71,7 +71,7 @@ struct request {
          * mem_free() */
         uint32_t *batch_offsets;
         /* Produce only: for each row, what a job found in its batch (produce-open.h). mem_free() */
-        int *batch_results;
+        struct opened_batch *opened;
 
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and

@@ -7,6 +7,10 @@
 
 #include "drmqd/core/node/route.h"
 
+/* A repeated name costs the node its whole description again, and the client only a few bytes. */
+#define REPEATS_MAX 8u
+#define CHANGES_MAX 10000u
+
 void kafka_item_fail(struct kafka_call *call,
                      struct kafka_item *item,
                      enum kafka_error error,
@@ -98,14 +102,60 @@ static int item_compare(const void *a, const void *b) {
         return CMP(x->type, y->type) ?: strcmp(x->name ?: "", y->name ?: "");
 }
 
-int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t size) {
+static int item_compare_stable(const void *a, const void *b) {
+        return item_compare(a, b)
+                       ?: CMP(*(struct kafka_item *const *) a, *(struct kafka_item *const *) b);
+}
+
+static struct kafka_item **sort_items(struct kafka_call *call, void *items, size_t n, size_t size) {
         struct kafka_item **sorted = kafka_new(call, struct kafka_item *, n);
 
         if (!sorted)
-                return -ENOMEM;
+                return NULL;
         for (size_t i = 0; i < n; i++)
                 sorted[i] = (void *) ((uint8_t *) items + i * size);
-        qsort(sorted, n, sizeof(sorted[0]), item_compare);
+        qsort(sorted, n, sizeof(sorted[0]), item_compare_stable);
+        return sorted;
+}
+
+int kafka_admin_limit_repeats(struct kafka_call *call, void *items, size_t n, size_t size) {
+        struct kafka_item **sorted = sort_items(call, items, n, size);
+
+        if (!sorted)
+                return -ENOMEM;
+        for (size_t i = 1, n_repeats = 0; i < n; i++)
+                if (item_compare(sorted + i - 1, sorted + i) == 0 && ++n_repeats > REPEATS_MAX) {
+                        sorted[i]->error = KAFKA_INVALID_REQUEST;
+                        sorted[i]->message = "Repeated";
+                }
+        return 0;
+}
+
+int kafka_drop_repeated_names(struct kafka_call *call, const char **names, size_t *n) {
+        struct kafka_item *items = kafka_new(call, struct kafka_item, *n);
+        size_t n_kept = 0;
+
+        if (!items)
+                return -ENOMEM;
+        for (size_t i = 0; i < *n; i++)
+                items[i].name = names[i];
+        if (kafka_admin_limit_repeats(call, items, *n, sizeof(items[0])) < 0)
+                return -ENOMEM;
+        for (size_t i = 0; i < *n; i++)
+                if (items[i].error == KAFKA_NONE)
+                        names[n_kept++] = names[i];
+        *n = n_kept;
+        return 0;
+}
+
+int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t size) {
+        struct kafka_item **sorted;
+
+        if (n > CHANGES_MAX)
+                return -E2BIG;
+        sorted = sort_items(call, items, n, size);
+        if (!sorted)
+                return -ENOMEM;
 
         for (size_t i = 0; i < n; i++)
                 if (!kafka_is_fresh(call->state)) {

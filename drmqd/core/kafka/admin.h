@@ -51,3 +51,9 @@ const struct kafka_reply *kafka_ask_controller(struct kafka_call *call,
 /* The number of replicas of the topic's least replicated partition. If @t is NULL, the highest
  * number that any shard of messages has. */
 int16_t kafka_replication_factor(const struct kafka_call *call, const struct topic *t);
+
+/* For requests that describe things: a few repeats are served, and further ones fail. The items are
+ * as for kafka_admin_check(). Both return 0 or -ENOMEM. */
+int kafka_admin_limit_repeats(struct kafka_call *call, void *items, size_t n, size_t size);
+/* Removes the further repeats from a list of names, and keeps the order. */
+int kafka_drop_repeated_names(struct kafka_call *call, const char **names, size_t *n);

@@ -7,6 +7,8 @@
 #include "drmqd/core/kafka/call.h"
 
 #define PEER_TIMEOUT_USEC (30 * USEC_PER_SEC)
+/* A handler that needs more must ask in a loop of steps, with kafka_free_replies(). */
+#define REPLIES_MAX 16384u
 
 struct reply {
         struct kafka_reply result;
@@ -216,12 +218,20 @@ const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_
                 .error = DRMQ_ERROR_NO_MEMORY,
                 .error_text = "the node is out of memory",
         };
-        struct reply *reply = kafka_new(call, struct reply, 1);
+        static const struct kafka_reply too_many = {
+                .error = DRMQ_ERROR_TOO_LARGE,
+                .error_text = "the request has too many parts",
+        };
         struct broker *b = call->broker;
+        struct reply *reply;
         int k;
 
+        if (call->n_replies >= REPLIES_MAX)
+                return &too_many;
+        reply = kafka_new(call, struct reply, 1);
         if (!reply)
                 return &no_memory;
+        call->n_replies++;
 
         *reply = (struct reply){
                 .call = call,
@@ -275,5 +285,5 @@ void kafka_free_replies(struct kafka_call *call) {
                 mem_free((void *) reply->result.body);
         }
         list_init(&call->replies);
-        call->reply_bytes = 0;
+        call->reply_bytes = call->n_replies = 0;
 }

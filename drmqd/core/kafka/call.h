@@ -42,13 +42,14 @@ struct kafka_call {
         void *state;        /* for the handler */
         /* Optional. Lets a handler that has stored a pointer to the call remove it. */
         void (*on_free)(struct kafka_call *call);
+        /* Later calls may start. The remaining steps run only after all earlier calls have ended. */
         bool may_overlap;
 
         /* The rest belongs to conn.c, ask.c and access.c. */
         struct list link;
         struct request *request; /* holds the message and the charge */
         struct list replies;
-        size_t reply_bytes;
+        size_t reply_bytes, n_replies;
         unsigned n_pending;
         kafka_step_t next;
         struct io_timer timer;

@@ -114,8 +114,7 @@ static int describe_broker(struct kafka_call *call, struct resource *r) {
                 { "num.partitions", "topics.partitions", KAFKA_CONFIG_INT, b->default_partitions },
         };
 
-        r->configs = kafka_new(call, struct kafka_config, ELEMENTSOF(known) + b->n_settings);
-        if (!r->configs || !id_text)
+        if (!id_text)
                 return -ENOMEM;
         if (r->item.name[0] && !streq(r->item.name, id_text)) {
                 kafka_item_fail(call,
@@ -126,6 +125,9 @@ static int describe_broker(struct kafka_call *call, struct resource *r) {
                 return 0;
         }
 
+        r->configs = kafka_new(call, struct kafka_config, ELEMENTSOF(known) + b->n_settings);
+        if (!r->configs)
+                return -ENOMEM;
         for (size_t i = 0; i < ELEMENTSOF(known); i++) {
                 const char *value = known[i].type != KAFKA_CONFIG_BOOLEAN
                                             ? kafka_config_number(call, known[i].value)
@@ -195,8 +197,10 @@ static int describe_resource(struct kafka_call *call, struct resource *r) {
 static int describe(struct kafka_call *call) {
         struct resources *q = call->body;
 
+        if (kafka_admin_limit_repeats(call, q->all, q->n_all, sizeof(q->all[0])) < 0)
+                return -ENOMEM;
         for (size_t i = 0; i < q->n_all; i++) {
-                if (describe_resource(call, q->all + i) < 0)
+                if (q->all[i].item.error == KAFKA_NONE && describe_resource(call, q->all + i) < 0)
                         return -ENOMEM;
                 keep_wanted_configs(q->all + i);
         }

@@ -17,7 +17,9 @@
 #define CALL_ARENA_BYTES_MAX ((size_t) 128 << 20)
 /* How far calls and responses that are already in memory may take a budget past its limit. */
 #define OVERDRAFT_BYTES_MAX ((size_t) 64 << 20)
+/* A call yields to the event loop after so many steps, or when they have allocated so much. */
 #define STEPS_PER_TURN 64u
+#define BYTES_PER_TURN ((size_t) 4 << 20)
 
 struct kafka_conn {
         struct list calls; /* in the order of arrival */
@@ -181,13 +183,21 @@ static int call_yield(struct kafka_call *call, kafka_step_t step) {
         return kafka_sleep(call, step, 0);
 }
 
-static void call_run(struct kafka_call *call) {
-        for (unsigned n = 0; call->next && call->n_pending == 0 && !call->is_sleeping; n++) {
+static bool call_is_ready(const struct kafka_call *call, bool is_first) {
+        return call->next && call->n_pending == 0 && !call->is_sleeping &&
+               (is_first || !call->may_overlap);
+}
+
+static void call_run(struct kafka_call *call, bool is_first) {
+        const size_t last_bytes = call->arena.n_bytes + BYTES_PER_TURN;
+
+        for (unsigned n = 0; call_is_ready(call, is_first); n++) {
                 const kafka_step_t step = TAKE_PTR(call->next);
                 int r;
 
                 io_timer_cancel(call->broker->io, &call->timer);
-                r = n < STEPS_PER_TURN ? step(call) : call_yield(call, step);
+                r = n < STEPS_PER_TURN && call->arena.n_bytes < last_bytes ? step(call)
+                                                                           : call_yield(call, step);
                 r = call_recharge(call) ?: r;
                 if (r < 0) {
                         call->next = NULL;
@@ -241,7 +251,7 @@ static void conn_run(struct conn *c) {
                 if (!call->is_started && !call->api->overlaps && !(is_first && conn_has_room(c)))
                         return;
                 call->is_started = true;
-                call_run(call);
+                call_run(call, is_first);
                 if (call->is_finished && is_first) {
                         call_send(call);
                         call_free(call);

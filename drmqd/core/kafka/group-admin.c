@@ -3,6 +3,7 @@
  * ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups. A group exists while it has
  * members or committed offsets. Without members it has no protocol, and is shown as classic.
  */
+#include "drmqd/core/kafka/admin.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/positions.h"
@@ -354,7 +355,7 @@ static int describe(struct kafka_call *call) {
         int r = 0;
 
         q->groups = kafka_new(call, struct shown_group, q->n_names);
-        if (!q->groups)
+        if (!q->groups || kafka_drop_repeated_names(call, q->names, &q->n_names) < 0)
                 return -ENOMEM;
         for (; r >= 0 && q->n_groups < q->n_names; q->n_groups++) {
                 const char *name = q->names[q->n_groups];

@@ -128,10 +128,11 @@ int kafka_list_assignment(struct kafka_call *call,
                 const struct ordered_partition *p =
                         is_target ? CONTAINER_OF(i, struct ordered_partition, by_id)
                                   : CONTAINER_OF(i, struct ordered_partition, of_owner);
-                const struct topic_partition *tp =
-                        state_topic_partition(broker_metadata_state(call->broker), p->id);
+                const struct topic_partition *tp = NULL;
 
-                if (tp && (is_target ? p->target == m : selection == KAFKA_OWNED || !p->revoked))
+                if (is_target ? p->target == m : selection == KAFKA_OWNED || !p->revoked)
+                        tp = state_topic_partition(broker_metadata_state(call->broker), p->id);
+                if (tp)
                         all[n++] = tp;
         }
         kafka_sort_partitions(all, n);

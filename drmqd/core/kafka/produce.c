@@ -2,8 +2,10 @@
 /* Produce and InitProducerId. The batches stay where they were received. Every setting of acks waits
  * for the commit; with acks=0 that only serves to close the connection after an error, which makes
  * the client refresh its metadata. */
+#include "base/crc32c.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/lookup.h"
+#include "drmqd/core/kafka/rejections.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/producer-ids.h"
 
@@ -47,6 +49,7 @@ struct partition_result {
         int64_t base_offset;
         int64_t first_offset;
         const char *message;
+        struct kafka_sequence sequence;
 };
 KAFKA_SCHEMA(partition_result,
              KAFKA_FIELD(index),
@@ -102,6 +105,26 @@ static void check_partition(const struct kafka_call *call,
         }
 }
 
+static struct kafka_sequence sequence_of(uint32_t topic_hash, const struct partition_data *data) {
+        struct batch_view v;
+
+        if (batch_view_init(data->records.data, data->records.size, &v) != 0 ||
+            !batch_has_producer(&v))
+                return (struct kafka_sequence){ .producer_id = -1 };
+        return (struct kafka_sequence){
+                topic_hash, data->index, v.producer_id, v.producer_epoch, v.base_sequence,
+        };
+}
+
+static void note_result(const struct kafka_call *call, struct partition_result *result) {
+        const enum kafka_error error =
+                kafka_rejections_apply(call->broker, &result->sequence, result->error);
+
+        if (error != result->error)
+                result->message = "An earlier batch was rejected. Send both again";
+        result->error = error;
+}
+
 static void fill_result(const struct kafka_call *call,
                         const struct kafka_reply *reply,
                         const struct produce_result *row,
@@ -132,6 +155,8 @@ static int respond(struct kafka_call *call) {
 
                         if (p->reply && result->error == KAFKA_NONE)
                                 fill_result(call, p->reply, row ? row++ : NULL, result);
+                        if (result->error != KAFKA_TOPIC_AUTHORIZATION_FAILED)
+                                note_result(call, result);
                         has_error = has_error || result->error != KAFKA_NONE;
                 }
         if (q->acks != 0)
@@ -162,6 +187,8 @@ static int submit(struct kafka_call *call) {
                 const struct topic_data *from = q->topics + i;
                 const struct topic *t = kafka_find_topic(call, from->name, &from->id);
                 const enum kafka_error denial = kafka_topic_denial(call, from->name, &from->id);
+                const uint32_t topic_hash = crc32c(
+                        crc32c(0, &from->id, sizeof(from->id)), from->name, strlen(from->name));
                 const char *why =
                         denial ? kafka_topic_denial_text(
                                          call, call->header.version < 13 ? from->name : NULL)
@@ -188,6 +215,7 @@ static int submit(struct kafka_call *call) {
                                 .message = why,
                                 .base_offset = -1,
                                 .first_offset = -1,
+                                .sequence = sequence_of(topic_hash, data),
                         };
                         if (!denial)
                                 check_partition(call, &data->records, result);

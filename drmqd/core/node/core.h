@@ -145,6 +145,7 @@ struct broker {
         struct range_reads *range_reads;
         struct ordered_coordinator *ordered;
         struct classic_coordinator *classic; /* kafka/classic.h */
+        struct kafka_rejections *rejections; /* kafka/rejections.h */
         struct peers *peers;                 /* the other nodes */
         bool was_below_reserve;              /* what they were told last of our disk, … */
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */

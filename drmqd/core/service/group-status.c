@@ -13,6 +13,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */
@@ -407,6 +408,29 @@ group_is_there(const struct shard *s, const Drmq__Proto__GroupChangeRequest *q, 
         return false;
 }
 
+/* Returns false if the request is answered or deferred. */
+static bool reset_is_allowed(struct request *r,
+                             const struct shard *s,
+                             const Drmq__Proto__GroupChangeRequest *q) {
+        for (size_t i = 0; i < q->n_partition; i++) {
+                const Drmq__Proto__GroupChangePartition *p = q->partition[i];
+
+                if (!policy_forbids_offset(r->broker, p->partition_id, p->offset))
+                        continue;
+                if (request_await(r, AWAITED_SHARDS, &s->number, 1, handle_group_change))
+                        return false;
+                policy_log_offset(r->broker, q->group, p->partition_id, p->offset);
+                request_fail(
+                        r,
+                        DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
+                        "Offset %" PRIu64 " is past the end of its partition, and the topic "
+                        "deletes acknowledged messages. To skip all messages, reset to the end",
+                        p->offset);
+                return false;
+        }
+        return true;
+}
+
 void handle_group_change(struct request *r) {
         _cleanup_(group_call_freep) struct group_call *call = new0(struct group_call, 1);
         _cleanup_(mem_freep) uint64_t *ids = NULL;
@@ -454,6 +478,9 @@ void handle_group_change(struct request *r) {
         }
 
         if (!groups_are_known(r))
+                return;
+        if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET &&
+            !reset_is_allowed(r, call->shard, q))
                 return;
 
         call->request = r;

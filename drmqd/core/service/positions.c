@@ -9,6 +9,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
 #include "state/position-metadata.h"
 
 #define POSITIONS_MAX 65536u
@@ -193,6 +194,7 @@ static bool commit_add_metadata(struct request *r,
 static bool
 commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, struct commit *c) {
         const uint64_t call = broker_logs_call(r->broker, q->call) ? q->call : 0;
+        const bool may_be_past_end = r->type == FRAME_ORDERED_COMMIT && q->past_end;
         const struct shard *asked = NULL;
         enum drmq_error error;
         bool is_done = false;
@@ -240,8 +242,15 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 if (is_done)
                         continue; /* what was committed since counts */
                 partition_bounds(r->broker, id, &first, &next);
-                if (q->position[i]->offset >
-                    (r->type == FRAME_ORDERED_COMMIT && q->past_end ? OFFSET_MAX : next)) {
+                if (policy_forbids_offset(r->broker, id, q->position[i]->offset)) {
+                        if (commit_awaits(r, q))
+                                return false;
+                        policy_log_offset(r->broker, q->group, id, q->position[i]->offset);
+                        /* Kafka clients treat an error here as fatal. Their next fetch resets them. */
+                        if (may_be_past_end)
+                                continue;
+                }
+                if (q->position[i]->offset > (may_be_past_end ? OFFSET_MAX : next)) {
                         if (commit_awaits(r, q))
                                 return false;
                         request_fail(r,

@@ -3,22 +3,23 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/service/topic-policy.h"
+
+/* What one job may decompress: this much, plus a multiple of the request's size. */
+#define UNPACKED_BYTES_BASE ((size_t) 256 << 20)
+#define UNPACKED_RATIO 64u
 
 struct opening {
         struct list link; /* broker.openings */
         struct io_job job;
         struct request *request;
         void (*handler)(struct request *r);
-        bool opens_all;
 };
 
-/* Finds the next batch from row *@i on that has to be opened. *@position: where that row's batch is
- * if the batches are adjacent. The handler reports what is wrong with a row or a header. */
-static bool find_next(const struct request *r,
-                      bool opens_all,
-                      size_t *i,
-                      size_t *position,
-                      struct batch_view *ret) {
+/* Finds the next compressed batch from row *@i on. *@position: where that row's batch is if the
+ * batches are adjacent. The handler reports what is wrong with a row or a header. */
+static bool
+find_next(const struct request *r, size_t *i, size_t *position, struct batch_view *ret) {
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         const struct slice *body = &r->frame.body;
 
@@ -30,20 +31,37 @@ static bool find_next(const struct request *r,
                         return false;
                 *position = at + n_bytes;
                 if (batch_view_init(body->data + at, n_bytes, ret) == 0 &&
-                    batch_codec(ret) != CODEC_NONE && (opens_all || batch_lacks_max_timestamp(ret)))
+                    batch_codec(ret) != CODEC_NONE)
                         return true;
         }
         return false;
 }
 
+static bool must_open(const struct request *r, size_t i, const struct batch_view *v) {
+        const struct produce_slice *rows = (const void *) r->frame.table.data;
+
+        return r->broker->verify_compressed || batch_lacks_max_timestamp(v) ||
+               policy_requires_keys(r->broker, le64_get(rows[i].partition_id));
+}
+
 static int opening_run(struct io_job *job) {
-        const struct opening *o = CONTAINER_OF(job, struct opening, job);
+        const struct request *r = CONTAINER_OF(job, struct opening, job)->request;
+        size_t left_bytes = UNPACKED_BYTES_BASE + UNPACKED_RATIO * r->frame.body.size;
         struct batch_view v;
 
-        for (size_t i = 0, position = 0; find_next(o->request, o->opens_all, &i, &position, &v);
-             i++)
-                o->request->batch_results[i] =
-                        batch_verify_produced(&v, /* flags= */ 0) ?: batch_verify_records(&v);
+        for (size_t i = 0, position = 0; find_next(r, &i, &position, &v); i++) {
+                struct opened_batch *b = r->opened + i;
+                struct batch_contents contents = { .n_bytes = BATCH_UNPACKED_BYTES_MAX };
+
+                if (!b->is_opened)
+                        continue;
+                b->result = left_bytes == 0 ? -EAGAIN : batch_verify_produced(&v, /* flags= */ 0);
+                if (b->result < 0)
+                        continue;
+                b->result = batch_inspect_records(&v, &contents);
+                b->lacks_key = contents.lacks_key;
+                left_bytes -= MIN(left_bytes, contents.n_bytes);
+        }
         return 0;
 }
 
@@ -59,17 +77,22 @@ static void opening_done(struct io_job *job, int result) {
 }
 
 bool produce_awaits_opening(struct request *r, void (*handler)(struct request *r)) {
-        const bool opens_all = r->broker->verify_compressed;
         size_t i = 0, position = 0;
         struct batch_view v;
         struct opening *o;
 
-        if (r->batch_results || !find_next(r, opens_all, &i, &position, &v))
+        if (r->opened)
                 return false;
+        for (;; i++) {
+                if (!find_next(r, &i, &position, &v))
+                        return false;
+                if (must_open(r, i, &v))
+                        break;
+        }
 
         request_put_off(r);
-        r->batch_results = new0(int, r->frame.table.size / sizeof(struct produce_slice));
-        o = r->batch_results ? new (struct opening, 1) : NULL;
+        r->opened = new0(struct opened_batch, r->frame.table.size / sizeof(struct produce_slice));
+        o = r->opened ? new (struct opening, 1) : NULL;
         if (!o) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return true;
@@ -78,8 +101,9 @@ bool produce_awaits_opening(struct request *r, void (*handler)(struct request *r
                 .job = { .run = opening_run, .done = opening_done },
                 .request = r,
                 .handler = handler,
-                .opens_all = opens_all,
         };
+        for (i = position = 0; find_next(r, &i, &position, &v); i++)
+                r->opened[i].is_opened = must_open(r, i, &v);
         list_append(&r->broker->openings, &o->link);
         io_submit(r->broker->io, IO_LANE_READ, &o->job);
         return true;

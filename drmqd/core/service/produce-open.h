@@ -2,12 +2,18 @@
 #pragma once
 
 /* Checks the records of a produce request's compressed batches in a job, because decompressing them
- * would hold up the event loop. That is done only if topics.verify_compressed is set, or if a batch
- * lacks its maximum timestamp. */
+ * would hold up the event loop. That is done only if topics.verify_compressed is set, if the topic is
+ * compacted, or if a batch lacks its maximum timestamp. */
 
 #include "drmqd/core/conn/request.h"
 
-/* Returns true if it has taken the request. It then sets request.batch_results and calls @handler.
+struct opened_batch {
+        bool is_opened;
+        bool lacks_key;
+        int result; /* of the checks; -EAGAIN: the request's earlier batches have used up the job's limit */
+};
+
+/* Returns true if it has taken the request. It then sets request.opened and calls @handler.
  * Later produce requests of the connection wait for this one. */
 bool produce_awaits_opening(struct request *r, void (*handler)(struct request *r));
 void produce_openings_free(struct broker *b);

@@ -263,6 +263,8 @@ static enum drmq_error verify_error(int r) {
                 return DRMQ_ERROR_MALFORMED;
         case -EMSGSIZE:
                 return DRMQ_ERROR_TOO_LARGE;
+        case -EAGAIN:
+                return DRMQ_ERROR_BUSY;
         case -ENOMEM:
                 return DRMQ_ERROR_NO_MEMORY;
         default:
@@ -299,6 +301,28 @@ struct judged {
         unsigned part;
 };
 
+/* Clients could not forward or redrive such a message. @v is uncompressed and has been verified. */
+static bool has_oversized_message(const struct batch_view *v) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+        struct record record;
+
+        if (v->size <= MESSAGE_BYTES_MAX ||
+            batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX) < 0)
+                return false;
+        while (batch_iterator_next(&it, &record) > 0) {
+                size_t n_bytes = record.key_size + record.value_size;
+                struct header_iterator headers;
+                struct record_header h;
+
+                header_iterator_init(&headers, &record);
+                while (header_iterator_next(&headers, &h))
+                        n_bytes += h.key_size + h.value_size;
+                if (n_bytes > MESSAGE_BYTES_MAX)
+                        return true;
+        }
+        return false;
+}
+
 static enum drmq_error judge_batch(const struct request *request, unsigned i, struct judged *j) {
         int r;
 
@@ -310,16 +334,20 @@ static enum drmq_error judge_batch(const struct request *request, unsigned i, st
                 return DRMQ_ERROR_CORRUPT_BATCH;
         r = batch_verify_produced(&j->view, 0);
         if (r >= 0 && batch_codec(&j->view) == CODEC_NONE)
-                r = batch_verify_records(&j->view);
-        else if (r >= 0 && request->batch_results)
-                r = request->batch_results[i];
+                r = batch_verify_records(&j->view)
+                            ?: has_oversized_message(&j->view) ? -EMSGSIZE
+                                                               : 0;
+        else if (r >= 0 && request->opened)
+                r = request->opened[i].result;
         return r < 0 ? verify_error(r) : DRMQ_ERROR_NONE;
 }
 
 /* A retry of a stored batch stays a duplicate, even if the topic's settings have changed since. */
-static enum drmq_error
-check_settings(const struct broker *b, const struct produce_slice *row, struct judged *j) {
-        const enum drmq_error error = policy_check_batch(b, j->shard, row, &j->view);
+static enum drmq_error check_settings(const struct request *r, unsigned i, struct judged *j) {
+        const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
+        const struct broker *b = r->broker;
+        const enum drmq_error error =
+                policy_check_batch(b, j->shard, row, &j->view, r->opened ? r->opened + i : NULL);
 
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
                 policy_prepare_expiry(b, j->shard);
@@ -730,7 +758,7 @@ static void produce_go(struct produce *p,
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = judge_batch(p->request, i, j);
                         if (j->error == DRMQ_ERROR_NONE)
-                                j->error = check_settings(p->request->broker, rows + i, j);
+                                j->error = check_settings(p->request, i, j);
                         /* The key replaces sequence numbers, so a partition can have several batches. */
                         if (j->error == DRMQ_ERROR_NONE && p->once && batch_has_producer(&j->view))
                                 j->error = DRMQ_ERROR_MALFORMED;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/audit.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 
@@ -50,11 +51,23 @@ bool policies_are_known(struct request *r) {
 
 /* ---- Produce ---- */
 
-/* This is the only place where the broker opens a batch that it receives. */
-static enum drmq_error check_keys(const struct batch_view *v) {
+bool policy_requires_keys(const struct broker *b, uint64_t partition_id) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), partition_id);
+
+        return tp && tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT;
+}
+
+static enum drmq_error check_keys(const struct batch_view *v, const struct opened_batch *opened) {
         struct batch_iterator it;
         struct record record;
         int r;
+
+        /* A compressed batch is unopened only if the topic has changed since the job began. */
+        if (batch_codec(v) != CODEC_NONE)
+                return !opened || !opened->is_opened ? DRMQ_ERROR_BUSY
+                       : opened->lacks_key           ? DRMQ_ERROR_KEY_REQUIRED
+                                                     : DRMQ_ERROR_NONE;
 
         r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
         if (r < 0)
@@ -69,7 +82,8 @@ static enum drmq_error check_keys(const struct batch_view *v) {
 enum drmq_error policy_check_batch(const struct broker *b,
                                    struct shard *s,
                                    const struct produce_slice *row,
-                                   const struct batch_view *v) {
+                                   const struct batch_view *v,
+                                   const struct opened_batch *opened) {
         const struct state *metadata = broker_metadata_state(b);
         const int64_t not_before_ms = (int64_t) le64_get(row->not_before_ms);
         const struct topic_partition *tp;
@@ -85,7 +99,7 @@ enum drmq_error policy_check_batch(const struct broker *b,
         if (values[POLICY_CLEANUP] == CLEANUP_COMPACT)
                 return not_before_ms != 0 || le64_get(row->expires_at_ms) != 0
                                ? DRMQ_ERROR_COMPACTED
-                               : check_keys(v);
+                               : check_keys(v, opened);
         if (not_before_ms > 0 && values[POLICY_RETENTION_MS] > 0 &&
             not_before_ms - MAX(shard_now_ms(s), INT64_C(0)) >
                     (int64_t) values[POLICY_RETENTION_MS])
@@ -105,6 +119,33 @@ void policy_prepare_expiry(const struct broker *b, struct shard *s) {
         p = proposal_new(ENTRY_ADMIN, 0);
         if (p && proposal_take_body(p, &w) >= 0)
                 shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), NULL, NULL);
+}
+
+/* ---- Commits ---- */
+
+bool policy_forbids_offset(const struct broker *b, uint64_t partition_id, uint64_t offset) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), partition_id);
+        uint64_t first, next;
+
+        if (!tp || tp->topic->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED)
+                return false;
+        partition_bounds(b, partition_id, &first, &next);
+        return offset > next;
+}
+
+void policy_log_offset(struct broker *b,
+                       const char *group,
+                       uint64_t partition_id,
+                       uint64_t offset) {
+        uint64_t first, next;
+
+        partition_bounds(b, partition_id, &first, &next);
+        audit_commit_past_end(b,
+                              group,
+                              state_topic_partition(broker_metadata_state(b), partition_id),
+                              offset,
+                              next);
 }
 
 /* ---- Purge ---- */

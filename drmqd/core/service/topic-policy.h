@@ -4,6 +4,7 @@
 /* The requests and checks that concern topic settings (state/policy.h). */
 
 #include "drmqd/core/conn/request.h"
+#include "drmqd/core/service/produce-open.h"
 
 /* Changes @policy by the settings of a request. Returns NULL, or why the result is not valid. */
 const char *
@@ -15,8 +16,16 @@ bool policies_are_known(struct request *r);
 enum drmq_error policy_check_batch(const struct broker *b,
                                    struct shard *s,
                                    const struct produce_slice *row,
-                                   const struct batch_view *v);
+                                   const struct batch_view *v,
+                                   const struct opened_batch *opened);
+bool policy_requires_keys(const struct broker *b, uint64_t partition_id);
 /* Call it before proposing a batch with a time to live, so that the shard records when it expires. */
 void policy_prepare_expiry(const struct broker *b, struct shard *s);
 
 void handle_purge(struct request *r);
+
+/* Whether @offset is past the end of a partition whose topic deletes acknowledged messages. To commit it
+ * would delete messages unread. */
+bool policy_forbids_offset(const struct broker *b, uint64_t partition_id, uint64_t offset);
+/* Logs such an offset. */
+void policy_log_offset(struct broker *b, const char *group, uint64_t partition_id, uint64_t offset);
