@@ -67,13 +67,33 @@ static void receiver_leave(struct receiver *v, int error, const char *text) {
                          usec_add(io_now(v->io), v->n_messages > 0 ? LEAVE_USEC : v->timeout_usec));
 }
 
-/* The oldest first. Messages of one partition keep their order if their timestamps do. */
-static int message_compare(const void *a, const void *b) {
-        const struct consumer_message *x = *(const struct consumer_message *const *) a;
-        const struct consumer_message *y = *(const struct consumer_message *const *) b;
-        const int r = CMP(x->record.timestamp_ms, y->record.timestamp_ms);
+struct candidate {
+        const struct consumer_message *message;
+        int64_t timestamp_ms; /* never below that of an earlier message of its partition */
+};
 
-        return r != 0 ? r : CMP(x, y); /* both are in one array */
+static int candidate_compare(const void *a, const void *b) {
+        const struct candidate *x = a, *y = b;
+        const int r = CMP(x->timestamp_ms, y->timestamp_ms);
+
+        return r != 0 ? r : CMP(x->message, y->message); /* both are in one array */
+}
+
+/* Puts the oldest messages first. Producers set the timestamps, so these must not reorder a partition. */
+static int receiver_sort(struct receiver *v, const struct consumer_message *first, size_t n) {
+        _cleanup_(mem_freep) struct candidate *c = new (struct candidate, n);
+
+        if (!c)
+                return -ENOMEM;
+        for (size_t i = 0; i < n; i++) {
+                c[i] = (struct candidate){ first + i, first[i].record.timestamp_ms };
+                if (i > 0 && first[i - 1].partition == first[i].partition)
+                        c[i].timestamp_ms = MAX(c[i].timestamp_ms, c[i - 1].timestamp_ms);
+        }
+        qsort(c, n, sizeof(*c), candidate_compare);
+        for (size_t i = 0; i < n; i++)
+                v->messages[i] = c[i].message;
+        return 0;
 }
 
 /* Chooses among the @n messages that were taken, and asks for them to be held. */
@@ -83,11 +103,8 @@ static int receiver_hold(struct receiver *v, size_t n) {
 
         v->messages = new (const struct consumer_message *, n);
         v->receipts = new0(struct receipt, n_chosen);
-        if (!v->messages || !v->receipts)
+        if (!v->messages || !v->receipts || receiver_sort(v, first, n) < 0)
                 return -ENOMEM;
-        for (size_t i = 0; i < n; i++)
-                v->messages[i] = first + i;
-        qsort(v->messages, n, sizeof(v->messages[0]), message_compare);
 
         for (size_t i = 0; i < n_chosen; i++) {
                 struct receipt *t = v->receipts + v->n_messages;
