@@ -529,6 +529,21 @@ static void describe_metadata(struct byte_reader *b, char *line, size_t n_line) 
         (void) snprintf(line, n_line, "with %zu bytes of metadata", size);
 }
 
+static void describe_extras(struct byte_reader *b, char *line, size_t n_line) {
+        size_t size = 0;
+        int32_t epoch;
+        uint64_t negative;
+
+        (void) byte_reader_blob(b, &size);
+        (void) byte_reader_uleb(b);
+        epoch = (int32_t) (byte_reader_uleb(b) - 1);
+        negative = byte_reader_uleb(b);
+        if (negative != 0)
+                (void) snprintf(line, n_line, "committed as -%" PRIu64, negative);
+        else
+                (void) snprintf(line, n_line, "with leader epoch %" PRIi32, epoch);
+}
+
 static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
@@ -605,6 +620,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case GROUP_OP_METADATA:
                 describe_metadata(b, line, n_line);
+                break;
+        case GROUP_OP_EXTRAS:
+                describe_extras(b, line, n_line);
                 break;
         case GROUP_OP_INDEX_DELAYS:
                 (void) snprintf(line, n_line, "enable the delay index");

@@ -694,6 +694,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->verify_compressed = config->verify_compressed;
         b->default_partitions = (uint32_t) config->default_partitions;
         b->default_replicas = (unsigned) config->default_replicas;
+        b->initial_rebalance_usec = config->initial_rebalance_usec;
         b->connections_max = config->connections_max;
         b->requests_per_connection = config->requests_per_connection;
         b->connection_out_bytes = config->connection_out_bytes;
@@ -806,7 +807,7 @@ int broker_new(struct io *io,
             listeners_open(b, config->listeners, config->n_listeners) < 0)
                 return -ENOMEM;
 
-        r = ordered_coordinator_new(b, &b->ordered);
+        r = ordered_coordinator_new(b, kafka_prefers_range, &b->ordered);
         if (r >= 0)
                 r = balancer_new(b, config, &b->balancer);
         if (r >= 0)

@@ -21,6 +21,9 @@
 #include "kafka/arena.h"
 #include "kafka/error.h"
 
+/* An overlong encoding of U+0000. It occurs in no valid UTF-8, and therefore in no valid name. */
+#define KAFKA_NUL "\xc0\x80"
+
 enum kafka_type {
         KAFKA_END,
         KAFKA_BOOL,
@@ -30,7 +33,7 @@ enum kafka_type {
         KAFKA_INT64,
         KAFKA_ERROR_CODE, /* enum kafka_error */
         KAFKA_UUID,
-        KAFKA_STRING, /* const char *; a string that contains NUL is malformed */
+        KAFKA_STRING, /* const char *, in which KAFKA_NUL stands for a zero byte */
         KAFKA_BYTES,
         KAFKA_RECORDS,
         KAFKA_NESTED, /* a struct, or a pointer to one if it is nullable */

@@ -81,14 +81,25 @@ static struct kafka_bytes read_bytes(struct decoder *d, size_t length_bytes, boo
 
 static const char *read_string(struct decoder *d, bool is_nullable) {
         const struct kafka_bytes b = read_bytes(d, 2, is_nullable);
+        size_t n = b.size;
+        char *s;
 
         if (b.size == 0)
                 return b.data ? "" : NULL;
-        if (b.size > INT16_MAX || memchr(b.data, 0, b.size)) {
+        if (b.size > INT16_MAX) {
                 d->in.failed = true;
                 return "";
         }
-        return allocated(d, arena_string(d->arena, b.data, b.size));
+        for (size_t i = 0; i < b.size; i++)
+                n += b.data[i] == 0;
+        s = allocated(d, arena_alloc(d->arena, n + 1, 1));
+        n = 0;
+        for (size_t i = 0; s && i < b.size; i++) {
+                if (b.data[i] == 0)
+                        s[n++] = KAFKA_NUL[0];
+                s[n++] = (char) (b.data[i] ?: KAFKA_NUL[1]);
+        }
+        return s;
 }
 
 static struct kafka_records read_records(struct decoder *d) {

@@ -50,6 +50,21 @@ write_bytes(struct encoder *e, const void *p, size_t n, bool is_nullable, size_t
                 byte_writer_bytes(&e->out, p, n);
 }
 
+static void write_string(struct encoder *e, const char *s, bool is_nullable) {
+        size_t n = s ? strlen(s) : 0;
+
+        for (const char *p = s; p && (p = strstr(p, KAFKA_NUL)); p += 2)
+                n--;
+        write_length(e, n, !s && is_nullable, 2);
+        if (n == 0)
+                return;
+        for (const char *p; (p = strstr(s, KAFKA_NUL)); s = p + 2) {
+                byte_writer_bytes(&e->out, s, (size_t) (p - s));
+                byte_writer_u8(&e->out, 0);
+        }
+        byte_writer_bytes(&e->out, s, strlen(s));
+}
+
 static void write_records(struct encoder *e, const struct kafka_records *r, bool is_nullable) {
         size_t n_bytes = 0;
 
@@ -87,7 +102,7 @@ static void encode_value(struct encoder *e, const struct kafka_field *f, const v
                 byte_writer_bytes(&e->out, from, sizeof(struct kafka_uuid));
                 break;
         case KAFKA_STRING:
-                write_bytes(e, *s, *s ? strlen(*s) : 0, is_nullable, 2);
+                write_string(e, *s, is_nullable);
                 break;
         case KAFKA_BYTES:
                 write_bytes(e, b->data, b->size, is_nullable, 4);

@@ -121,3 +121,17 @@ int assignor_run(struct assignor_partition *partitions, size_t n_partitions, siz
         even_out(&a);
         return 0;
 }
+
+void assignor_run_range(struct assignor_partition *partitions, size_t n_partitions) {
+        for (size_t first = 0, n = 0; first < n_partitions; first += n) {
+                const struct assignor_topic *t = partitions[first].topic;
+                struct assignor_partition *p = partitions + first;
+
+                for (n = 0; first + n < n_partitions && p[n].topic == t; n++)
+                        p[n].member = ASSIGNOR_NOBODY;
+                for (size_t i = 0; i < t->n_subscribers; i++)
+                        for (size_t k = n / t->n_subscribers + (i < n % t->n_subscribers); k > 0;
+                             k--)
+                                (p++)->member = t->subscribers[i];
+        }
+}

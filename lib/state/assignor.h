@@ -28,3 +28,7 @@ struct assignor_partition {
 
 /* Return: 0; -ENOMEM, and @partitions is unchanged. */
 int assignor_run(struct assignor_partition *partitions, size_t n_partitions, size_t n_members);
+/* Kafka's range assignor: divides each topic into consecutive ranges, in the order of its subscribers.
+ * Topics with the same subscribers and size are divided alike. It meets only I1. A topic's partitions
+ * must be adjacent and in order. */
+void assignor_run_range(struct assignor_partition *partitions, size_t n_partitions);

@@ -63,6 +63,9 @@
 #define FEATURE_LEVEL_ENCRYPTION 7u
 /* The balancer runs, and its pause and pins are logged (state/balancing.h). */
 #define FEATURE_LEVEL_BALANCER 7u
+/* Committed offsets have Kafka's fields (state/position-metadata.h), and the details of a Kafka member
+ * have a host, an assignor and a pattern. */
+#define FEATURE_LEVEL_KAFKA_GROUPS 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -1211,6 +1211,8 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_METADATA:
                 return position_metadata_apply(s, b);
+        case GROUP_OP_EXTRAS:
+                return position_extras_apply(s, b);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:

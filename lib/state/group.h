@@ -88,6 +88,7 @@ enum group_op {
         GROUP_OP_HOLD = 9,
         GROUP_OP_INDEX_DELAYS = 10,
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
+        GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
 };
 
 enum group_leave {

@@ -326,6 +326,7 @@ apply_join(struct ordered_groups *gs, const char *group, const char *name, struc
                 m->n_topics = fresh->n_topics;
                 fresh->details = m->details;
                 m->details = (struct ordered_details){};
+                m->match_stamp = 0;
                 m->is_expelled = false; /* an expulsion in flight names an older generation */
                 fresh->topics = old.topics;
                 fresh->n_topics = old.n_topics;

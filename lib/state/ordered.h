@@ -85,6 +85,7 @@ struct ordered_member {
         uint64_t release_generation; /* unless 0, what was revoked up to it is released ... */
         usec_t release_usec;         /* ... at this time */
         usec_t revoke_usec;          /* unless 0, a Kafka member must have released all by then */
+        uint64_t match_stamp;        /* see kafka/subscription.h */
         bool is_expelled;            /* its removal is on its way to the log */
 };
 

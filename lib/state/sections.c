@@ -26,6 +26,7 @@ static const struct section sections[] = {
         { 7, placement_is_used, placement_encode, placement_decode },
         { 8, access_is_used, access_encode, access_decode },
         { 9, balancing_is_used, balancing_encode, balancing_decode },
+        { 10, position_extras_are_used, position_extras_encode, position_extras_decode },
         { 0 },
 };
 

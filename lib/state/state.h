@@ -77,6 +77,7 @@
 #include "state/keys.h"
 #include "state/ordered.h"
 #include "state/policy.h"
+#include "state/position-metadata.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
 #define PRODUCER_BATCHES 5u
@@ -175,6 +176,7 @@ struct position {
         char *group;
         uint64_t offset;
         char *metadata; /* NULL: none; see state/position-metadata.h */
+        struct position_extras extras;
 };
 
 struct state {
@@ -202,6 +204,7 @@ struct state {
         struct list producers_by_age;
         struct map positions;
         size_t position_metadata_bytes;
+        size_t n_position_extras;
         size_t n_producers_max;
         struct groups groups;
         struct ordered_groups ordered;

@@ -15,6 +15,7 @@ from kafka.protocol.group import HeartbeatRequest, JoinGroupRequest, LeaveGroupR
 from group_wire import Connection, until
 
 MINUTE = 60000
+ALL_OPERATIONS = sum(1 << bit for bit in (3, 6, 8, 10, 11))
 
 
 def ctl(*args):
@@ -103,7 +104,7 @@ def offsets(topic):
     c = Connection()
     assert c.commit("a.b", topic, {0: 5, 1: 10**9, 2: 1, -1: 1}, metadata="é") == [0, 0, 3, 3]
     assert c.commit("a.b", topic, {0: 6}, metadata="x" * 4097) == [12]
-    assert c.commit("a.b", topic, {0: -5}) == [1]
+    assert c.commit("reset", topic, {0: -2, 1: -1}, metadata="\0m\0", epoch=7) == [0, 0]
     assert c.commit("a\nb", topic, {0: 1}) == [24]
     assert c.commit("a.b", topic, {0: 1}, generation=3, member="nobody") == [25]
     assert c.commit("a.b", topic, {1: 7}) == [0]
@@ -121,7 +122,58 @@ def stored_offsets(topic):
     for response in c.offsets("a.b", topic, [0, 1]), c.offsets("a.b", None, None):
         rows = [(t.name, p.index, p.offset, p.metadata, p.error) for t in response.topics for p in t.partitions]
         assert rows == [(topic, 0, 5, "é", 0), (topic, 1, 7, "", 0)], response
+    rows = [(p.offset, p.epoch, p.metadata) for p in c.offsets("reset", None, None).topics[0].partitions]
+    assert rows == [(-2, 7, "\0m\0"), (-1, 7, "\0m\0")], rows
     assert c.offsets("a.b", "absent", [0]).topics[0].partitions[0].offset == -1
+
+
+def negative_offsets(topic):
+    """Partition 0 has the offsets from 2 on."""
+    c = Connection()
+
+    def read():
+        return [(p.offset, p.epoch) for p in c.offsets(topic, topic, [0]).topics[0].partitions]
+
+    assert read() == [(-1, -1)]
+    assert c.commit(topic, topic, {0: 4}, epoch=0) == [0] and read() == [(4, 0)]
+    assert c.commit(topic, topic, {0: -1}) == [0] and read() == [(-1, -1)]
+    assert json.loads(ctl("groups", "describe", topic, "--json"))["positions"][0]["position"] == 2
+    ctl("groups", "reset", topic, topic, "--to", "2", "--yes")
+    assert read() == [(2, -1)]
+    assert c.commit(topic, topic, {0: -2}) == [0] and delete_offset(c, topic, topic) == 0
+    assert read() == [(-1, -1)]
+
+
+def level_seven(topic):
+    """What an older node could not read is not logged."""
+    c = Consumer(topic, "c")
+    assert c.commit("g", topic, {0: -2, 1: 1}, epoch=3) == [1, 0]
+    assert [(p.offset, p.epoch) for p in c.offsets("g", topic, [0, 1]).topics[0].partitions] == [(-1, -1), (1, -1)]
+    assert (c.beat(regex="x"), c.beat(assignor="range"), c.beat(assignor="uniform")) == (128, 112, 0)
+    assert c.describe(topic).members[0].host == ""
+
+
+def golden():
+    c = Connection()
+    assert [(p.offset, p.epoch) for p in c.offsets("offsets", "t", [0, 1]).topics[0].partitions] == [(-2, 7), (0, 7)]
+    group = c.ask("consumers", groups=["members"]).groups[0]
+    m = group.members[0]
+    assert (group.assignor, m.host, m.topics, m.regex) == ("range", "/127.0.0.1", ["named"], "t.*"), group
+
+
+def newest_versions(topic):
+    c = Connection()
+    known, unknown = c.ask("metadata", topics=[dict(name=topic)]).topics[0].id, b"x" * 16
+    rows = [dict(id=x, partitions=[dict(index=1, offset=5, epoch=3)]) for x in (known, unknown)]
+    response = c.ask("commit10", group=topic, generation=-1, topics=rows)
+    assert [(t.id, t.partitions[0].error) for t in response.topics] == [(known, 0), (unknown, 100)], response
+    groups = [dict(group=topic, topics=[dict(id=x, partitions=[1]) for x in (known, unknown)]), dict(group=topic)]
+    rows = [(g.error, t.id, p.offset, p.epoch, p.error)
+            for g in c.ask("offsets10", groups=groups).groups for t in g.topics for p in t.partitions]
+    assert rows == [(0, known, 5, 3, 0), (0, unknown, -1, -1, 100), (0, known, 5, 3, 0)], rows
+    assert [(g.error, g.message, g.state) for g in c.ask("describe6", groups=[topic, "none"]).groups] == [
+        (0, None, "Empty"), (69, "Group none not found.", "Dead")]
+    assert [g.error for g in c.ask("delete3", groups=[topic, topic]).groups] == [0, 69]
 
 
 def old_generation(group):
@@ -197,6 +249,36 @@ def static_members(group):
     assert new.heartbeat() == 27
 
 
+def static_growth(group):
+    a = Member(group, instance="a").settle_alone()
+    ctl("topics", "alter", group, "--partitions", "3")
+    b = Member(group, instance="a")
+    response = b.join()
+    assert (response.generation, response.skip) == (a.generation + 1, False), response
+    assert b.sync({b: [0, 1, 2]}) == [0, 1, 2]
+
+    c = Member(group, instance="a")
+    assert c.join().skip and c.sync() == [0, 1, 2] and c.heartbeat() == 0
+    ctl("topics", "alter", group, "--partitions", "4")
+    assert c.heartbeat() == 27
+    c.settle_alone()  # an assignor may leave partitions out
+    assert c.heartbeat() == 0
+
+
+def initial_delay(group):
+    ctl("config", "set", "groups.initial_rebalance_delay", "1h")
+    a, b, c = Member(group, rebalance=60 * MINUTE), Member(group), Member(group)
+    for n, m in enumerate((a, b), 1):
+        m.start_join()
+        until(lambda: len(c.describe(group).members) == n)
+    assert c.describe(group).state == "PreparingRebalance"
+    Member(group + "-brief", rebalance=200).settle_alone()
+    ctl("config", "set", "groups.initial_rebalance_delay", "100ms")
+    c.start_join()
+    assert sorted(len(m.finish_join().members) for m in (a, b, c)) == [0, 0, 3]
+    ctl("config", "set", "groups.initial_rebalance_delay", "0")
+
+
 def rejected_joins(group):
     a = Member(group, protocols=["range", "sticky"]).settle_alone()
     assert Member(group, protocols=["other"]).join().error == 23
@@ -255,6 +337,9 @@ def administration(group):
     assert a.commit(group, group, {0: 1, 1: 2}, a.generation, a.id) == [0, 0]
     assert listed() == listed(states=["stable"]) == [("Stable", "classic")] and not listed(types=["consumer"])
     assert a.ask("consumers", groups=[group]).groups[0].error == 69
+    shown = a.describe(group)
+    assert (shown.members[0].host, shown.operations) == ("/127.0.0.1", -2**31), shown
+    assert a.ask("describe", groups=[group], operations=True).groups[0].operations == ALL_OPERATIONS
     assert a.ask("delete", groups=[group]).groups[0].error == 68 and delete_offset(a, group, group) == 86
     assert a.ask("leave", group=group, members=[dict(id=a.id)]).error == 0
     until(lambda: delete_offset(a, group, group) == 0)
@@ -267,17 +352,19 @@ def administration(group):
 class Consumer(Connection):
     """A KIP-848 member of a group that reads the topic of the same name."""
 
-    def __init__(self, group, name, instance=None, rebalance=MINUTE, address=None):
+    def __init__(self, group, name, instance=None, rebalance=MINUTE, address=None, **values):
         super().__init__(address)
         self.group, self.id, self.epoch, self.partitions = group, name, 0, None
         self.topic_id = self.ask("metadata", topics=[dict(name=group)]).topics[0].id
-        self.error = self.beat(topics=[group], instance=instance, rebalance=rebalance, owned=[])
+        self.error = self.beat(**{"topics": [group], **values}, instance=instance, rebalance=rebalance, owned=[])
 
     def beat(self, **values):
         response = self.ask("beat", **{"group": self.group, "member": self.id, "epoch": self.epoch, **values})
+        self.message = response.message
         if not response.error:
             self.epoch = response.epoch
         if response.assignment:
+            self.assigned = {t.id: t.partitions for t in response.assignment.topics}
             self.partitions = [p for t in response.assignment.topics if t.id == self.topic_id for p in t.partitions]
         return response.error
 
@@ -304,7 +391,7 @@ def consumer_protocol(group):
     assert Assignment.decode(a.describe(group).members[1].assignment).assignment == [(group, [moved])]
     assert json.loads(ctl("groups", "describe", group, "--json"))["members"] == 2
     assert Member(group, instance="i").join().error == 23
-    assert (a.beat(epoch=a.epoch + 100), a.beat(regex="x.*"), a.beat(assignor="range")) == (110, 128, 112)
+    assert (a.beat(epoch=a.epoch + 100), a.beat(regex="x(?=y)"), a.beat(assignor="other")) == (110, 128, 112)
 
     assert b.beat(topics=[]) == 0 and b.partitions == []
     assert (b.report([]), a.beat(), a.partitions) == (0, 0, [0, 1])
@@ -327,7 +414,67 @@ def static_consumers(group):
     assert other.partitions == []
     back = Consumer(group, "back", instance="i")
     assert len(back.partitions) == 1 and back.save(back.partitions[0]) == 0
-    assert a.beat(epoch=back.epoch) == 25
+    assert (a.beat(epoch=back.epoch), a.beat(epoch=back.epoch, instance="i")) == (25, 82)
+
+    assert back.beat(epoch=-2, instance="i") == 0
+    assert a.ask("consumers", groups=[group]).groups[0].members[0].epoch == -2
+    rows = [dict(instance="other"), dict(id="a", instance="i"), dict(instance="i")]
+    assert [m.error for m in a.ask("leave", group=group, members=rows).members] == [25, 82, 0]
+    assert (other.beat(), other.partitions) == (0, [0, 1])
+    assert a.ask("leave", group=group, members=[dict(id="other")]).members[0].error == 0 and other.beat() == 25
+
+
+def manual_assignment(group):
+    c = Connection()
+    assert c.commit(group, group, {0: 3}, member="never-joined") == [0]
+    Consumer(group, "a")
+    assert c.commit(group, group, {0: 4}, member="never-joined") == [25]
+    assert c.offsets(group, group, [0]).topics[0].partitions[0].offset == 3
+
+
+def targets(c):
+    shown = c.ask("consumers", groups=[c.group]).groups[0]
+    return shown.assignor, [{t.name: t.partitions for t in m.target.topics} for m in shown.members]
+
+
+def range_assignor(group):
+    for name in "left", "right":
+        ctl("topics", "create", name, "--partitions", "5")
+    b = Consumer(group, "b", topics=["left", "right"], assignor="range")
+    a = Consumer(group, "a", topics=["left", "right"])
+    assert targets(a) == ("range", [dict(left=[0, 1, 2], right=[0, 1, 2]), dict(left=[3, 4], right=[3, 4])])
+    assert b.beat(assignor="uniform") == 0
+    assignor, shares = targets(a)
+    assert assignor == "uniform" and [sum(map(len, s.values())) for s in shares] == [5, 5], shares
+
+
+def patterns(group):
+    def topics():
+        return sorted(targets(a)[1][0])
+
+    for name in "log.a", "log.b", "blog.a":
+        ctl("topics", "create", name)
+    a = Consumer(group, "a", topics=[group, "log.b"], regex=r"log\.[a-z]")
+    assert topics() == ["log.a", "log.b", group] and len(a.assigned) == 3
+    shown = a.ask("consumers", groups=[group], operations=True).groups[0]
+    assert (shown.operations, shown.members[0].host) == (ALL_OPERATIONS, "/127.0.0.1")
+    assert (shown.members[0].topics, shown.members[0].regex) == (["log.b", group], r"log\.[a-z]")
+
+    epoch = a.epoch
+    ctl("topics", "create", "unrelated")
+    assert a.beat() == 0 and a.epoch == epoch
+    ctl("topics", "create", "log.c")
+    assert a.beat() == 0 and len(a.assigned) == 4 and a.save(0, epoch) == 0
+    assert a.beat(regex="log.(") == 128 and "parenthesis" in a.message
+    assert a.beat(regex="b.*g.a") == 0 and topics() == ["blog.a", "log.b", group]
+    assert a.beat(topics=[]) == 0 and topics() == ["blog.a"]
+    assert a.beat(regex="") == 0 and topics() == []
+
+    long = [c * 249 for c in "xyz"]  # each takes a slice of its own
+    for name in long:
+        ctl("topics", "create", name)
+    assert a.beat(regex="((.*){1000})[xz]") == 0 and {long[0], long[2]} <= set(topics()) and long[1] not in topics()
+    assert a.beat(topics=[f"t{i}" for i in range(1024)]) == 128 and "1024 topics" in a.message
 
 
 def coordinator():
@@ -351,7 +498,7 @@ def failover(classic, consumer, pid):
     address = coordinator()
     a, b = Member(classic, address=address).settle_alone(), Member(classic, instance="b", address=address)
     settle_both(a, b)
-    c = Consumer(consumer, "c", address=address)
+    c = Consumer(consumer, "c", address=address, topics=None, regex=consumer + ".*", assignor="range")
     assert a.save(1) == 0
     other = next(x for x in os.environ["KAFKA"].split(",") if x != address)
     assert Member(classic, instance="x", address=other).join().error == 16
@@ -362,6 +509,8 @@ def failover(classic, consumer, pid):
     assert (a.heartbeat(), b.heartbeat(), a.sync(), b.sync()) == (0, 0, [0], [1])
     until(lambda: a.save(2) == 0)
     assert (c.report([0, 1]), c.partitions) == (0, [0, 1])
+    ctl("topics", "create", consumer + "2")
+    assert (c.beat(), targets(c)) == (0, ("range", [{consumer: [0, 1], consumer + "2": [0]}]))
 
 
 def unavailable_shard(topic):

@@ -24,6 +24,12 @@ APIS = {
                        "stable:b"],
                 ["throttle:i", ("groups", ["group:S", ("topics", ["name:S", (
                     "partitions", ["index:i", "offset:q", "epoch:i", "metadata:S", "error:h"])]), "error:h"])]),
+    "commit10": (8, 10, ["group:S", "generation:i", "member:S", "instance:S",
+                         ("topics", ["id:U", ("partitions", ["index:i", "offset:q", "epoch:i", "metadata:S"])])],
+                 ["throttle:i", ("topics", ["id:U", ("partitions", ["index:i", "error:h"])])]),
+    "offsets10": (9, 10, [("groups", ["group:S", "member:S", "epoch:i", ("topics", OWNED)]), "stable:b"],
+                  ["throttle:i", ("groups", ["group:S", ("topics", ["id:U", (
+                      "partitions", ["index:i", "offset:q", "epoch:i", "metadata:S", "error:h"])]), "error:h"])]),
     "join": (11, 9, ["group:S", "session:i", "rebalance:i", "member:S", "instance:S", "type:S",
                      ("protocols", ["name:S", "metadata:Y"]), "reason:S"],
              ["throttle:i", "error:h", "generation:i", "type:S", "protocol:S", "leader:S", "skip:b", "member:S",
@@ -38,9 +44,14 @@ APIS = {
                  ["throttle:i", ("groups", ["error:h", "group:S", "state:S", "type:S", "protocol:S", (
                      "members", ["id:S", "instance:S", "client:S", "host:S", "metadata:Y", "assignment:Y"]),
                      "operations:i"])]),
+    "describe6": (15, 6, ["groups:[S", "operations:b"],
+                  ["throttle:i", ("groups", ["error:h", "message:S", "group:S", "state:S", "type:S", "protocol:S", (
+                      "members", ["id:S", "instance:S", "client:S", "host:S", "metadata:Y", "assignment:Y"]),
+                      "operations:i"])]),
     "list": (16, 5, ["states:[S", "types:[S"],
              ["throttle:i", "error:h", ("groups", ["group:S", "protocol_type:S", "state:S", "type:S"])]),
     "delete": (42, 2, ["groups:[S"], ["throttle:i", ("groups", ["group:S", "error:h"])]),
+    "delete3": (42, 3, ["groups:[S"], ["throttle:i", ("groups", ["group:S", "error:h", "message:S"])]),
     "beat": (68, 1, ["group:S", "member:S", "epoch:i", "instance:S", "rack:S", "rebalance:i", "topics:[S",
                      "regex:S", "assignor:S", ("owned", OWNED)],
              ["throttle:i", "error:h", "message:S", "member:S", "epoch:i", "interval:i",
@@ -133,9 +144,9 @@ class Connection(wire.Connection):
         self.input.close()
         self.socket.close()
 
-    def commit(self, group, topic, offsets, generation=-1, member="", metadata=None, instance=None):
+    def commit(self, group, topic, offsets, generation=-1, member="", metadata=None, instance=None, epoch=-1):
         """Returns the errors of the partitions."""
-        rows = [dict(index=i, offset=o, metadata=metadata) for i, o in offsets.items()]
+        rows = [dict(index=i, offset=o, epoch=epoch, metadata=metadata) for i, o in offsets.items()]
         response = self.ask("commit", group=group, generation=generation, member=member, instance=instance,
                             topics=[dict(name=topic, partitions=rows)])
         return [p.error for p in response.topics[0].partitions]

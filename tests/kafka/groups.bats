@@ -9,7 +9,7 @@ load kafka
 setup_file() { start_kafka_node; }
 teardown_file() {
         stop_drmqd
-        [ ! -d "$(drmqd_dir own)" ] || stop_drmqd own
+        for name in own seven golden; do [ ! -d "$(drmqd_dir "$name")" ] || stop_drmqd "$name"; done
 }
 teardown() { [ -z "${member:-}" ] || kill "$member" 2>/dev/null || true; }
 
@@ -70,17 +70,52 @@ has_metric() { drmqctl metrics | grep -Fx "$1"; }
         stop_drmqd own
 }
 
+@test "a negative offset reads back, and is the first offset for the tools" {
+        seq 5 | drmq-send negative
+        drmqctl topics purge negative --before 2 --yes
+        py_case group_protocol negative_offsets negative
+}
+
+@test "KafkaJS resets offsets, and recovers when its offset has been deleted" {
+        seq 5 | drmq-send javascript
+        drmqctl topics purge javascript --before 2 --yes
+        js group-reset.mjs javascript
+}
+
+@test "negative offsets, patterns and the range assignor wait for feature level 8" {
+        start_drmqd_as seven --set cluster.feature_level=7
+        KAFKA=$(cat "$(drmqd_dir seven)/address")
+        DRMQ_BROKERS=$KAFKA protocol level_seven
+        stop_drmqd seven
+}
+
+@test "a directory with a negative offset, leader epochs and a pattern is read" {
+        mkdir "$(drmqd_dir golden)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/kafka-groups/stopped.tar.gz"
+        run drmqctl log dump "$(drmqd_dir golden)/data" --shard 1
+        [[ $output == *'committed as -2'*'with leader epoch 7'* ]]
+        start_drmqd_as golden
+        KAFKA=$(cat "$(drmqd_dir golden)/address") py_case group_protocol golden
+        stop_drmqd golden
+}
+
+@test "the newest versions name topics by id and report a missing group" { protocol newest_versions; }
 @test "an old generation cannot commit" { protocol old_generation; }
 @test "a group settles when a member takes an id, joins or is assigned, and vanishes" { protocol vanishing_members; }
 @test "a group settles when its leader does not assign or does not join again" { protocol silent_leaders; }
 @test "a join of version 0 waits for the other members" { protocol version_zero; }
 @test "a static member comes back without a rebalance and fences its predecessor" { protocol static_members; }
+@test "a static leader that has restarted gets new partitions" { protocol static_growth; }
+@test "groups.initial_rebalance_delay gathers members for the first generation" { protocol initial_delay; }
 @test "a join that does not fit is rejected and leaves the group alone" { protocol rejected_joins; }
 @test "malformed subscriptions and assignments are passed on unchanged" { protocol damaged_data; }
 @test "groups and offsets are deleted only when no member uses them" { protocol administration; }
 @test "KIP-848: a partition moves only after its owner has given it up" { protocol consumer_protocol; }
 @test "KIP-848: a revocation ends at the rebalance timeout, or at once if nobody has to act" { protocol consumer_revocations; }
-@test "KIP-848: a static member's partitions wait for it" { protocol static_consumers; }
+@test "KIP-848: a static member's partitions wait for it, until an administrator removes it" { protocol static_consumers; }
+@test "KIP-848: a consumer that has not joined commits while the group is empty" { protocol manual_assignment; }
+@test "KIP-848: the range assignor divides topics alike" { protocol range_assignor; }
+@test "KIP-848: a pattern follows the topics, beside those that are named" { protocol patterns; }
 
 @test "Kafka clients cannot use or delete a lease group" {
         seq 2 | drmq-send leased

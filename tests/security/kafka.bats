@@ -78,6 +78,11 @@ kc_with() {
         py "$BATS_TEST_DIRNAME/kafka_login.py"
 }
 
+@test "a KIP-848 pattern matches only the topics that its user may read" {
+        PYTHONPATH=$BATS_TEST_DIRNAME/../kafka timeout 120 /usr/bin/python3 -B "$BATS_TEST_DIRNAME/kafka_pattern.py" \
+                "$tls/billing.pem" "$tls/billing.key"
+}
+
 @test "KafkaJS logs in" {
         js kafkajs-login.cjs orders-js
         [ "$(drmq-recv orders-js -e | sort | xargs)" = "scram-sha-256 scram-sha-512" ]

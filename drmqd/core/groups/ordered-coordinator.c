@@ -14,6 +14,7 @@
 
 struct ordered_coordinator {
         struct broker *broker;
+        ordered_prefers_range_t prefers_range;
         uint64_t term; /* in which this node leads shard 0; 0 if it does not */
         uint64_t next_partition_id, n_partitions; /* when topics were last examined */
         struct io_timer timer;
@@ -195,7 +196,7 @@ static void round_begin(struct ordered_coordinator *c) {
 
                 g->round = c->round;
                 g->topics_hash = ordered_topics_hash(s->state, g);
-                r = ordered_write_targets(s->state, g, &w);
+                r = ordered_write_targets(s->state, g, c->prefers_range(g), &w);
                 c->counters.n_rebalances += w.size > size;
         }
         if (r >= 0)
@@ -276,12 +277,15 @@ static void on_timer(struct io_timer *t, void *userdata) {
         broker_settle(c->broker);
 }
 
-int ordered_coordinator_new(struct broker *b, struct ordered_coordinator **ret) {
+int ordered_coordinator_new(struct broker *b,
+                            ordered_prefers_range_t prefers_range,
+                            struct ordered_coordinator **ret) {
         struct ordered_coordinator *c = new0(struct ordered_coordinator, 1);
 
         if (!c)
                 return -ENOMEM;
         c->broker = b;
+        c->prefers_range = prefers_range;
         c->timer = (struct io_timer){ .on_timer = on_timer, .userdata = c };
         c->timer_usec = USEC_INFINITY;
         list_init(&c->waits);

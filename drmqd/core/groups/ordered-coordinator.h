@@ -31,7 +31,12 @@ struct ordered_counters {
         uint64_t n_rebalances, n_expelled, n_stale_commits;
 };
 
-int ordered_coordinator_new(struct broker *b, struct ordered_coordinator **ret);
+/* Selects the range assignor for a group. It may read the members' details. */
+typedef bool (*ordered_prefers_range_t)(const struct ordered_group *g);
+
+int ordered_coordinator_new(struct broker *b,
+                            ordered_prefers_range_t prefers_range,
+                            struct ordered_coordinator **ret);
 /* Ends all waits with an error. Takes NULL, returns NULL. */
 struct ordered_coordinator *ordered_coordinator_free(struct ordered_coordinator *c);
 struct ordered_counters *ordered_counters(struct ordered_coordinator *c);

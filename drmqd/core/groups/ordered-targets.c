@@ -143,6 +143,7 @@ static int plan_changes(struct plan *p, const struct state *s, const struct orde
 
 int ordered_write_targets(const struct state *s,
                           const struct ordered_group *g,
+                          bool by_range,
                           struct byte_writer *w) {
         _cleanup_(plan_done) struct plan p = {};
         int r;
@@ -150,7 +151,9 @@ int ordered_write_targets(const struct state *s,
         r = plan_subscriptions(&p, s, g);
         if (r >= 0)
                 r = plan_partitions(&p, s, g);
-        if (r >= 0)
+        if (r >= 0 && by_range)
+                assignor_run_range(p.partitions, p.n_partitions);
+        else if (r >= 0)
                 r = assignor_run(p.partitions, p.n_partitions, g->members.n_nodes);
         if (r >= 0)
                 r = plan_changes(&p, s, g);

@@ -153,6 +153,7 @@ struct leaver {
         const char *id;
         const char *instance;
         enum kafka_error error;
+        const struct kafka_reply *reply;
 };
 KAFKA_SCHEMA(leaver,
              KAFKA_FIELD(id),
@@ -194,14 +195,64 @@ static int respond_to_leave(struct kafka_call *call) {
         return kafka_respond(call, q);
 }
 
+static int on_removed(struct kafka_call *call) {
+        struct leave_request *q = call->body;
+
+        for (size_t i = 0; i < q->n_members; i++) {
+                struct leaver *m = q->members + i;
+
+                if (!m->reply || m->reply->error == DRMQ_ERROR_NONE)
+                        continue;
+                if (m->reply->error == DRMQ_ERROR_UNKNOWN_MEMBER)
+                        m->error = KAFKA_UNKNOWN_MEMBER_ID;
+                else
+                        q->error = KAFKA_NOT_COORDINATOR;
+        }
+        if (q->error)
+                q->n_members = 0;
+        return kafka_respond(call, q);
+}
+
+/* An administrator removes members of a KIP-848 group. */
+static int remove_consumers(struct kafka_call *call) {
+        Drmq__Proto__OrderedMemberRequest message = DRMQ__PROTO__ORDERED_MEMBER_REQUEST__INIT;
+        const struct leave_request *q = call->body;
+
+        message.action = DRMQ__PROTO__ORDERED_ACTION__ORDERED_LEAVE;
+        message.group = (char *) q->group;
+        for (size_t i = 0; i < q->n_members; i++) {
+                const struct ordered_group *g = kafka_find_group(call, q->group);
+                struct leaver *m = q->members + i;
+                struct ordered_member *found;
+
+                m->error = kafka_find_consumer(g, m->id, m->instance, &found);
+                if (m->error)
+                        continue;
+                message.member = found->name;
+                message.generation = g->generation;
+                m->reply = kafka_ask(
+                        call,
+                        &(struct kafka_ask){
+                                .type = FRAME_ORDERED_MEMBER,
+                                .message = &message,
+                                .response = &drmq__proto__ordered_member_response__descriptor,
+                        });
+        }
+        return kafka_then(call, on_removed, 10 * USEC_PER_SEC);
+}
+
 static int handle_leave_group(struct kafka_call *call) {
         struct leave_request *q = call->body;
+        const struct ordered_group *g = kafka_find_group(call, q->group);
+        const bool is_consumer = g && !ordered_is_classic(g);
 
         q->error = call->header.version < 3 ? classic_leave(call, q->group, q->member, NULL)
                    : q->n_members > ORDERED_MEMBERS_MAX ? KAFKA_INVALID_REQUEST
                                                         : kafka_coordinator_error(call, q->group);
         if (q->error)
                 q->n_members = 0;
+        else if (is_consumer)
+                return remove_consumers(call);
         for (struct leaver *m = q->members; m && m < q->members + q->n_members; m++)
                 m->error = classic_leave(call, q->group, m->id, m->instance);
         q->deadline_usec = io_now(call->broker->io) + 2 * USEC_PER_SEC;

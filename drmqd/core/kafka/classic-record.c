@@ -90,6 +90,28 @@ bool classic_meets_leases(const struct broker *b, const char *group, struct kafk
         return false;
 }
 
+bool classic_misses_partitions(const struct broker *b, const struct classic_group *g) {
+        const struct state *s = broker_metadata_state(b);
+        const struct ordered_group *logged = ordered_group(&s->ordered, g->name);
+        char *names[ORDERED_TOPICS_MAX];
+
+        if (!streq(g->protocol_type, "consumer"))
+                return false;
+        CLASSIC_FOREACH(g, m) {
+                const size_t n =
+                        read_subscription(s, classic_metadata(&m->details, g->protocol), names);
+
+                for (size_t i = 0; i < n; i++) {
+                        const struct topic *t = state_topic(s, names[i]);
+
+                        if (t->n_partitions > 0 &&
+                            !ordered_partition(logged, t->partitions[t->n_partitions - 1]->id))
+                                return true;
+                }
+        }
+        return false;
+}
+
 /* Writes the partition ids unless @w is NULL, and returns their number. */
 static size_t
 write_ids(struct byte_writer *w, const struct state *s, struct kafka_bytes assignment) {

@@ -348,12 +348,15 @@ static const char *common_protocol(const struct classic_group *g,
 
 /* Starts the next generation if every member has joined. The leader's preference selects the protocol. */
 static void group_try_generation(struct classic_group *g) {
+        if (g->delay_usec != 0)
+                return;
         CLASSIC_FOREACH(g, m)
         if (!m->has_joined)
                 return;
         g->generation = g->generation < INT32_MAX ? MAX(g->generation, 0) + 1 : 1;
         g->leader = g->leader ?: classic_next_member(g, NULL);
         set_name(g->protocol, common_protocol(g, &g->leader->details, NULL) ?: "");
+        g->is_watched = true;
         group_enter(g, CLASSIC_SYNCING);
         CLASSIC_FOREACH(g, m) {
                 m->is_new = false;
@@ -410,6 +413,7 @@ static void group_write(struct classic_group *g) {
 static void group_advance(struct classic_group *g) {
         if (g->members.n_nodes == 0) {
                 g->phase = CLASSIC_STABLE;
+                g->delay_usec = 0;
                 g->is_dirty = ordered_is_classic(logged_group(g));
         }
         if (g->phase == CLASSIC_JOINING)
@@ -432,6 +436,12 @@ static void group_scan(struct classic_group *g, usec_t now) {
         usec_t next = g->phase != CLASSIC_STABLE ? g->deadline_usec : USEC_INFINITY;
         bool has_changed = is_late;
 
+        if (g->delay_usec > now)
+                next = MIN(next, g->delay_usec);
+        else if (g->delay_usec != 0) {
+                g->delay_usec = 0;
+                has_changed = true;
+        }
         CLASSIC_FOREACH(g, m) {
                 if (m->waiting) /* I3 */
                         continue;
@@ -535,10 +545,16 @@ renew(struct kafka_call *call, const struct classic_request *q, struct classic_m
 
 enum kafka_error classic_heartbeat(struct kafka_call *call, const struct classic_request *q) {
         struct classic_member *m;
+        const enum kafka_error error = renew(call, q, &m);
+        struct classic_group *g;
 
-        return renew(call, q, &m)
-                       ?: m->group->phase == CLASSIC_JOINING ? KAFKA_REBALANCE_IN_PROGRESS
-                                                             : KAFKA_NONE;
+        if (error)
+                return error;
+        g = m->group;
+        if (m == g->leader && m->details.instance[0] && !g->is_watched &&
+            g->phase == CLASSIC_STABLE && classic_misses_partitions(call->broker, g))
+                group_rebalance(g);
+        return g->phase == CLASSIC_JOINING ? KAFKA_REBALANCE_IN_PROGRESS : KAFKA_NONE;
 }
 
 enum kafka_error classic_commit_error(struct kafka_call *call,
@@ -644,9 +660,21 @@ static bool join_needs_rebalance(const struct classic_member *m,
                        (g->phase == CLASSIC_STABLE && m == g->leader);
         /* A static member has restarted, so only the topics in its metadata can be compared. */
         return g->phase != CLASSIC_STABLE || !metadata.data ||
+               classic_misses_partitions(g->coordinator->broker, g) ||
                (streq(g->protocol_type, "consumer") &&
                 !bytes_equal(classic_topics(metadata),
                              classic_topics(classic_metadata(&m->details, g->protocol))));
+}
+
+/* Each new member restarts the delay of the first generation, up to the rebalance timeout. */
+static void group_delay(struct classic_group *g) {
+        struct classic_coordinator *c = g->coordinator;
+        const usec_t usec = c->broker->initial_rebalance_usec;
+
+        if (usec == 0)
+                return;
+        g->delay_usec = MIN(usec_add(io_now(c->broker->io), usec), g->deadline_usec);
+        c->scan_usec = MIN(c->scan_usec, g->delay_usec);
 }
 
 /* Adds or updates the member @m, which is NULL if it is new, and makes the call wait. */
@@ -656,6 +684,7 @@ static enum kafka_error join_group(struct kafka_call *call,
                                    struct kafka_member *details,
                                    kafka_step_t respond) {
         struct classic_request *q = call->body;
+        const bool delays = !m && (g->members.n_nodes == 0 || g->delay_usec != 0);
         const bool is_alone = g->members.n_nodes == (m ? 1 : 0);
         const bool is_replaced = m && !streq(m->details.id, details->id);
         const bool is_same_type = streq(g->protocol_type, q->protocol_type);
@@ -681,12 +710,15 @@ static enum kafka_error join_group(struct kafka_call *call,
         set_name(g->protocol_type, q->protocol_type);
         m->session_ms = (uint32_t) q->session_ms;
         g->is_dirty |= is_replaced;
+        g->is_watched &= !is_replaced || m != g->leader;
         q->keeps_assignment = is_replaced;
         member_wait(m, call, respond, /* is_join= */ true);
         if (rebalances)
                 group_rebalance(g);
         else if (g->phase == CLASSIC_SYNCING)
                 member_respond(m, KAFKA_NONE); /* it has lost the previous response */
+        if (delays)
+                group_delay(g);
         return KAFKA_NONE;
 }
 
@@ -729,11 +761,13 @@ join(struct kafka_call *call, struct kafka_member *details, kafka_step_t respond
 int classic_join(struct kafka_call *call, kafka_step_t respond) {
         _cleanup_(byte_writer_done) struct byte_writer protocols = {};
         struct classic_request *q = call->body;
+        char host[KAFKA_HOST_MAX];
         struct kafka_member details = {
                 .id = q->member,
                 .instance = q->instance ?: "",
                 .client_id = call->header.client_id,
                 .rebalance_ms = (uint32_t) (q->rebalance_ms > 0 ? q->rebalance_ms : q->session_ms),
+                .host = kafka_member_host(call, host),
         };
         enum kafka_error error;
 

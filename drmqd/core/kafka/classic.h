@@ -51,7 +51,11 @@ struct classic_group {
         int32_t generation;
         enum classic_phase phase;
         usec_t deadline_usec; /* of the phase, unless it is stable */
+        usec_t delay_usec;    /* unless 0, the first generation waits for more members until then */
         size_t n_bytes;
+        /* The leader has computed the assignment, so it notices new partitions. That is unknown for
+         * a static leader that has restarted. */
+        bool is_watched;
         bool is_dirty;               /* it has changes that are to be logged */
         struct classic_write *write; /* I2 */
 };
@@ -119,5 +123,7 @@ int classic_write_record(const struct broker *b,
                          struct byte_writer *w);
 /* The part of a consumer's metadata that names its topics; empty if it is malformed. */
 struct kafka_bytes classic_topics(struct kafka_bytes metadata);
+/* Whether the logged assignment lacks the newest partition of a topic that a member reads. */
+bool classic_misses_partitions(const struct broker *b, const struct classic_group *g);
 /* Whether a lease group of this name reads one of these topics, as far as this node can see. */
 bool classic_meets_leases(const struct broker *b, const char *group, struct kafka_bytes metadata);

@@ -12,6 +12,7 @@
 
 struct offset_topic {
         const char *name;
+        struct kafka_uuid id;
         struct kafka_position *partitions;
         size_t n_partitions;
         int32_t *indexes; /* in an OffsetFetch request */
@@ -29,7 +30,23 @@ struct offset_group {
 };
 
 KAFKA_SCHEMA_OF(result, kafka_position, KAFKA_FIELD(index), KAFKA_FIELD(error))
-KAFKA_SCHEMA_OF(result_topic, offset_topic, KAFKA_FIELD(name), KAFKA_STRUCTS(partitions, result))
+KAFKA_SCHEMA_OF(result_topic,
+                offset_topic,
+                KAFKA_FIELD(name, .before = 10),
+                KAFKA_FIELD(id, .since = 10),
+                KAFKA_STRUCTS(partitions, result))
+
+/* Finds a topic of OffsetCommit or OffsetFetch. Returns the error of all its partitions. */
+static enum kafka_error
+find_topic(struct kafka_call *call, const struct offset_topic *t, const struct topic **ret) {
+        const bool has_id = call->header.version >= 10;
+
+        *ret = has_id ? kafka_topic_by_id(call->broker, &t->id)
+                      : kafka_find_topic(call, t->name, /* id= */ NULL);
+        if (has_id && !*ret)
+                return KAFKA_UNKNOWN_TOPIC_ID;
+        return kafka_topic_denial(call, has_id ? (*ret)->name : t->name, /* id= */ NULL);
+}
 
 /* ---- OffsetCommit ---- */
 
@@ -37,12 +54,13 @@ KAFKA_SCHEMA_OF(commit_partition,
                 kafka_position,
                 KAFKA_FIELD(index),
                 KAFKA_FIELD(offset),
-                KAFKA_FIXED(KAFKA_INT32, -1, .since = 6),              /* leader epoch */
+                KAFKA_FIELD(epoch, .since = 6, .value = -1),
                 KAFKA_FIXED(KAFKA_INT64, -1, .since = 1, .before = 2), /* time */
                 KAFKA_FIELD(metadata))
 KAFKA_SCHEMA_OF(commit_topic,
                 offset_topic,
-                KAFKA_FIELD(name),
+                KAFKA_FIELD(name, .before = 10),
+                KAFKA_FIELD(id, .since = 10),
                 KAFKA_STRUCTS(partitions, commit_partition))
 KAFKA_SCHEMA_OF(commit_request,
                 offset_group,
@@ -72,7 +90,8 @@ static int commit_check(struct kafka_call *call) {
         enum kafka_error error = kafka_coordinator_error(call, q->name);
         bool is_stale = false;
 
-        if (!error && q->generation < 0 && !q->member[0])
+        /* A KIP-848 consumer sends a member id even if it has never joined. */
+        if (!error && q->generation < 0 && (!q->member[0] || (!g && !is_classic)))
                 error = g || is_classic ? KAFKA_UNKNOWN_MEMBER_ID : KAFKA_NONE;
         else if (!error && is_classic)
                 error = classic_commit_error(call, q->name, q->member, q->instance, q->generation)
@@ -88,11 +107,18 @@ static int commit_check(struct kafka_call *call) {
                 return -ENOMEM;
         /* The generation of a classic group is logged only when its rebalance has succeeded. */
         job->generation = !g || !m ? 0 : is_classic ? g->generation : (uint64_t) q->generation;
+        /* A change of subscription is logged as a join, which must not fail a commit on its way. */
+        if (m && !is_classic)
+                job->generation = MAX(job->generation, m->joined);
         for (size_t i = 0; i < job->n; i++) {
                 struct kafka_position *p = job->all[i];
+                const struct ordered_partition *op =
+                        is_classic ? NULL : ordered_partition(g, p->id);
+                const bool is_early = op && op->granted > (uint64_t) q->generation;
 
                 if (!p->is_pending ||
-                    (!error && (!m || ordered_owns(g, m->name, job->generation, p->id))))
+                    (!error &&
+                     (!m || (!is_early && ordered_owns(g, m->name, job->generation, p->id)))))
                         continue;
                 p->error = error ?: KAFKA_STALE_MEMBER_EPOCH;
                 p->is_pending = false;
@@ -115,9 +141,8 @@ static int handle_commit(struct kafka_call *call) {
         job->check = commit_check;
         job->on_done = respond_with_body;
         for (const struct offset_topic *t = q->topics; t < q->topics + q->n_topics; t++) {
-                const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
-                const enum kafka_error topic_error =
-                        error ?: kafka_topic_denial(call, t->name, /* id= */ NULL);
+                const struct topic *topic = NULL;
+                const enum kafka_error topic_error = error ?: find_topic(call, t, &topic);
 
                 for (size_t i = 0; i < t->n_partitions; i++) {
                         struct kafka_position *p = t->partitions + i;
@@ -126,7 +151,8 @@ static int handle_commit(struct kafka_call *call) {
                                 p->error = topic_error;
                         else if (strlen(p->metadata) > POSITION_METADATA_MAX)
                                 p->error = KAFKA_OFFSET_METADATA_TOO_LARGE;
-                        else if ((uint64_t) p->offset > OFFSET_MAX)
+                        else if (p->offset < 0 ? !kafka_has_group_extras(call)
+                                               : (uint64_t) p->offset > OFFSET_MAX)
                                 p->error = KAFKA_OFFSET_OUT_OF_RANGE;
                         else if (kafka_positions_add(call, p, kafka_partition_id(topic, p->index)) <
                                  0)
@@ -144,7 +170,11 @@ struct offsets_request {
         size_t n_groups;
         bool require_stable;
 };
-KAFKA_SCHEMA_OF(asked_topic, offset_topic, KAFKA_FIELD(name), KAFKA_ARRAY(indexes))
+KAFKA_SCHEMA_OF(asked_topic,
+                offset_topic,
+                KAFKA_FIELD(name, .before = 10),
+                KAFKA_FIELD(id, .since = 10),
+                KAFKA_ARRAY(indexes))
 KAFKA_SCHEMA_OF(asked_group,
                 offset_group,
                 KAFKA_FIELD(name),
@@ -166,12 +196,13 @@ KAFKA_SCHEMA_OF(read_partition,
                 kafka_position,
                 KAFKA_FIELD(index),
                 KAFKA_FIELD(offset),
-                KAFKA_FIXED(KAFKA_INT32, -1, .since = 5), /* leader epoch */
+                KAFKA_FIELD(epoch, .since = 5),
                 KAFKA_FIELD(metadata),
                 KAFKA_FIELD(error))
 KAFKA_SCHEMA_OF(read_topic,
                 offset_topic,
-                KAFKA_FIELD(name),
+                KAFKA_FIELD(name, .before = 10),
+                KAFKA_FIELD(id, .since = 10),
                 KAFKA_STRUCTS(partitions, read_partition))
 KAFKA_SCHEMA_OF(read_group,
                 offset_group,
@@ -212,7 +243,8 @@ static int on_read(struct kafka_call *call) {
                         /* librdkafka asks again only after this error. */
                         if (*error == KAFKA_UNAVAILABLE && q->require_stable && !s->is_all)
                                 *error = KAFKA_UNSTABLE_OFFSET_COMMIT;
-                        else if (*error && *error != KAFKA_TOPIC_AUTHORIZATION_FAILED)
+                        else if (*error && *error != KAFKA_TOPIC_AUTHORIZATION_FAILED &&
+                                 *error != KAFKA_UNKNOWN_TOPIC_ID)
                                 g->error = *error;
                 }
         return kafka_then(call, read_next_group, USEC_INFINITY);
@@ -225,9 +257,8 @@ static int read_topics(struct kafka_call *call, enum kafka_error error) {
         if (g->n_topics == 0)
                 g->error = error;
         for (struct offset_topic *t = g->topics; t < g->topics + g->n_topics; t++) {
-                const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
-                const enum kafka_error topic_error =
-                        error ?: kafka_topic_denial(call, t->name, /* id= */ NULL);
+                const struct topic *topic = NULL;
+                const enum kafka_error topic_error = error ?: find_topic(call, t, &topic);
 
                 t->partitions = kafka_new(call, struct kafka_position, t->n_indexes);
                 if (!t->partitions)
@@ -236,7 +267,7 @@ static int read_topics(struct kafka_call *call, enum kafka_error error) {
                         struct kafka_position *p = t->partitions + t->n_partitions;
 
                         p->index = t->indexes[t->n_partitions];
-                        p->offset = -1;
+                        p->offset = p->epoch = -1;
                         p->error = topic_error;
                         if (!topic_error &&
                             kafka_positions_add(call, p, kafka_partition_id(topic, p->index)) < 0)
@@ -273,6 +304,7 @@ static int on_listed(struct kafka_call *call) {
                 if (i == 0 || all[i]->topic != all[i - 1]->topic)
                         g->topics[g->n_topics++] = (struct offset_topic){
                                 .name = arena_string(&call->arena, name, strlen(name)),
+                                .id = kafka_topic_id(all[i]->topic),
                                 .indexes = indexes + i,
                         };
                 if (!g->topics[g->n_topics - 1].name)
@@ -354,7 +386,7 @@ static int delete_step(struct kafka_call *call) {
 
                         if (denial || is_subscribed)
                                 p->error = denial ?: KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
-                        if (!p->error && p->offset >= 0 &&
+                        if (!p->error && !p->is_absent &&
                             kafka_positions_add(call, p, kafka_partition_id(topic, p->index)) < 0)
                                 return -ENOMEM;
                 }
@@ -378,9 +410,9 @@ static int handle_delete(struct kafka_call *call) {
 }
 
 const struct kafka_api kafka_committed_apis[] = {
-        { .wire = { "OffsetCommit", 8, 0, 9, 8, commit_request_schema, commit_response_schema },
+        { .wire = { "OffsetCommit", 8, 0, 10, 8, commit_request_schema, commit_response_schema },
           .handle = handle_commit },
-        { .wire = { "OffsetFetch", 9, 0, 9, 6, offsets_request_schema, offsets_response_schema },
+        { .wire = { "OffsetFetch", 9, 0, 10, 6, offsets_request_schema, offsets_response_schema },
           .handle = handle_offsets_fetch,
           .is_read_only = true },
         { .wire = { "OffsetDelete",

@@ -8,14 +8,13 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/classic.h"
+#include "drmqd/core/kafka/subscription.h"
 
 #define EPOCH_JOIN 0
-#define EPOCH_STATIC_LEAVE (-2)
 #define SESSION_MS 45000u
 #define INTERVAL_MS 2000
 #define MOVING_INTERVAL_MS 200 /* while partitions are on their way to or from the member */
@@ -36,6 +35,7 @@ struct beat {
         struct kafka_assigned *owned;
         size_t n_owned;
 
+        struct kafka_subscription subscription; /* its stamp is 0 if nothing has changed */
         const struct kafka_reply *reply;
         bool is_overdue; /* it is removed because it has kept revoked partitions for too long */
 };
@@ -96,7 +96,7 @@ static enum kafka_error member_error(enum drmq_error error) {
 static int on_reply(struct kafka_call *call) {
         const struct beat *q = call->body;
         const struct ordered_group *g = kafka_find_group(call, q->group);
-        const struct ordered_member *m = kafka_find_member(g, q->member);
+        struct ordered_member *m = kafka_find_member(g, q->member);
         struct beat_response response = { .member = q->member, .epoch = q->epoch };
         struct kafka_assignment assignment;
 
@@ -112,6 +112,7 @@ static int on_reply(struct kafka_call *call) {
         if (!m)
                 return fail(call, KAFKA_UNKNOWN_MEMBER_ID, NULL);
 
+        m->match_stamp = q->subscription.stamp ?: m->match_stamp;
         response.epoch = (int32_t) g->generation;
         response.interval_ms = m->n_revoked > 0 || m->n_targeted != m->owned.n_nodes
                                        ? MOVING_INTERVAL_MS
@@ -155,11 +156,23 @@ static int ask_join(struct kafka_call *call, const struct kafka_member *details,
         if (w.failed)
                 return -ENOMEM;
         message.action = DRMQ__PROTO__ORDERED_ACTION__ORDERED_JOIN;
-        message.topic = (char **) q->topics;
-        message.n_topic = q->n_topics;
+        message.topic = (char **) q->subscription.topics;
+        message.n_topic = q->subscription.n_topics;
         message.session_ms = SESSION_MS;
         message.details = (ProtobufCBinaryData){ w.size, w.data };
         return ask(call, &message, name);
+}
+
+/* Joins with the subscription and the assignor of the request. */
+static int subscribe(struct kafka_call *call, struct kafka_member details, const char *name) {
+        const struct beat *q = call->body;
+        char host[KAFKA_HOST_MAX];
+
+        details.host = kafka_member_host(call, host);
+        details.assignor = q->assignor ?: details.assignor;
+        details.pattern = q->subscription.pattern;
+        details.named = q->subscription.named;
+        return ask_join(call, &details, name);
 }
 
 static void mark_unused(const struct ordered_member *m, bool only_revoked) {
@@ -212,9 +225,10 @@ static int join(struct kafka_call *call, const struct ordered_group *g) {
         const struct ordered_member *m;
         char id[17];
 
-        if (!q->topics || q->rebalance_ms <= 0)
-                return fail(
-                        call, KAFKA_INVALID_REQUEST, "A join needs topics and a rebalance timeout");
+        if ((!q->topics && !q->regex) || q->rebalance_ms <= 0)
+                return fail(call,
+                            KAFKA_INVALID_REQUEST,
+                            "A join needs topics or a pattern, and a rebalance timeout");
         if (!q->member[0]) {
                 (void) snprintf(id, sizeof(id), "%016" PRIx64, io_random_u64(call->broker->io));
                 q->member = arena_string(&call->arena, id, strlen(id));
@@ -232,14 +246,21 @@ static int join(struct kafka_call *call, const struct ordered_group *g) {
                                     "Another member with this instance id is still in the group");
                 mark_unused(m, /* only_revoked= */ false);
         }
-        return ask_join(call, &details, q->instance ?: q->member);
+        return subscribe(call, details, q->instance ?: q->member);
 }
 
-static bool has_same_topics(const struct beat *q, const struct ordered_member *m) {
-        for (size_t i = 0; q->n_topics == m->n_topics && i < q->n_topics; i++)
-                if (!streq(q->topics[i], m->topics[i]))
-                        return false;
-        return q->n_topics == m->n_topics;
+static bool has_changed(const struct beat *q, const struct ordered_member *m) {
+        const struct kafka_subscription *s = &q->subscription;
+        const struct kafka_member old = kafka_member_of(m);
+
+        if (s->n_topics != m->n_topics || !streq(s->pattern, old.pattern) ||
+            s->named.size != old.named.size ||
+            (s->named.size > 0 && memcmp(s->named.data, old.named.data, old.named.size) != 0))
+                return true;
+        for (size_t i = 0; i < s->n_topics; i++)
+                if (!streq(s->topics[i], m->topics[i]))
+                        return true;
+        return q->assignor && old.host[0] && !streq(q->assignor, old.assignor);
 }
 
 static int beat(struct kafka_call *call, const struct ordered_group *g, struct ordered_member *m) {
@@ -248,10 +269,10 @@ static int beat(struct kafka_call *call, const struct ordered_group *g, struct o
         const usec_t now = io_now(call->broker->io);
         struct beat *q = call->body;
 
-        if (q->epoch == EPOCH_STATIC_LEAVE && details.instance[0]) {
+        if (q->epoch == KAFKA_EPOCH_STATIC_LEAVE && details.instance[0]) {
                 details.id = "";
-                q->topics = (const char **) m->topics;
-                q->n_topics = m->n_topics;
+                q->subscription.topics = (const char **) m->topics;
+                q->subscription.n_topics = m->n_topics;
                 return ask_join(call, &details, m->name);
         }
         if (q->epoch > 0 &&
@@ -266,32 +287,44 @@ static int beat(struct kafka_call *call, const struct ordered_group *g, struct o
         q->is_overdue = message.is_holding && m->revoke_usec <= now;
         if (q->epoch < 0 || q->is_overdue)
                 message.action = DRMQ__PROTO__ORDERED_ACTION__ORDERED_LEAVE;
-        else if (q->topics && !has_same_topics(q, m))
-                return ask_join(call, &details, m->name);
+        else if (q->subscription.stamp != 0 && has_changed(q, m))
+                return subscribe(call, details, m->name);
         return ask(call, &message, m->name);
 }
 
-static int name_compare(const void *a, const void *b) {
-        return strcmp(*(const char *const *) a, *(const char *const *) b);
+/* Checks the rights on the named topics, and begins a subscription if it may have changed. What a
+ * heartbeat leaves out is taken from @m, which is NULL for a join. Returns 0, -EACCES or -ENOMEM. */
+static int prepare(struct kafka_call *call, const struct ordered_member *m) {
+        struct beat *q = call->body;
+        const char *pattern = q->regex ?: m ? kafka_member_of(m).pattern : "";
+        const char **names = q->topics;
+        size_t n = q->n_topics;
+
+        if (m && !names && kafka_named_topics(call, m, &names, &n) < 0)
+                return -ENOMEM;
+        if (kafka_topics_denial(call, names, n))
+                return -EACCES;
+        if (m && !q->topics && !q->regex && !q->assignor &&
+            (!pattern[0] || m->match_stamp == kafka_match_stamp(call)))
+                return 0;
+        return kafka_subscription_begin(call, &q->subscription, names, n, pattern);
 }
 
-static void sort_topics(struct beat *q) {
-        size_t n = 0;
+static int fail_pattern(struct kafka_call *call, const char *reason) {
+        char message[200];
 
-        if (!q->topics)
-                return;
-        qsort(q->topics, q->n_topics, sizeof(char *), name_compare);
-        for (size_t i = 0; i < q->n_topics; i++)
-                if (n == 0 || !streq(q->topics[i], q->topics[n - 1]))
-                        q->topics[n++] = q->topics[i];
-        q->n_topics = n;
+        (void) snprintf(
+                message, sizeof(message), "The topic pattern is rejected because %s", reason);
+        return fail(call, KAFKA_INVALID_REGULAR_EXPRESSION, message);
 }
 
+/* Runs again after each slice of matching, because the group may have changed meanwhile. */
 static int handle_beat(struct kafka_call *call) {
         struct beat *q = call->body;
-        const enum kafka_error error = kafka_coordinator_error(call, q->group);
         const struct ordered_group *g = kafka_find_group(call, q->group);
-        struct ordered_member *m = kafka_find_member(g, q->member);
+        enum kafka_error error = kafka_coordinator_error(call, q->group);
+        struct ordered_member *m = NULL;
+        int r = 0;
 
         if (error)
                 return fail(call, error, NULL);
@@ -300,30 +333,33 @@ static int handle_beat(struct kafka_call *call) {
                         call,
                         KAFKA_GROUP_ID_NOT_FOUND,
                         "The group has members that use group.protocol=classic. Stop them first");
-        if (q->regex && q->regex[0])
-                return fail(call,
-                            KAFKA_INVALID_REGULAR_EXPRESSION,
-                            "DRMQ does not match topic patterns. Name the topics, or use "
-                            "group.protocol=classic");
-        if (q->assignor && !streq(q->assignor, "uniform"))
-                return fail(call, KAFKA_UNSUPPORTED_ASSIGNOR, "The only assignor is \"uniform\"");
-        if (q->epoch < EPOCH_STATIC_LEAVE || q->n_topics > ORDERED_TOPICS_MAX)
+        if (q->assignor && !streq(q->assignor, "uniform") &&
+            (!streq(q->assignor, "range") || !kafka_has_group_extras(call)))
+                return fail(
+                        call,
+                        KAFKA_UNSUPPORTED_ASSIGNOR,
+                        "The assignors are \"uniform\" and, from feature level 8 on, \"range\"");
+        if (q->epoch < KAFKA_EPOCH_STATIC_LEAVE || q->n_topics > ORDERED_TOPICS_MAX)
                 return fail(call,
                             KAFKA_INVALID_REQUEST,
                             "The epoch is not valid, or there are more than 1024 topics");
+        if (q->epoch != EPOCH_JOIN)
+                error = q->member[0] ? kafka_find_consumer(g, q->member, q->instance, &m)
+                                     : KAFKA_UNKNOWN_MEMBER_ID;
+        if (error)
+                return fail(call, error, NULL);
 
-        if (q->epoch >= 0 &&
-            (q->topics ? kafka_topics_denial(call, q->topics, q->n_topics)
-                       : m && kafka_topics_denial(
-                                      call, (const char *const *) m->topics, m->n_topics)))
+        if (q->epoch >= 0 && q->subscription.stamp == 0)
+                r = prepare(call, m);
+        if (r == -EACCES)
                 return fail(call, KAFKA_TOPIC_AUTHORIZATION_FAILED, NULL);
-
-        sort_topics(q);
-        if (q->epoch == EPOCH_JOIN)
-                return join(call, g);
-        if (!m || !m->details.data)
-                return fail(call, KAFKA_UNKNOWN_MEMBER_ID, NULL);
-        return beat(call, g, m);
+        if (r >= 0)
+                r = kafka_subscription_match(call, &q->subscription);
+        if (r <= 0)
+                return r < 0 ? r : kafka_sleep(call, handle_beat, USEC_PER_MSEC);
+        if (q->subscription.error)
+                return fail_pattern(call, q->subscription.error);
+        return m ? beat(call, g, m) : join(call, g);
 }
 
 const struct kafka_api kafka_consumer_heartbeat_apis[] = {

@@ -3,10 +3,13 @@
  * ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups. A group exists while it has
  * members or committed offsets. Without members it has no protocol, and is shown as classic.
  */
+#include <stdio.h>
+
 #include "drmqd/core/kafka/admin.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/positions.h"
+#include "drmqd/core/kafka/subscription.h"
 #include "drmqd/core/node/route.h"
 
 #define NO_OPERATIONS INT32_MIN
@@ -15,7 +18,7 @@
 struct shown_member {
         const char *id;
         const char *instance;
-        const char *client_id;
+        const char *client_id, *host, *pattern;
         struct kafka_bytes metadata, assignment;
         int32_t epoch;
         const char **topics;
@@ -25,9 +28,10 @@ struct shown_member {
 
 struct shown_group {
         enum kafka_error error;
+        const char *message;
         const char *name;
         const char *state, *type, *protocol_type, *protocol;
-        int32_t epoch, assignment_epoch;
+        int32_t epoch, assignment_epoch, operations;
         struct shown_member *members;
         size_t n_members;
 };
@@ -36,6 +40,7 @@ struct shown_group {
 struct groups_message {
         const char **names, **states, **types;
         size_t n_names, n_states, n_types;
+        bool with_operations;
         enum kafka_error error;
         struct shown_group *groups;
         size_t n_groups;
@@ -110,7 +115,7 @@ static struct shown_group summarize(struct kafka_call *call, const char *name) {
         } else if (g && !ordered_is_classic(g)) {
                 out.state = "Stable";
                 out.type = "consumer";
-                out.protocol = "uniform";
+                out.protocol = kafka_prefers_range(g) ? "range" : "uniform";
                 out.epoch = out.assignment_epoch = (int32_t) g->generation;
                 MAP_FOREACH(&g->members, n)
                         if (CONTAINER_OF(n, struct ordered_member, by_name)->n_revoked > 0)
@@ -197,30 +202,31 @@ static int handle_list(struct kafka_call *call) {
 KAFKA_SCHEMA_OF(describe_request,
                 groups_message,
                 KAFKA_ARRAY(names),
-                KAFKA_FIXED(KAFKA_BOOL, 0, .since = 3)) /* include authorized operations */
+                KAFKA_FIELD(with_operations, .since = 3))
 KAFKA_SCHEMA_OF(described_member,
                 shown_member,
                 KAFKA_FIELD(id),
                 KAFKA_FIELD(instance, .since = 4, .is_nullable = true),
                 KAFKA_FIELD(client_id),
-                KAFKA_FIXED(KAFKA_STRING, 0), /* host */
+                KAFKA_FIELD(host),
                 KAFKA_FIELD(metadata),
                 KAFKA_FIELD(assignment))
 KAFKA_SCHEMA_OF(described,
                 shown_group,
                 KAFKA_FIELD(error),
+                KAFKA_FIELD(message, .since = 6, .is_nullable = true),
                 KAFKA_FIELD(name),
                 KAFKA_FIELD(state),
                 KAFKA_FIELD(protocol_type),
                 KAFKA_FIELD(protocol),
                 KAFKA_STRUCTS(members, described_member),
-                KAFKA_FIXED(KAFKA_INT32, NO_OPERATIONS, .since = 3))
+                KAFKA_FIELD(operations, .since = 3))
 KAFKA_SCHEMA_OF(describe_response,
                 groups_message,
                 KAFKA_THROTTLE(.since = 1),
                 KAFKA_STRUCTS(groups, described))
 
-KAFKA_SCHEMA_OF(consumers_request, groups_message, KAFKA_ARRAY(names), KAFKA_FIXED(KAFKA_BOOL, 0))
+KAFKA_SCHEMA_OF(consumers_request, groups_message, KAFKA_ARRAY(names), KAFKA_FIELD(with_operations))
 KAFKA_SCHEMA(kafka_assigned, KAFKA_FIELD(id), KAFKA_FIELD(name), KAFKA_ARRAY(partitions))
 KAFKA_SCHEMA(kafka_assignment, KAFKA_STRUCTS(topics, kafka_assigned))
 KAFKA_SCHEMA_OF(consumer,
@@ -230,23 +236,23 @@ KAFKA_SCHEMA_OF(consumer,
                 KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* rack */
                 KAFKA_FIELD(epoch),
                 KAFKA_FIELD(client_id),
-                KAFKA_FIXED(KAFKA_STRING, 0), /* host */
+                KAFKA_FIELD(host),
                 KAFKA_ARRAY(topics),
-                KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* pattern */
+                KAFKA_FIELD(pattern, .is_nullable = true),
                 KAFKA_STRUCT(owned, kafka_assignment),
                 KAFKA_STRUCT(target, kafka_assignment),
                 KAFKA_FIXED(KAFKA_INT8, 1, .since = 1)) /* it is not a classic member */
 KAFKA_SCHEMA_OF(consumer_group,
                 shown_group,
                 KAFKA_FIELD(error),
-                KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true),
+                KAFKA_FIELD(message, .is_nullable = true),
                 KAFKA_FIELD(name),
                 KAFKA_FIELD(state),
                 KAFKA_FIELD(epoch),
                 KAFKA_FIELD(assignment_epoch),
                 KAFKA_FIELD(protocol),
                 KAFKA_STRUCTS(members, consumer),
-                KAFKA_FIXED(KAFKA_INT32, NO_OPERATIONS))
+                KAFKA_FIELD(operations))
 KAFKA_SCHEMA_OF(consumers_response,
                 groups_message,
                 KAFKA_THROTTLE(),
@@ -263,6 +269,8 @@ static struct shown_member *add_member(struct kafka_call *call,
         out->id = m->id;
         out->instance = m->instance[0] ? m->instance : NULL;
         out->client_id = m->client_id;
+        out->host = m->host;
+        out->pattern = m->pattern;
         return kafka_new(call, char, size) ? out : NULL;
 }
 
@@ -326,9 +334,13 @@ show_ordered(struct kafka_call *call, const struct ordered_group *g, struct show
                     kafka_list_assignment(call, g, m, KAFKA_TARGETED, &row->target) < 0 ||
                     encode_assignment(call, row) < 0)
                         return -ENOMEM;
-                row->epoch = out->epoch;
-                row->topics = (const char **) m->topics;
-                row->n_topics = m->n_topics;
+                row->epoch =
+                        details.instance[0] &&
+                                        !kafka_member_read(m->details.data, m->details.size).id[0]
+                                ? KAFKA_EPOCH_STATIC_LEAVE
+                                : out->epoch;
+                if (kafka_named_topics(call, m, &row->topics, &row->n_topics) < 0)
+                        return -ENOMEM;
         }
         return 0;
 }
@@ -348,39 +360,59 @@ static enum kafka_error members_denial(struct kafka_call *call, const char *name
         return KAFKA_NONE;
 }
 
+static int not_found(struct kafka_call *call, struct shown_group *out, const char *what) {
+        const size_t size = strlen(out->name) + 64;
+        char *message = kafka_new(call, char, size);
+
+        if (!message)
+                return -ENOMEM;
+        (void) snprintf(message, size, "Group %s %s.", out->name, what);
+        out->error = KAFKA_GROUP_ID_NOT_FOUND;
+        out->message = message;
+        return 0;
+}
+
 /* ConsumerGroupDescribe has no survey. Its error makes a client fall back to DescribeGroups. */
-static int describe(struct kafka_call *call) {
+static int describe_one(struct kafka_call *call, struct shown_group *out) {
+        const struct classic_group *classic = classic_find(call->broker->classic, out->name);
+        const struct shown_group summary = summarize(call, out->name);
+        const bool is_consumer = streq(summary.type, "consumer");
         const struct survey *s = call->state;
+
+        out->error = kafka_coordinator_error(call, out->name) ?: members_denial(call, out->name);
+        if (out->error)
+                return 0;
+        if (!is_consumer && !s)
+                return not_found(call, out, classic ? "is not a consumer group" : "not found");
+        if (!is_consumer && !classic && !map_find(&s->names, out->name)) {
+                out->error = s->job.error;
+                out->state = "Dead";
+                return out->error || call->header.version < 6 ? 0
+                                                              : not_found(call, out, "not found");
+        }
+        *out = summary;
+        if (is_consumer)
+                return show_ordered(call, kafka_find_group(call, out->name), out);
+        return classic ? show_classic(call, classic, out) : 0;
+}
+
+static int describe(struct kafka_call *call) {
         struct groups_message *q = call->body;
-        int r = 0;
 
         q->groups = kafka_new(call, struct shown_group, q->n_names);
         if (!q->groups || kafka_drop_repeated_names(call, q->names, &q->n_names) < 0)
                 return -ENOMEM;
-        for (; r >= 0 && q->n_groups < q->n_names; q->n_groups++) {
-                const char *name = q->names[q->n_groups];
-                const struct classic_group *classic = classic_find(call->broker->classic, name);
+        for (; q->n_groups < q->n_names; q->n_groups++) {
                 struct shown_group *out = q->groups + q->n_groups;
 
-                *out = (struct shown_group){
-                        .error = kafka_coordinator_error(call, name) ?: members_denial(call, name),
-                        .name = name,
-                };
-                if (out->error)
-                        continue;
-                *out = summarize(call, name);
-                if (streq(out->type, "consumer"))
-                        r = show_ordered(call, kafka_find_group(call, name), out);
-                else if (!s)
-                        out->error = KAFKA_GROUP_ID_NOT_FOUND;
-                else if (classic)
-                        r = show_classic(call, classic, out);
-                else if (!map_find(&s->names, name))
-                        *out = (struct shown_group){ .error = s->job.error,
-                                                     .name = name,
-                                                     .state = "Dead" };
+                out->name = q->names[q->n_groups];
+                if (describe_one(call, out) < 0)
+                        return -ENOMEM;
+                out->operations = q->with_operations && !out->error
+                                          ? kafka_group_operations(call, out->name)
+                                          : NO_OPERATIONS;
         }
-        return r < 0 ? r : kafka_respond(call, q);
+        return kafka_respond(call, q);
 }
 
 static int handle_describe(struct kafka_call *call) {
@@ -396,7 +428,11 @@ static int handle_describe(struct kafka_call *call) {
 /* ---- DeleteGroups ---- */
 
 KAFKA_SCHEMA_OF(delete_request, groups_message, KAFKA_ARRAY(names))
-KAFKA_SCHEMA_OF(deleted, shown_group, KAFKA_FIELD(name), KAFKA_FIELD(error))
+KAFKA_SCHEMA_OF(deleted,
+                shown_group,
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(error),
+                KAFKA_FIELD(message, .since = 3, .is_nullable = true))
 KAFKA_SCHEMA_OF(delete_response, groups_message, KAFKA_THROTTLE(), KAFKA_STRUCTS(groups, deleted))
 
 static int delete_next(struct kafka_call *call);
@@ -461,7 +497,7 @@ const struct kafka_api kafka_group_admin_apis[] = {
         { .wire = { "DescribeGroups",
                     15,
                     0,
-                    5,
+                    6,
                     5,
                     describe_request_schema,
                     describe_response_schema },
@@ -470,7 +506,7 @@ const struct kafka_api kafka_group_admin_apis[] = {
         { .wire = { "ListGroups", 16, 0, 5, 3, list_request_schema, list_response_schema },
           .handle = handle_list,
           .is_read_only = true },
-        { .wire = { "DeleteGroups", 42, 0, 2, 2, delete_request_schema, delete_response_schema },
+        { .wire = { "DeleteGroups", 42, 0, 3, 2, delete_request_schema, delete_response_schema },
           .handle = handle_delete },
         { .wire = { "ConsumerGroupDescribe",
                     69,

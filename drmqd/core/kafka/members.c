@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/kafka/members.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -34,6 +35,12 @@ void kafka_member_write(struct byte_writer *w, const struct kafka_member *m) {
         byte_writer_le32(w, m->rebalance_ms);
         byte_writer_blob(w, m->protocols.data, m->protocols.size);
         byte_writer_blob(w, m->assignment.data, m->assignment.size);
+        if (!m->host[0])
+                return;
+        kafka_write_text(w, m->host);
+        kafka_write_text(w, m->assignor ?: "");
+        kafka_write_text(w, m->pattern ?: "");
+        byte_writer_blob(w, m->named.data, m->named.size);
 }
 
 struct kafka_member kafka_member_read(const void *data, size_t size) {
@@ -47,6 +54,10 @@ struct kafka_member kafka_member_read(const void *data, size_t size) {
         m.rebalance_ms = byte_reader_le32(&b);
         m.protocols = kafka_read_bytes(&b);
         m.assignment = kafka_read_bytes(&b);
+        m.host = kafka_read_text(&b);
+        m.assignor = kafka_read_text(&b);
+        m.pattern = kafka_read_text(&b);
+        m.named = kafka_read_bytes(&b);
         return m;
 }
 
@@ -71,6 +82,45 @@ struct ordered_member *kafka_find_member(const struct ordered_group *g, const ch
         return NULL;
 }
 
+enum kafka_error kafka_find_consumer(const struct ordered_group *g,
+                                     const char *id,
+                                     const char *instance,
+                                     struct ordered_member **ret) {
+        *ret = instance ? ordered_member(g, instance) : kafka_find_member(g, id);
+        if (!*ret || (instance && !streq(kafka_member_of(*ret).instance, instance)))
+                return KAFKA_UNKNOWN_MEMBER_ID;
+        return id[0] && !has_id(*ret, id) ? KAFKA_FENCED_INSTANCE_ID : KAFKA_NONE;
+}
+
+bool kafka_prefers_range(const struct ordered_group *g) {
+        int votes = 0;
+
+        MAP_FOREACH(&g->members, n) {
+                const char *name =
+                        kafka_member_of(CONTAINER_OF(n, struct ordered_member, by_name)).assignor;
+
+                if (name[0])
+                        votes += streq(name, "range") ? 1 : -1;
+        }
+        return votes > 0;
+}
+
+bool kafka_has_group_extras(const struct kafka_call *call) {
+        return broker_metadata_state(call->broker)->cluster.feature_level >=
+               FEATURE_LEVEL_KAFKA_GROUPS;
+}
+
+const char *kafka_member_host(const struct kafka_call *call, char host[static KAFKA_HOST_MAX]) {
+        const char *address = conn_address(call->conn), *port = strrchr(address, ':');
+        const bool has_brackets = port && address[0] == '[';
+        const int n = port ? (int) (port - address) - 2 * has_brackets : (int) strlen(address);
+
+        host[0] = 0;
+        if (kafka_has_group_extras(call))
+                (void) snprintf(host, KAFKA_HOST_MAX, "/%.*s", n, address + has_brackets);
+        return host;
+}
+
 struct ordered_group *kafka_find_group(const struct kafka_call *call, const char *name) {
         return ordered_group(&broker_metadata_state(call->broker)->ordered, name);
 }
@@ -92,6 +142,16 @@ enum kafka_error kafka_group_error(struct kafka_call *call, const char *group) {
 
 enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group) {
         return leads(call->broker) ? kafka_group_error(call, group) : KAFKA_NOT_COORDINATOR;
+}
+
+int32_t kafka_group_operations(const struct kafka_call *call, const char *group) {
+        enum { READ = 3, DELETE = 6, DESCRIBE = 8, DESCRIBE_CONFIGS = 10, ALTER_CONFIGS = 11 };
+        const struct grants g = conn_grants(call->conn);
+        const unsigned rights = grants_rights(&g, RESOURCE_GROUP, group);
+
+        return (rights & RIGHT_READ ? 1 << READ : 0) |
+               (rights & RIGHT_DESCRIBE ? 1 << DESCRIBE | 1 << DESCRIBE_CONFIGS : 0) |
+               (rights & RIGHT_MANAGE ? 1 << DELETE | 1 << ALTER_CONFIGS : 0);
 }
 
 bool kafka_is_coordinator(const struct kafka_call *call) {

@@ -15,7 +15,19 @@ struct kafka_member {
         /* Classic members only. The protocols are pairs of a string and a blob of metadata. */
         struct kafka_bytes protocols;
         struct kafka_bytes assignment;
+
+        /* The rest is stored only if there is a host, which needs feature level 8. */
+        const char *host;
+        /* KIP-848 members only. NULL is written as an empty string, which means none. */
+        const char *assignor;
+        const char *pattern;
+        /* With a pattern: a bit for each of the member's topics, set if it has named that topic. */
+        struct kafka_bytes named;
 };
+
+/* The epoch of a static KIP-848 member that has left and may come back. Its id is empty. */
+#define KAFKA_EPOCH_STATIC_LEAVE (-2)
+#define KAFKA_HOST_MAX (IO_REMOTE_MAX + 1)
 
 void kafka_write_text(struct byte_writer *w, const char *text);
 /* Returns "" and fails @b if there is no string. */
@@ -29,12 +41,26 @@ struct kafka_member kafka_member_read(const void *data, size_t size);
 struct kafka_member kafka_member_of(const struct ordered_member *m);
 /* Finds a member by its Kafka member id. A static KIP-848 member is stored under its instance id. */
 struct ordered_member *kafka_find_member(const struct ordered_group *g, const char *id);
+/* Finds a KIP-848 member by its instance id, or by its member id if @instance is NULL. If both are
+ * given, they must belong together. */
+enum kafka_error kafka_find_consumer(const struct ordered_group *g,
+                                     const char *id,
+                                     const char *instance,
+                                     struct ordered_member **ret);
+/* Whether more of the group's members have asked for the range assignor than for the uniform one. */
+bool kafka_prefers_range(const struct ordered_group *g);
+/* Writes the client's address for kafka_member.host, such as "/10.0.0.1", and returns @host. */
+const char *kafka_member_host(const struct kafka_call *call, char host[static KAFKA_HOST_MAX]);
+/* Whether the cluster has reached FEATURE_LEVEL_KAFKA_GROUPS. */
+bool kafka_has_group_extras(const struct kafka_call *call);
 
 struct ordered_group *kafka_find_group(const struct kafka_call *call, const char *name);
 /* Whether the name is valid, the client has its rights, and the cluster's feature level allows groups. */
 enum kafka_error kafka_group_error(struct kafka_call *call, const char *group);
 /* The same, and whether this node is the coordinator. */
 enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group);
+/* The client's rights on a group, as Kafka's bit field of authorized operations. */
+int32_t kafka_group_operations(const struct kafka_call *call, const char *group);
 /* Whether this node can coordinate groups. */
 bool kafka_is_coordinator(const struct kafka_call *call);
 

@@ -112,7 +112,11 @@ ask_commit(struct kafka_call *call, struct kafka_position *const *ps, size_t n) 
                 ps[i]->call = q.call;
                 drmq__proto__position__init(pointers[i] = rows + i);
                 rows[i].partition_id = ps[i]->id;
-                rows[i].offset = (uint64_t) ps[i]->offset;
+                if (ps[i]->offset >= 0)
+                        rows[i].offset = (uint64_t) ps[i]->offset;
+                else
+                        rows[i].negative = -(uint64_t) ps[i]->offset;
+                rows[i].epoch = (uint32_t) ps[i]->epoch + 1;
                 rows[i].metadata = (char *) ps[i]->metadata;
         }
         q.group = (char *) job->group;
@@ -173,14 +177,17 @@ static enum kafka_error position_error(enum drmq_error error) {
 
 static int take_offset(struct kafka_call *call, struct kafka_position *p) {
         const Drmq__Proto__PositionFetchResponse *m = p->reply->message;
+        const Drmq__Proto__Position *row;
 
         if (p->row >= m->n_position) {
                 p->error = KAFKA_UNAVAILABLE;
                 return 0;
         }
-        p->offset = m->position[p->row]->is_set ? (int64_t) m->position[p->row]->offset : -1;
-        p->metadata = arena_string(
-                &call->arena, m->position[p->row]->metadata, strlen(m->position[p->row]->metadata));
+        row = m->position[p->row];
+        p->is_absent = !row->is_set;
+        p->offset = p->is_absent ? -1 : (int64_t) (-row->negative ?: row->offset);
+        p->epoch = (int32_t) (row->epoch - 1);
+        p->metadata = arena_string(&call->arena, row->metadata, strlen(row->metadata));
         return p->metadata ? 0 : -ENOMEM;
 }
 

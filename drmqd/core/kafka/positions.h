@@ -23,7 +23,8 @@ enum kafka_position_op {
 
 struct kafka_position {
         int32_t index;
-        int64_t offset; /* -1: none */
+        int64_t offset; /* negative: none; a client may also commit that */
+        int32_t epoch;
         const char *metadata;
         enum kafka_error error;
 
@@ -31,6 +32,7 @@ struct kafka_position {
         uint64_t shard;
         uint64_t call; /* identifies a commit, so that a late earlier attempt has no effect */
         bool is_pending;
+        bool is_absent;                  /* a read has found that nothing is committed */
         const struct kafka_reply *reply; /* of the request in flight that names it */
         size_t row;                      /* in that request */
 };

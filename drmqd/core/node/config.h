@@ -69,6 +69,7 @@ struct broker_config {
         bool verify_compressed; /* check the records of compressed batches too */
         uint64_t default_partitions;
         uint64_t default_replicas;
+        usec_t initial_rebalance_usec;
         uint64_t segment_bytes; /* of data shards */
         uint64_t checkpoint_bytes;
         usec_t sync_usec;     /* of data shards: see struct shard_log_config */

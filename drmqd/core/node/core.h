@@ -77,6 +77,7 @@ struct broker {
         bool verify_compressed;
         uint32_t default_partitions;
         unsigned default_replicas; /* 0: new topics go to the default shards */
+        usec_t initial_rebalance_usec;
         uint64_t connections_max;
         uint64_t requests_per_connection;
         uint64_t connection_out_bytes;

@@ -11,7 +11,7 @@
 
 /* A listing takes no further group once it has this many members, topics and partitions. */
 #define LISTING_ROWS 10000u
-#define DETAILS_BYTES_MAX 1024u
+#define DETAILS_BYTES_MAX 2560u
 
 struct member_call {
         struct waiter waiter;
@@ -231,7 +231,7 @@ static bool join_check(struct request *r, const Drmq__Proto__OrderedMemberReques
                 return false;
         }
         if (q->details.len > DETAILS_BYTES_MAX) {
-                request_fail(r, DRMQ_ERROR_TOO_LARGE, "A member's details exceed 1024 bytes");
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "A member's details exceed 2560 bytes");
                 return false;
         }
         if ((q->n_topic == 0 && q->details.len == 0) || q->n_topic > ORDERED_TOPICS_MAX ||

@@ -163,11 +163,15 @@ static void offsets_answer(const struct offsets_call *call) {
         for (size_t i = 0; i < n; i++) {
                 const uint64_t id = q->partition_id[i];
                 const struct partition *p = state_partition(call->shard->state, id);
+                const struct position_extras extras =
+                        position_extras(call->shard->state, q->group, id);
 
                 drmq__proto__position__init(rows + i);
                 rows[i].partition_id = id;
                 rows[i].is_set = state_position(call->shard->state, q->group, id, &rows[i].offset);
                 rows[i].metadata = (char *) position_metadata(call->shard->state, q->group, id);
+                rows[i].epoch = extras.epoch;
+                rows[i].negative = extras.negative;
                 if (!rows[i].is_set && p)
                         rows[i].offset = p->first_offset;
                 pointers[i] = rows + i;

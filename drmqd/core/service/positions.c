@@ -171,7 +171,14 @@ static bool commit_add_metadata(struct request *r,
         const struct state *s = part->shard->state;
         size_t size, old;
 
-        if (r->type != FRAME_ORDERED_COMMIT || !p->metadata[0])
+        if (r->type != FRAME_ORDERED_COMMIT)
+                return true;
+        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_KAFKA_GROUPS)
+                position_extras_write(&part->body,
+                                      group,
+                                      p->partition_id,
+                                      (struct position_extras){ p->epoch, p->negative });
+        if (!p->metadata[0])
                 return true;
         size = strlen(p->metadata);
         old = strlen(position_metadata(s, group, p->partition_id));
@@ -242,6 +249,8 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 if (is_done)
                         continue; /* what was committed since counts */
                 partition_bounds(r->broker, id, &first, &next);
+                if (r->type == FRAME_ORDERED_COMMIT && q->position[i]->negative != 0)
+                        q->position[i]->offset = first;
                 if (policy_forbids_offset(r->broker, id, q->position[i]->offset)) {
                         if (commit_awaits(r, q))
                                 return false;

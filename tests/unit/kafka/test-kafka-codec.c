@@ -104,10 +104,20 @@ TEST(decodes_defaults_and_skips_unknown_tags) {
         ASSERT_EQ(s->tagged, 256);
 }
 
-TEST(rejects_bad_lengths_and_strings) {
+TEST(keeps_zero_bytes_in_strings) {
+        const struct kafka_bytes message =
+                BYTES("\0\0\0\30\0\0\0\5\0\4\0a\0\0\7\377\377\377\377\0\0\0\3xyz\0\144");
+        _cleanup_(arena_done) struct arena a = { .limit_bytes = 4096 };
+        struct sample *s;
+
+        ASSERT_OK(decode_sample(message, 0, &a, &s));
+        ASSERT_STREQ(s->name, KAFKA_NUL "a" KAFKA_NUL KAFKA_NUL);
+        assert_encodes_as(s, 0, message);
+}
+
+TEST(rejects_bad_lengths) {
         const struct kafka_bytes bad[] = {
-                BYTES("\0\0\0\0\0\0\0\5\0\1\0\7\0\0\0\0\0\0\0\0\0\0"),   /* NUL in a string */
-                BYTES("\0\0\0\0\0\0\0\5\377\376\7\0\0\0\0\0\0\0\0\0\0"), /* length -2 */
+                BYTES("\0\0\0\0\0\0\0\5\377\376\7\0\0\0\0\0\0\0\0\0\0"),         /* length -2 */
                 BYTES("\0\0\0\0\0\0\0\5\377\377\7\177\377\377\377\0\0\0\0\0\0"), /* a huge count */
         };
         _cleanup_(arena_done) struct arena a = { .limit_bytes = 4096 };
