@@ -19,9 +19,10 @@
 
 /* An inherited variable that begins like this would be mistaken for a property of the message. */
 static const char *const prefixes[] = {
-        "DRMQ_TOPIC=",   "DRMQ_PARTITION=", "DRMQ_OFFSET=",
-        "DRMQ_KEY=",     "DRMQ_TIMESTAMP=", "DRMQ_DELIVERY=",
-        "DRMQ_HEADERS=", HEADER_PREFIX,     "DRMQ_HEADERS_INCOMPLETE=",
+        "DRMQ_TOPIC=",     "DRMQ_PARTITION=", "DRMQ_OFFSET=",
+        "DRMQ_KEY=",       "DRMQ_TIMESTAMP=", "DRMQ_DELIVERY=",
+        "DRMQ_HEADERS=",   HEADER_PREFIX,     "DRMQ_HEADERS_INCOMPLETE=",
+        "DRMQ_TOMBSTONE=",
 };
 
 static bool describes_message(const char *variable) {
@@ -90,6 +91,8 @@ static void add_metadata(struct environment *e, const struct shown *m) {
         add_number(e, "DRMQ_OFFSET=", (int64_t) m->offset);
         add_number(e, "DRMQ_TIMESTAMP=", m->timestamp_ms);
         add_number(e, "DRMQ_DELIVERY=", m->delivery);
+        if (!m->value)
+                add_number(e, "DRMQ_TOMBSTONE=", 1);
         if (m->key && m->n_key <= VALUE_BYTES_MAX && !has_nul(m->key, m->n_key)) {
                 const size_t start = e->text.n;
 

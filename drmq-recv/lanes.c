@@ -14,6 +14,8 @@
 
 void lanes_done(struct lanes *ls) {
         drmq_consumer_free(ls->consumer);
+        for (size_t i = 0; i < ls->n; i++)
+                mem_free(ls->all[i].rejection);
         mem_free(ls->all);
 }
 
@@ -187,6 +189,8 @@ int lanes_assign(struct lanes *ls,
 
 /* The start is committed too, so that a topic that keeps unread messages knows of the group. */
 static bool lane_has_advanced(const struct lane *l) {
+        if (l->rejection) /* it may have committed a later offset already */
+                return false;
         return l->done != l->partition.offset || (l->is_started && !l->partition.is_committed);
 }
 

@@ -12,15 +12,23 @@
 #include "base/time.h"
 #include "drmq.h"
 
+/* A message that its command has rejected, until its dead letter is written. */
+struct rejection {
+        struct drmq_ordered_rejection details;
+        bool has_warned;
+        char text[];
+};
+
 struct lane {
         struct drmq_ordered_partition partition; /* its offset is the committed one */
         uint64_t next, done;                     /* I1 */
         uint64_t n_busy;                         /* messages that are begun and not finished */
         uint32_t n_failures;                     /* of the message at done */
-        usec_t resume_usec; /* 0, or when it reads again; USEC_INFINITY: not by itself */
-        bool is_started;    /* --from has been applied */
-        bool is_revoked;    /* it goes once it is not busy */
-        bool is_paused;     /* in the consumer */
+        struct rejection *rejection; /* of the message at done, which is still busy; or NULL */
+        usec_t resume_usec;          /* 0, or when it reads again; USEC_INFINITY: not by itself */
+        bool is_started;             /* --from has been applied */
+        bool is_revoked;             /* it goes once it is not busy */
+        bool is_paused;              /* in the consumer */
 };
 
 struct lanes {

@@ -7,12 +7,14 @@
  *  I2  A partition has one command at a time, and no message is begun after one that failed.
  *  I3  A revocation is acknowledged when the partition's messages are finished and committed.
  *  I4  Nothing is begun, and commands are stopped, while the session may have ended.
+ *  I5  A rejected message is finished when its dead letter is written.
  */
 
 #include "drmq-recv/ordered.h"
 
 #include <inttypes.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -29,6 +31,8 @@
 /* The longest wait, and the shortest interval of the checks for -e and --idle. */
 #define TICK_USEC (100 * USEC_PER_MSEC)
 #define CHECK_USEC_MAX (2 * USEC_PER_SEC)
+/* The time for one attempt to write a dead letter, and the pause after a failed one. */
+#define REJECT_USEC (2 * USEC_PER_SEC)
 #define BACKOFF_MIN_USEC USEC_PER_SEC
 #define BACKOFF_MAX_USEC (5 * USEC_PER_MINUTE)
 
@@ -51,6 +55,7 @@ struct ordered {
         size_t n_ends, n_ends_allocated;
         uint64_t n, n_bytes, n_busy; /* finished; of begun ones; begun and not finished */
         usec_t commit_usec, committed_usec, next_check_usec, last_usec;
+        usec_t reject_usec; /* when dead letters are written next; USEC_INFINITY: none waits */
         unsigned n_signals;
         bool is_valid, is_leaving, has_given_up, has_met_damage;
         int error; /* the first one; logged */
@@ -93,13 +98,7 @@ static void on_outcome(void *userdata, const struct drmq_lease *lease, enum drmq
 
         l->n_busy--;
         o->n_busy--;
-        if (outcome == DRMQ_OUTCOME_REJECT)
-                log_warning("Message %" PRIu64 " of %s/%" PRIu64
-                            " is skipped, because the command rejected it",
-                            lease->offset,
-                            topic,
-                            lease->partition_id);
-        if (outcome == DRMQ_OUTCOME_ACK || outcome == DRMQ_OUTCOME_REJECT) {
+        if (outcome == DRMQ_OUTCOME_ACK) {
                 l->done = lease->offset + 1;
                 l->n_failures = 0;
                 o->n++;
@@ -203,6 +202,107 @@ static void write_output(struct ordered *o) {
                 o->is_leaving = true;
         else if (o->output.error < 0 && o->error == 0)
                 fail(o, log_error_errno(o->output.error, "Cannot write to stdout: %m"));
+}
+
+/* ---- Dead letters ---- */
+
+static int on_reject(void *userdata,
+                     const struct drmq_lease *lease,
+                     int exit_status,
+                     const char *text,
+                     size_t n_text) {
+        struct ordered *o = userdata;
+        struct lane *l = lanes_find(&o->lanes,
+                                    o->config->topics.topics[lease->group_id],
+                                    (uint32_t) lease->partition_id);
+        struct rejection *j = mem_alloc0(sizeof(*j) + n_text);
+
+        if (!j)
+                return log_oom();
+        j->details = (struct drmq_ordered_rejection){
+                .offset = lease->offset,
+                .n_deliveries = lease->delivery,
+                .n_failures = l->n_failures,
+                .exit_status = exit_status,
+                .text = memcpy(j->text, text, n_text),
+                .text_size = n_text,
+        };
+        l->rejection = j;
+        o->reject_usec = 0;
+        return 0;
+}
+
+static bool is_transient(int r) {
+        return r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN || r == -ENOSPC || r == -ECANCELED;
+}
+
+/* Makes one attempt to write the dead letter of a lane (I5). After the @is_last one, a failure is an error. */
+static void write_letter(struct ordered *o, struct lane *l, bool is_last) {
+        const struct drmq_lease lease = lease_of(o, l, l->rejection->details.offset);
+        usec_t usec = is_last ? o->lanes.timeout_usec : REJECT_USEC;
+        char name[TOPIC_NAME_MAX + 64];
+        int r;
+
+        if (o->is_valid && !is_last) /* I4 */
+                usec = MIN(usec, usec_sub(o->news.valid_usec, now_monotonic_usec()) + 1);
+        (void) drmq_client_set_timeout(o->client, usec);
+        r = drmq_ordered_reject(o->client,
+                                o->config->group,
+                                o->lanes.member,
+                                o->lanes.generation,
+                                &l->partition,
+                                &l->rejection->details);
+        (void) drmq_client_set_timeout(o->client, o->lanes.timeout_usec);
+
+        (void) snprintf(name,
+                        sizeof(name),
+                        "Message %" PRIu64 " of %s/%" PRIu32,
+                        lease.offset,
+                        l->partition.topic,
+                        l->partition.partition);
+        if (is_transient(r) && !is_last) {
+                if (!l->rejection->has_warned)
+                        log_warning(
+                                "%s was rejected, and its partition waits for the dead letter: %s",
+                                name,
+                                drmq_client_error(o->client));
+                l->rejection->has_warned = true;
+                o->reject_usec = now_monotonic_usec() + REJECT_USEC;
+                return;
+        }
+        if (r >= 0)
+                log_warning(
+                        "%s is skipped, because the command rejected it. See it with: drmqctl dlq show %s %s",
+                        name,
+                        o->config->group,
+                        l->partition.topic);
+        else if (r == -ERANGE)
+                log_warning(
+                        "%s was rejected, and has no dead letter because the topic has removed it meanwhile",
+                        name);
+        else if (r != -ESTALE && r != -ENXIO) /* otherwise the partition has moved or is deleted */
+                fail(o,
+                     connect_error(
+                             o->client,
+                             r,
+                             "%s was rejected, but stays uncommitted because its dead letter cannot be written",
+                             name));
+        if (is_transient(r))
+                return;
+
+        l->rejection = mem_free(l->rejection);
+        on_outcome(o, &lease, r >= 0 || r == -ERANGE ? DRMQ_OUTCOME_ACK : DRMQ_OUTCOME_RELEASE);
+        if (r == -ESTALE || r == -ENXIO)
+                lane_hold(&o->lanes, l, now_monotonic_usec() + REJECT_USEC);
+}
+
+static void write_letters(struct ordered *o, bool is_last) {
+        if (!is_last && now_monotonic_usec() < o->reject_usec)
+                return;
+        o->reject_usec = USEC_INFINITY;
+        for (size_t i = 0; i < o->lanes.n; i++)
+                if (o->lanes.all[i].rejection)
+                        write_letter(o, o->lanes.all + i, is_last);
 }
 
 /* ---- Membership ---- */
@@ -419,6 +519,8 @@ static void step(struct ordered *o) {
                 fail(o, follow_assignment(o));
         take_news(o);
         check_session(o);
+        write_letters(o, /* is_last= */ false);
+        check_session(o);
         is_ready = take(o);
         if (o->n_busy > 0 || !o->is_valid)
                 o->last_usec = now_monotonic_usec();
@@ -443,6 +545,7 @@ static int begin(struct ordered *o, const struct heartbeat_config *heartbeat) {
         if (!o->polls)
                 return log_oom();
         o->worker_config.on_outcome = on_outcome;
+        o->worker_config.on_reject = on_reject;
         o->worker_config.userdata = o;
         /* The worker forks, so it comes before the thread. */
         if (o->worker_config.command)
@@ -483,6 +586,7 @@ int ordered_run(drmq_client *c,
                 .client = c,
                 .worker_config = config->worker,
                 .commit_usec = commit_usec,
+                .reject_usec = USEC_INFINITY,
                 .lanes = {
                         .client = c,
                         .group = config->group,
@@ -506,6 +610,8 @@ int ordered_run(drmq_client *c,
                 step(&o);
         if (o.heartbeat.is_running)
                 write_output(&o);
+        if (!o.has_given_up)
+                write_letters(&o, /* is_last= */ true);
         if (o.error < 0) /* it may be past messages that were never begun */
                 o.lanes.consumer = drmq_consumer_free(o.lanes.consumer);
         if (!o.has_given_up)

@@ -27,6 +27,7 @@
 #include "base/list.h"
 #include "base/logging.h"
 #include "base/parse.h"
+#include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/interrupt.h"
 #include "drmq-recv/command.h"
@@ -58,6 +59,8 @@
 #define FAILURE_GRACE_PAUSE_USEC (5 * USEC_PER_SEC)
 /* How often the process group of a stopped command is checked. */
 #define STOP_CHECK_USEC (20 * USEC_PER_MSEC)
+/* How long the cleanup setting of the --to topic is cached. */
+#define TARGET_CHECK_USEC USEC_PER_SEC
 /* Descriptors that are needed in addition to two per job. */
 #define OTHER_FDS 256u
 
@@ -71,6 +74,8 @@ struct job {
         usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
         bool is_busy;
         bool has_printed;
+        bool is_tombstone;
+        bool is_empty;     /* its value has no bytes, or it is a tombstone */
         bool is_too_large; /* to be a message */
         bool is_excused;   /* it may have ended by our doing */
         char *output;
@@ -105,7 +110,9 @@ struct worker {
         struct job **polled;
         size_t n_polled;
         bool is_broken, is_proven;
-        usec_t first_usec; /* the first command was started; 0: none yet */
+        usec_t first_usec;  /* the first command was started; 0: none yet */
+        usec_t target_usec; /* is_target_compacted is valid until then */
+        bool is_target_compacted, has_warned_of_empty;
         usec_t failure_usec;
         uint64_t n_silent; /* failures that were not told */
         char buffer[READ_BYTES];
@@ -307,7 +314,12 @@ static int exit_status(int wait_status) {
 
 static int report_failure(struct worker *w, const struct job *j, bool reject) {
         if (w->config->on_outcome)
-                return report(w, &j->lease, reject ? DRMQ_OUTCOME_REJECT : DRMQ_OUTCOME_NACK);
+                return reject ? w->config->on_reject(w->config->userdata,
+                                                     &j->lease,
+                                                     exit_status(j->status),
+                                                     j->errors->tail,
+                                                     j->errors->n_tail)
+                              : report(w, &j->lease, DRMQ_OUTCOME_NACK);
         return settled(w,
                        j,
                        drmq_member_fail(w->member,
@@ -325,8 +337,10 @@ static int ack_with_output(struct worker *w, struct job *j) {
                 .partition = j->partition,
                 .key = j->key,
                 .key_size = j->n_key,
-                .value = j->output,
-                .value_size = j->n_output - (j->output[j->n_output - 1] == '\n'),
+                .value = j->n_output > 0   ? j->output
+                         : j->is_tombstone ? NULL
+                                           : "",
+                .value_size = j->n_output - (j->n_output > 0 && j->output[j->n_output - 1] == '\n'),
                 .headers = j->headers,
                 .n_headers = j->n_headers,
         };
@@ -344,9 +358,44 @@ static int ack_with_output(struct worker *w, struct job *j) {
         return settled(w, j, r);
 }
 
+/* The command printed nothing for a message without content. A compacted target gets the message all the
+ * same, because it would otherwise keep the old value of the key. */
+static int forward_empty(struct worker *w, struct job *j) {
+        const char *to = w->config->to;
+        int r;
+
+        if (j->key && now_monotonic_usec() >= w->target_usec) {
+                r = topic_is_compacted(w->client, to);
+                if (r < 0)
+                        return connect_error(
+                                w->client, r, "Cannot get the settings of topic %s", to);
+                w->is_target_compacted = r > 0;
+                w->target_usec = now_monotonic_usec() + TARGET_CHECK_USEC;
+        }
+        if (j->key && w->is_target_compacted)
+                return ack_with_output(w, j);
+
+        if (!w->has_warned_of_empty)
+                log_warning(
+                        "Message %" PRIu64 " of %s/%" PRIu32
+                        " is %s and the command printed nothing, so nothing was sent to %s. %s",
+                        j->lease.offset,
+                        j->topic,
+                        j->partition,
+                        j->is_tombstone ? "a tombstone" : "empty",
+                        to,
+                        j->is_tombstone
+                                ? "Tombstones are forwarded if they have a key and that topic is compacted"
+                                : "To send an empty value, print a newline");
+        w->has_warned_of_empty = true;
+        return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
+}
+
 static int succeed(struct worker *w, struct job *j) {
         if (w->config->to && j->n_output > 0)
                 return ack_with_output(w, j);
+        if (w->config->to && j->is_empty)
+                return forward_empty(w, j);
         if (!j->has_printed)
                 return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
         if (w->outlet->error < 0) /* nobody has read it */
@@ -718,6 +767,8 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         j->is_busy = true;
         j->lease = *lease;
         j->partition = m->partition;
+        j->is_tombstone = !m->value;
+        j->is_empty = m->n_value == 0;
         (void) snprintf(j->topic, sizeof(j->topic), "%s", m->topic);
         j->started_usec = now_monotonic_usec();
         if (w->first_usec == 0)

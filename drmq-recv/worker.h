@@ -38,6 +38,13 @@ struct worker_config {
         void (*on_outcome)(void *userdata,
                            const struct drmq_lease *lease,
                            enum drmq_outcome outcome);
+        /* With on_outcome: gets the rejections. @text is the end of the command's standard error.
+         * Return: 0; negative errno, logged. */
+        int (*on_reject)(void *userdata,
+                         const struct drmq_lease *lease,
+                         int exit_status,
+                         const char *text,
+                         size_t n_text);
         void *userdata;
 };
 

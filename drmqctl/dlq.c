@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/parse.h"
+#include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
@@ -22,6 +23,8 @@
 #define SHOW_ROWS 1000u
 /* The warning of a redrive names this many groups, and counts the rest. */
 #define OTHER_GROUPS_NAMED_MAX 10u
+/* A redrive names this many of the letters that it skips. */
+#define SKIPPED_NAMED_MAX 20u
 
 /* ---- Their topics ---- */
 
@@ -40,17 +43,16 @@ static int dead_topic_of(struct dead_topic *t, const char *group, const char *to
 /* There are no dead letters of @group, and of @topic unless that is NULL: can there be any? Return:
  * EXIT_DONE; EXIT_FAILED, or a negative errno, logged. */
 static int none_there(const struct view *v, const char *group, const char *topic) {
-        const struct drmq_group_info *groups;
-        size_t n;
-        int r;
+        const int r = group_has_consumed(v->client, group, topic);
 
-        r = drmq_groups(v->client, group, /* with_members= */ false, &groups, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot look for dead letters");
-        for (size_t i = 0; i < n; i++)
-                if (!topic || streq(groups[i].topic, topic))
-                        return EXIT_DONE;
-        log_error("Group %s has never consumed topic %s", group, topic);
+        if (r > 0)
+                return EXIT_DONE;
+        if (topic)
+                log_error("Group %s has never consumed topic %s", group, topic);
+        else
+                log_error("Group %s does not exist", group);
         return EXIT_FAILED;
 }
 
@@ -295,7 +297,7 @@ static bool put_stderr(const struct show *s, const drmq_message *m) {
         size_t n_text = 0, n_name, n_value;
         const char *name;
 
-        for (size_t i = 0;
+        for (size_t i = dead_headers_start(m);
              !text && drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0;
              i++)
                 if (n_name == strlen(DEAD_HEADER_STDERR) &&
@@ -339,6 +341,7 @@ static int read_raw_batch(const struct show *s, const drmq_message *m, struct ra
         if (!dead_header_number(m, DEAD_HEADER_RAW_OFFSET, &ret->offset) ||
             ret->partition >= t.n_partitions || ret->offset >= drmq_message_offset(m))
                 return 0;
+        t.mixed_end = NULL; /* the letter with the bytes counts as redriven */
         t.first = first = mem_dup(t.end, t.n_partitions * sizeof(*first));
         if (!first)
                 return log_oom();
@@ -467,6 +470,14 @@ static int redrive_all(struct redrive *d, const struct view *v, struct progress 
                                              d->lease.offset,
                                              d->letters->name,
                                              d->destination);
+                if (r > 0 && d->n_skipped <= SKIPPED_NAMED_MAX) {
+                        progress_clear(progress);
+                        log_warning("Skipping offset %" PRIu64 " of %s/%" PRIu32 ": %s",
+                                    d->lease.offset,
+                                    d->letters->name,
+                                    drmq_message_partition(drmq_member_message(d->member, 0)),
+                                    d->why_skipped);
+                }
                 progress_update(progress,
                                 &(struct progress_state){ .n = d->n_sent, .done = d->n_sent });
         }
@@ -516,7 +527,7 @@ static int warn_of_other_groups(drmq_client *c, const struct dead_topic *t) {
                 return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
         others.last[0] = '\0';
         for (size_t i = 0; i < n; i++)
-                if (streq(positions[i].topic, t->topic))
+                if (streq(positions[i].topic, t->topic) && !streq(positions[i].group, t->group))
                         other_groups_add(&others, positions[i].group, " (standalone)");
 
         if (others.n > OTHER_GROUPS_NAMED_MAX)
@@ -549,6 +560,10 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
         r = warn_of_other_groups(v->client, &t);
         if (r < 0)
                 return r;
+        if (topic_is_compacted(v->client, t.topic) > 0)
+                log_warning(
+                        "Topic %s is compacted, so a redriven message replaces any newer value of its key",
+                        t.topic);
 
         progress_init(&progress, PROGRESS_ON_TERMINAL, "messages", t.n_left);
         r = redrive_begin(&d, v->client, &t);
@@ -569,7 +584,11 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
                             d.n_kept == 1 ? "batch" : "batches",
                             t.group,
                             t.topic);
-        if (interrupt_count() == 0 && d.n_kept == 0)
+        if (d.n_skipped > 0)
+                log_warning("%" PRIu64 " dead %s skipped",
+                            d.n_skipped,
+                            plural(d.n_skipped, "letter was", "letters were"));
+        if (interrupt_count() == 0 && d.n_kept == 0 && d.n_skipped == 0)
                 return EXIT_DONE;
         log_error("%" PRIu64 " %s redriven; the rest remain in the dead-letter topic",
                   d.n_sent,

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/parse.h"
+#include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
@@ -457,6 +458,8 @@ int topics_create(char **args, size_t n_args, void *userdata) {
 
 int topics_alter(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
+        const struct drmq_topic_info *t;
+        bool grows;
         int r;
 
         (void) n_args;
@@ -468,9 +471,15 @@ int topics_alter(char **args, size_t n_args, void *userdata) {
                         "'topics alter' needs --partitions, or a setting such as --retention; see drmqctl --help");
                 return EXIT_USAGE;
         }
+        grows = v->n_partitions > 0 && (drmq_topic_describe(v->client, args[0], &t) < 0 ||
+                                        t->n_partitions < v->n_partitions);
         r = drmq_topic_alter(v->client, args[0], v->n_partitions, v->settings.items, v->settings.n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", args[0]);
+        if (grows && topic_is_compacted(v->client, args[0]) > 0)
+                log_warning(
+                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
+                        args[0]);
         return EXIT_DONE;
 }
 

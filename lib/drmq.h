@@ -726,6 +726,8 @@ struct drmq_topic_usage {
         uint64_t n_messages, n_bytes;                  /* sums over the partitions */
         bool is_complete;                              /* false: a shard did not respond */
 };
+/* Gets the settings of a topic, by enum drmq_setting. It does not need the topic's shards. */
+int drmq_topic_settings(drmq_client *c, const char *name, uint64_t ret[DRMQ_SETTINGS_MAX]);
 /* Describes the topic @name, or all topics (without the pinned fields) if it is NULL. */
 int drmq_topics_usage(drmq_client *c,
                       const char *name,
@@ -1313,7 +1315,7 @@ struct drmq_ordered_member {
 };
 
 /* All of these wait for the response. What they return is borrowed until the next call on the client,
- * except that drmq_ordered_offsets() and drmq_ordered_commit() leave it valid. They fail with
+ * except that drmq_ordered_offsets(), _commit() and _reject() leave it valid. They fail with
  * -EOPNOTSUPP or -EPERM if the cluster is too old. */
 
 /* Joins, or replaces the topics of a member. The partitions in @ret may be used for the session timeout,
@@ -1351,6 +1353,23 @@ int drmq_ordered_commit(drmq_client *c,
                         uint64_t generation,
                         struct drmq_ordered_partition *partitions,
                         size_t n);
+/* A message that a member of an ordered group gives up, and the details for its dead letter. */
+struct drmq_ordered_rejection {
+        uint64_t offset;
+        uint32_t n_deliveries, n_failures;
+        int exit_status;  /* negative: there is neither a status nor a text */
+        const void *text; /* the last DRMQ_FAILURE_TEXT_MAX bytes are kept */
+        size_t text_size;
+};
+/* Copies a message to dlq.GROUP.TOPIC and commits the offset after it, atomically. It does nothing if the
+ * committed offset is already past the message. Return: 0; -ERANGE the message does not exist; -EINVAL the
+ * group cannot have a dead-letter topic; -EIO the message is corrupt; as drmq_ordered_commit(). */
+int drmq_ordered_reject(drmq_client *c,
+                        const char *group,
+                        const char *member,
+                        uint64_t generation,
+                        struct drmq_ordered_partition *partition,
+                        const struct drmq_ordered_rejection *rejection);
 /* Lists the members of @group, or of all ordered groups if it is NULL, by group and member. A group
  * without members is only its offsets: drmq_group_positions(). Return: 0, also if there are none or
  * the cluster is too old. */

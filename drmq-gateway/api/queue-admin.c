@@ -19,12 +19,12 @@
 #define LIST_BYTES ((size_t) 1 << 20)
 /* "Why" examines at most this many dead letters. */
 #define SEARCH_LETTERS_MAX 100000u
+/* A redrive describes this many of the letters that it skips. */
+#define SKIPPED_LISTED_MAX 100u
 #define CURSOR_MAX 48u
 
 /* Returns 1 if the group has a dead-letter topic for q->topic, and 0 if it has never needed one. */
 static int find_letters(struct http_request *q, drmq_client *c, struct dead_topic *t) {
-        const struct drmq_group_info *groups;
-        size_t n;
         int r;
 
         if (dead_topic_init_for(t, q->group, q->topic) < 0)
@@ -33,12 +33,9 @@ static int find_letters(struct http_request *q, drmq_client *c, struct dead_topi
         if (r != -ENOENT)
                 return r < 0 ? r : 1;
 
-        r = drmq_groups(c, q->group, /* with_members= */ false, &groups, &n);
-        if (r < 0)
-                return r;
-        for (size_t i = 0; i < n; i++)
-                if (streq(groups[i].topic, q->topic))
-                        return 0;
+        r = group_has_consumed(c, q->group, q->topic);
+        if (r != 0)
+                return MIN(r, 0);
         return http_fail(q, 404, "Group %s has never consumed topic %s.", q->group, q->topic);
 }
 
@@ -174,7 +171,7 @@ static int list_letters(struct http_request *q, drmq_client *c) {
 
 /* ---- Redrive ---- */
 
-static int redrive_some(struct redrive *d, uint64_t limit, usec_t deadline_usec) {
+static int redrive_some(struct redrive *d, uint64_t limit, usec_t deadline_usec, json_t *skipped) {
         int r = 0;
 
         while (r >= 0 && d->n_sent + d->n_kept < limit) {
@@ -182,6 +179,17 @@ static int redrive_some(struct redrive *d, uint64_t limit, usec_t deadline_usec)
                 if (r <= 0)
                         break;
                 r = redrive_send(d);
+                if (r > 0 && d->n_skipped <= SKIPPED_LISTED_MAX)
+                        (void) json_array_append_new(
+                                skipped,
+                                json_pack("{sI sI ss}",
+                                          "partition",
+                                          (json_int_t) drmq_message_partition(
+                                                  drmq_member_message(d->member, 0)),
+                                          "offset",
+                                          (json_int_t) d->lease.offset,
+                                          "detail",
+                                          d->why_skipped));
         }
         return r;
 }
@@ -191,6 +199,7 @@ static int redrive(struct http_request *q, drmq_client *c) {
         const usec_t deadline_usec =
                 usec_add(now_monotonic_usec(), q->gateway->config.timeout_usec);
         _cleanup_(dead_topic_done) struct dead_topic t = {};
+        json_auto_t *skipped = json_array();
         uint64_t limit = UINT64_MAX;
         struct redrive d = {};
         int r;
@@ -202,7 +211,7 @@ static int redrive(struct http_request *q, drmq_client *c) {
         if (r > 0 && t.n_left > 0) {
                 r = redrive_begin(&d, c, &t);
                 if (r >= 0)
-                        r = redrive_some(&d, MIN(limit, t.n_left), deadline_usec);
+                        r = redrive_some(&d, MIN(limit, t.n_left), deadline_usec, skipped);
                 if (r < 0)
                         (void) http_fail_errno(q, r, drmq_client_error(c));
                 redrive_done(&d);
@@ -213,11 +222,15 @@ static int redrive(struct http_request *q, drmq_client *c) {
                 return r;
         return http_reply_json(q,
                                200,
-                               json_pack("{sI sI sI}",
+                               json_pack("{sI sI sI sO sI}",
                                          "redriven",
                                          (json_int_t) d.n_sent,
                                          "undecodable",
                                          (json_int_t) d.n_kept,
+                                         "skipped",
+                                         (json_int_t) d.n_skipped,
+                                         "skipped_letters",
+                                         skipped,
                                          "remaining",
                                          (json_int_t) t.n_left));
 }

@@ -40,6 +40,7 @@
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
+#include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/service.h"
 #include "log/recovery.h"
@@ -784,6 +785,7 @@ int broker_new(struct io *io,
         list_init(&b->waiting_jobs);
         list_init(&b->all_queries);
         list_init(&b->openings);
+        list_init(&b->rejects);
         list_init(&b->topic_changes);
         list_init(&b->waiting_topic_changes);
         list_init(&b->decisions);
@@ -884,6 +886,7 @@ struct broker *broker_free(struct broker *b) {
         fetch_free_all(b);
         offsets_free_all(b);
         produce_openings_free(b);
+        ordered_rejects_free(b);
         topics_free_all(b);
         decisions_free_all(b);
         hand_overs_free_all(b);

@@ -426,3 +426,49 @@ _public_ int drmq_ordered_commit(drmq_client *c,
                 r = check_name(c, "member id", member);
         return r < 0 ? r : for_each_batch(c, partitions, n, commit_batch, &q);
 }
+
+_public_ int drmq_ordered_reject(drmq_client *c,
+                                 const char *group,
+                                 const char *member,
+                                 uint64_t generation,
+                                 struct drmq_ordered_partition *partition,
+                                 const struct drmq_ordered_rejection *rejection) {
+        Drmq__Proto__OrderedRejectRequest q = DRMQ__PROTO__ORDERED_REJECT_REQUEST__INIT;
+        int r;
+
+        assert_return(c && group && member && partition && rejection, -EINVAL);
+        assert_return(rejection->text || rejection->text_size == 0, -EINVAL);
+
+        r = check_name(c, "group name", group);
+        if (r >= 0)
+                r = check_name(c, "member id", member);
+        if (r >= 0 && partition->partition_id == 0)
+                r = resolve(c, partition);
+        if (r < 0)
+                return r;
+
+        q.group = (char *) group;
+        q.member = (char *) member;
+        q.generation = generation;
+        q.partition_id = partition->partition_id;
+        q.offset = rejection->offset;
+        q.n_deliveries = rejection->n_deliveries;
+        q.n_failures = rejection->n_failures;
+        q.has_status = rejection->exit_status >= 0;
+        q.exit_status = (uint32_t) MAX(rejection->exit_status, 0);
+        q.text.len = MIN(rejection->text_size, (size_t) DRMQ_FAILURE_TEXT_MAX);
+        if (q.text.len > 0)
+                q.text.data = (uint8_t *) rejection->text + rejection->text_size - q.text.len;
+        r = client_call_to(c,
+                           partition->shard,
+                           FRAME_ORDERED_REJECT,
+                           &q,
+                           &drmq__proto__position_commit_response__descriptor,
+                           /* on_answer= */ NULL,
+                           /* userdata= */ NULL);
+        if (r == -EOPNOTSUPP)
+                client_say(
+                        c,
+                        "ordered groups have no dead letters until every node runs version 0.4 or later; upgrade drmqd");
+        return r;
+}

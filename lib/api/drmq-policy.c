@@ -304,6 +304,21 @@ static int usage_init(drmq_client *c,
         return 0;
 }
 
+_public_ int
+drmq_topic_settings(drmq_client *c, const char *name, uint64_t ret[DRMQ_SETTINGS_MAX]) {
+        struct topics ts;
+        int r;
+
+        assert_return(c && name && ret, -EINVAL);
+
+        client_forget(c);
+        r = client_ask_topics(c, name, &ts);
+        if (r < 0)
+                return r;
+        memcpy(ret, ts.settings[0], sizeof(ts.settings[0]));
+        return 0;
+}
+
 _public_ int drmq_topics_usage(drmq_client *c,
                                const char *name,
                                const struct drmq_topic_usage **ret,

@@ -13,6 +13,7 @@ void dead_topic_done(struct dead_topic *t) {
         mem_free(t->group);
         mem_free(t->first);
         mem_free(t->end);
+        mem_free(t->mixed_end);
         *t = (struct dead_topic){};
 }
 
@@ -53,9 +54,11 @@ int dead_topic_look(drmq_client *c, struct dead_topic *t) {
                 return r;
         mem_free(t->first);
         mem_free(t->end);
+        mem_free(t->mixed_end);
+        t->mixed_end = new0(uint64_t, info->n_partitions);
         t->first = new0(uint64_t, info->n_partitions);
         t->end = new0(uint64_t, info->n_partitions);
-        if (!t->first || !t->end)
+        if (!t->first || !t->end || !t->mixed_end)
                 return -ENOMEM;
         t->n_partitions = (uint32_t) info->n_partitions;
         t->n_left = 0;
@@ -78,8 +81,41 @@ int dead_topic_look(drmq_client *c, struct dead_topic *t) {
                 t->n_left += g->n_left;
                 t->first[g->partition] = g->first_offset;
                 t->end[g->partition] = MAX(t->end[g->partition], g->end_offset);
+                if (g->first_offset + g->n_left < g->end_offset)
+                        t->mixed_end[g->partition] = g->next_offset;
         }
         return 0;
+}
+
+int group_has_consumed(drmq_client *c, const char *group, const char *topic) {
+        const struct drmq_group_position *positions;
+        const struct drmq_group_info *groups;
+        size_t n;
+        int r;
+
+        r = drmq_groups(c, group, /* with_members= */ false, &groups, &n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (!topic || streq(groups[i].topic, topic))
+                        return 1;
+        if (r < 0 && r != -ENOENT)
+                return r;
+
+        r = drmq_group_positions(c, group, &positions, &n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (!topic || streq(positions[i].topic, topic))
+                        return 1;
+        return r == -ENOENT ? 0 : MIN(r, 0);
+}
+
+size_t dead_headers_start(const drmq_message *m) {
+        size_t start = 0, n_name, n_value;
+        const void *value;
+        const char *name;
+
+        for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++)
+                if (n_name == strlen(DEAD_HEADER_WHY) && memcmp(name, DEAD_HEADER_WHY, n_name) == 0)
+                        start = i;
+        return start;
 }
 
 char *dead_header_text(const drmq_message *m, const char *wanted) {
@@ -87,7 +123,9 @@ char *dead_header_text(const drmq_message *m, const char *wanted) {
         const void *value;
         size_t n_name, n_value;
 
-        for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++)
+        for (size_t i = dead_headers_start(m);
+             drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0;
+             i++)
                 if (n_name == strlen(wanted) && memcmp(name, wanted, n_name) == 0)
                         return value ? mem_strndup(value, n_value) : NULL;
         return NULL;
@@ -116,6 +154,24 @@ static int consumer_start(drmq_client *c, const struct dead_topic *t, drmq_consu
         return MIN(r, 0);
 }
 
+static int visit_if_left(drmq_client *c,
+                         const struct dead_topic *t,
+                         const drmq_message *m,
+                         dead_letter_visitor_t each,
+                         void *userdata) {
+        const uint32_t partition = drmq_message_partition(m);
+        const uint64_t offset = drmq_message_offset(m);
+
+        if (t->mixed_end && partition < t->n_partitions && offset < t->mixed_end[partition]) {
+                struct drmq_group_why why;
+                const int r = drmq_group_why(c, REDRIVE_GROUP, t->name, partition, offset, &why);
+
+                if (r < 0 || streq(why.state, "done"))
+                        return MIN(r, 0);
+        }
+        return each(m, userdata);
+}
+
 int dead_letters_read(drmq_client *c,
                       const struct dead_topic *t,
                       dead_letter_visitor_t each,
@@ -130,7 +186,8 @@ int dead_letters_read(drmq_client *c,
                         break;
                 r = MIN(n, 0);
                 for (int i = 0; r == 0 && i < n; i++)
-                        r = each(drmq_consumer_message(k, (size_t) i), userdata);
+                        r = visit_if_left(
+                                c, t, drmq_consumer_message(k, (size_t) i), each, userdata);
         }
         drmq_consumer_free(k);
         return r;
@@ -170,6 +227,7 @@ int dead_letters_search(drmq_client *c,
         int r;
 
         memset(t->first, 0, t->n_partitions * sizeof(t->first[0]));
+        t->mixed_end = mem_free(t->mixed_end);
         r = dead_letters_read(c, t, search_letter, &s);
         *ret_n = s.n_seen;
         return r < 0 ? r : s.is_found;

@@ -18,6 +18,8 @@ struct dead_topic {
         /* Set by dead_topic_look(). */
         uint64_t *first; /* by partition: all letters below were redriven or deleted */
         uint64_t *end;
+        /* By partition, or NULL: letters below this may have been redriven although an earlier one is left. */
+        uint64_t *mixed_end;
         uint32_t n_partitions;
         uint64_t n_left;
         int64_t last_append_ms;
@@ -31,19 +33,24 @@ void dead_topic_done(struct dead_topic *t);
 /* Gets the offsets from the brokers. Return: 0; -ENOENT the topic does not exist; another error. */
 int dead_topic_look(drmq_client *c, struct dead_topic *t);
 
+/* Returns 1 if the group reads or has read the topic, in any mode; 0 if not; an error. @topic: NULL for any. */
+int group_has_consumed(drmq_client *c, const char *group, const char *topic);
+
+/* Returns the index of the first header that describes the failure. Those before it are the message's own. */
+size_t dead_headers_start(const drmq_message *m);
 /* Returns the header's value as a new string, or NULL if it is missing or memory ran out. */
 char *dead_header_text(const drmq_message *m, const char *wanted);
 bool dead_header_number(const drmq_message *m, const char *wanted, uint64_t *ret);
 
 /* Returns 0 to continue. Any other value ends dead_letters_read(), which returns it. */
 typedef int (*dead_letter_visitor_t)(const drmq_message *m, void *userdata);
-/* Visits the letters of each partition, from @t->first to the current end. Returns 0 at the end. */
+/* Visits the letters that are left in each partition, from @t->first to the current end. Returns 0 at the end. */
 int dead_letters_read(drmq_client *c,
                       const struct dead_topic *t,
                       dead_letter_visitor_t each,
                       void *userdata);
 /* Searches up to @n_max letters, including redriven ones, for a message of the source topic. It overwrites
- * @t->first. @ret_n: the letters of that partition that were seen. Return: 1 found; 0 not found; an error. */
+ * @t->first and @t->mixed_end. @ret_n: the letters of that partition that were seen. Return: 1 found; 0 not found; an error. */
 int dead_letters_search(drmq_client *c,
                         struct dead_topic *t,
                         uint32_t partition,

@@ -8,6 +8,10 @@
 
 /* Letters are prefetched while the current one is sent. */
 #define REDRIVE_WINDOW 64u
+#define REDRIVE_WINDOW_MAX 65536u
+/* A redrive that has skipped letters ends if no other arrives for this long: its window may be full, or a
+ * second redrive may hold the rest and be waiting too. */
+#define SKIPPED_WAIT_USEC (5 * USEC_PER_SEC)
 #define POLL_USEC (500 * USEC_PER_MSEC)
 
 int redrive_begin(struct redrive *d, drmq_client *c, struct dead_topic *letters) {
@@ -36,12 +40,19 @@ void redrive_done(struct redrive *d) {
         mem_free(d->names);
 }
 
-/* Returns 1 if a letter that existed at the beginning is left. */
+/* Returns 1 if a letter that existed at the beginning is left, other than the skipped ones. */
 static int is_unfinished(struct redrive *d) {
         const int r = dead_topic_look(d->client, d->letters);
+        uint64_t n_later = 0;
 
         if (r < 0)
                 return r == -ENOENT ? 0 : r; /* it may have been purged */
+        for (uint32_t i = 0; i < d->letters->n_partitions; i++)
+                n_later += d->letters->end[i] -
+                           (i < d->n_partitions ? MIN(d->end[i], d->letters->end[i]) : 0);
+        if (d->n_skipped > 0 && (d->letters->n_left <= d->n_skipped + n_later ||
+                                 now_monotonic_usec() >= d->wait_usec + SKIPPED_WAIT_USEC))
+                return 0;
         for (uint32_t i = 0; i < MIN(d->n_partitions, d->letters->n_partitions); i++)
                 if (d->letters->first[i] < d->end[i])
                         return 1;
@@ -49,6 +60,7 @@ static int is_unfinished(struct redrive *d) {
 }
 
 int redrive_next(struct redrive *d, usec_t deadline_usec) {
+        d->wait_usec = now_monotonic_usec();
         while (now_monotonic_usec() < deadline_usec) {
                 int r = drmq_member_poll(d->member, 1, POLL_USEC);
 
@@ -76,9 +88,10 @@ static bool says_how_it_died(const char *name, size_t n) {
                memcmp(name, DEAD_HEADER_PREFIX, strlen(DEAD_HEADER_PREFIX)) == 0;
 }
 
-/* Its headers, but for those that say how it died, unless @is_kept. */
+/* Copies the message's own headers, or with @is_kept all. Return: 0; -EILSEQ a name contains NUL; -ENOMEM. */
 static int
 copy_headers(struct redrive *d, const drmq_message *m, bool is_kept, struct drmq_outgoing *out) {
+        const size_t start = dead_headers_start(m);
         size_t n_bytes = 0, n_name, n_value;
         const void *value;
         const char *name;
@@ -92,8 +105,10 @@ copy_headers(struct redrive *d, const drmq_message *m, bool is_kept, struct drmq
 
         at = d->names;
         for (size_t i = 0; drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0; i++) {
-                if (!is_kept && says_how_it_died(name, n_name))
+                if (!is_kept && i >= start && says_how_it_died(name, n_name))
                         continue;
+                if (memchr(name, '\0', n_name))
+                        return -EILSEQ;
                 d->headers[out->n_headers++] = (struct drmq_header){
                         .name = memcpy(at, name, n_name),
                         .value = value,
@@ -123,6 +138,22 @@ ack_with_reference(struct redrive *d, const struct drmq_lease *lease, struct drm
         return drmq_member_ack_with(d->member, lease, &out, 1);
 }
 
+/* Whether the error concerns only this message or its partition, so that other letters can still be sent. */
+static bool is_unsendable(int r) {
+        return r == -EMSGSIZE || r == -EINVAL || r == -ENXIO || r == -EXDEV;
+}
+
+static int skip(struct redrive *d, const char *why) {
+        int r;
+
+        (void) snprintf(d->why_skipped, sizeof(d->why_skipped), "%s", why);
+        d->n_skipped++;
+        r = drmq_member_set_window(
+                d->member,
+                (uint32_t) MIN(REDRIVE_WINDOW + d->n_skipped, (uint64_t) REDRIVE_WINDOW_MAX));
+        return r < 0 ? r : 1;
+}
+
 /* An undecodable batch is not a message that a worker could process. It is copied to the end of the dead-letter
  * topic instead, where it stays visible. */
 int redrive_send(struct redrive *d) {
@@ -134,20 +165,26 @@ int redrive_send(struct redrive *d) {
                 .partition = drmq_message_partition(m),
                 .timestamp_ms = drmq_message_timestamp_ms(m),
         };
-        uint64_t partition;
+        uint64_t partition, ttl_ms;
         int r;
 
         d->destination = out.topic;
         if (!is_kept && dead_header_number(m, DEAD_HEADER_PARTITION, &partition) &&
             partition < UINT32_MAX)
                 out.partition = (uint32_t) partition;
+        if (!is_kept && dead_header_number(m, DEAD_HEADER_TTL, &ttl_ms))
+                out.expires_at_ms = now_wall_ms() + (int64_t) MIN(ttl_ms, (uint64_t) INT64_MAX / 2);
         out.key = drmq_message_key(m, &out.key_size);
         out.value = drmq_message_value(m, &out.value_size);
         r = copy_headers(d, m, is_kept, &out);
+        if (r == -EILSEQ)
+                return skip(d, "the name of a header contains a NUL byte");
         if (r >= 0)
                 r = drmq_member_ack_with(d->member, &d->lease, &out, 1);
         if (r == -EMSGSIZE && is_kept)
                 r = ack_with_reference(d, &d->lease, out);
+        if (is_unsendable(r))
+                return skip(d, drmq_client_error(d->client));
         if (r < 0)
                 return r == -ESTALE ? 0 : r;
         d->n_kept += is_kept;

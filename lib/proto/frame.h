@@ -116,6 +116,7 @@ enum frame_type {
         FRAME_LOAD = 68, /* between nodes */
         FRAME_CONNECTIONS = 69,
         FRAME_THROTTLE = 70, /* only from a node, with CORRELATION_NOTICE */
+        FRAME_ORDERED_REJECT = 71,
         _FRAME_TYPE_MAX,
 };
 

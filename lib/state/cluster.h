@@ -66,6 +66,8 @@
 /* Committed offsets have Kafka's fields (state/position-metadata.h), and the details of a Kafka member
  * have a host, an assignor and a pattern. */
 #define FEATURE_LEVEL_KAFKA_GROUPS 8u
+/* A produce entry can commit an offset, for the dead letter of an ordered group. */
+#define FEATURE_LEVEL_REJECT 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -11,6 +11,7 @@
 #define DEAD_HEADER_PREFIX "drmq-dead-"
 
 /* Text. They do not count against the limit of a message. */
+/* The first of them: any headers before it are the message's own, whatever their names. */
 #define DEAD_HEADER_WHY "drmq-dead-why" /* "failed", "rejected", DEAD_WHY_UNDECODABLE */
 #define DEAD_HEADER_GROUP "drmq-dead-group"
 #define DEAD_HEADER_TOPIC "drmq-dead-topic"
@@ -23,6 +24,8 @@
 #define DEAD_HEADER_DELIVERIES "drmq-dead-deliveries"
 #define DEAD_HEADER_FAILURES "drmq-dead-failures"
 #define DEAD_HEADER_TIME "drmq-dead-time-ms"
+/* The time to live that the message had, if any. The letter does not expire. */
+#define DEAD_HEADER_TTL "drmq-dead-ttl-ms"
 /* Only if the member reported them for the last attempt. The standard error can be any bytes. */
 #define DEAD_HEADER_EXIT_STATUS "drmq-dead-exit-status"
 #define DEAD_HEADER_STDERR "drmq-dead-stderr"

@@ -47,8 +47,8 @@
  *     key       an idempotency key (state/keys.h)
  *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
  *     index     nothing: delayed batches go into the delay index from now on (state/delays.h)
- * ENTRY_PRODUCE may hold the same operations, but positions, as the value of the one record of a batch of
- * partition id 0 (PARTITION_OUTCOMES).
+ * ENTRY_PRODUCE may hold the same operations, as the value of the one record of a batch of partition id 0
+ * (PARTITION_OUTCOMES). Positions there need FEATURE_LEVEL_REJECT.
  */
 
 #include "base/bytes.h"

@@ -427,12 +427,42 @@ static bool batch_is_placed(const struct entry_slice *slice) {
                (v.last_offset_delta == v.n_records - 1 || batch_verify(&v) == 0);
 }
 
+static int apply_position(struct state *s, const char *group, struct byte_reader *b) {
+        uint64_t id = byte_reader_uleb(b);
+        uint64_t offset = byte_reader_uleb(b);
+
+        if (b->failed)
+                return byte_reader_result(b);
+        return groups_find(&s->groups, id, group) ? 0 : position_set(s, group, id, offset);
+}
+
+/* The body of a group entry, or the value of a batch of outcomes. */
+static int apply_group(struct state *s, const uint8_t *body, size_t n) {
+        struct byte_reader b;
+        int r;
+
+        byte_reader_init(&b, body, n);
+        while (byte_reader_left(&b) > 0) {
+                if (*b.p == 0) { /* an empty name */
+                        (void) byte_reader_u8(&b);
+                        r = groups_apply_op(s, &b);
+                } else {
+                        _cleanup_(mem_freep) char *group = byte_reader_string(&b, TOPIC_NAME_MAX);
+
+                        r = apply_position(s, group, &b);
+                }
+                if (r < 0)
+                        return r;
+        }
+
+        return 0;
+}
+
 /* What has become of messages, logged with what it led to. Where that is damaged, and nobody else has it,
  * they come again. */
 static int apply_outcomes(struct state *s, const struct batch_view *v) {
         struct batch_iterator it;
         struct record record;
-        struct byte_reader b;
         int r;
 
         if (batch_verify(v) < 0 || v->n_records == 0) /* empty: an accepted loss left it */
@@ -447,11 +477,9 @@ static int apply_outcomes(struct state *s, const struct batch_view *v) {
                 return -EBADMSG;
         }
 
-        byte_reader_init(&b, record.value, record.value_size);
-        while (r >= 0 && byte_reader_left(&b) > 0)
-                r = byte_reader_uleb(&b) == 0 ? groups_apply_op(s, &b) : -EBADMSG;
+        r = apply_group(s, record.value, record.value_size);
         batch_iterator_done(&it);
-        return MIN(r, 0);
+        return r;
 }
 
 static int apply_producer(struct state *s,
@@ -672,36 +700,6 @@ static int apply_admin(struct state *s, const struct entry *e) {
         return 0;
 }
 
-static int apply_position(struct state *s, const char *group, struct byte_reader *b) {
-        uint64_t id = byte_reader_uleb(b);
-        uint64_t offset = byte_reader_uleb(b);
-
-        if (b->failed)
-                return byte_reader_result(b);
-        return groups_find(&s->groups, id, group) ? 0 : position_set(s, group, id, offset);
-}
-
-static int apply_group(struct state *s, const struct entry *e) {
-        struct byte_reader b;
-        int r;
-
-        byte_reader_init(&b, e->body, e->body_bytes);
-        while (byte_reader_left(&b) > 0) {
-                if (*b.p == 0) { /* an empty name */
-                        (void) byte_reader_u8(&b);
-                        r = groups_apply_op(s, &b);
-                } else {
-                        _cleanup_(mem_freep) char *group = byte_reader_string(&b, TOPIC_NAME_MAX);
-
-                        r = apply_position(s, group, &b);
-                }
-                if (r < 0)
-                        return r;
-        }
-
-        return 0;
-}
-
 static int membership_set(struct state *s, uint64_t index, const uint8_t *body, size_t n) {
         uint8_t *copy;
 
@@ -739,7 +737,7 @@ int state_apply(struct state *s, const struct entry *e) {
                 r = apply_admin(s, e);
                 break;
         case ENTRY_GROUP:
-                r = apply_group(s, e);
+                r = apply_group(s, e->body, e->body_bytes);
                 break;
         case ENTRY_MEMBERSHIP:
                 r = membership_set(s, e->index, e->body, e->body_bytes);

@@ -123,3 +123,11 @@ status_of() {
                 [ -s out ]
         done
 }
+
+@test "the released daemon has no dead letters for ordered groups, so a rejected message stays" {
+        use_node old
+        drmq-send rejected bad
+        run_timeout drmq-recv rejected -g inorder --ordered -e --exec 'exit 100'
+        [ "$status" -ne 0 ]
+        [ "$(drmq-recv rejected --single -g inorder -e)" = bad ]
+}

@@ -257,5 +257,5 @@ export function listDeadLetters(group: string, topic: string, cursor: string | u
 }
 
 export function redrive(group: string, topic: string, limit: number) {
-  return request<{ redriven: number; undecodable: number; remaining: number }>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit } });
+  return request<{ redriven: number; undecodable: number; skipped: number; remaining: number }>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit } });
 }

@@ -240,6 +240,12 @@ void check_commit(struct check *k, const void *message) {
                 need_group(k, RIGHT_READ, q->group, q->position[i]->partition_id);
 }
 
+void check_ordered_reject(struct check *k, const void *message) {
+        const Drmq__Proto__OrderedRejectRequest *q = message;
+
+        need_group(k, RIGHT_READ, q->group, q->partition_id);
+}
+
 void check_position_fetch(struct check *k, const void *message) {
         const Drmq__Proto__PositionFetchRequest *q = message;
 

@@ -32,6 +32,7 @@ void check_topic_alter(struct check *k, const void *message);
 void check_topic_delete(struct check *k, const void *message);
 void check_purge(struct check *k, const void *message);
 void check_commit(struct check *k, const void *message);
+void check_ordered_reject(struct check *k, const void *message);
 void check_position_fetch(struct check *k, const void *message);
 void check_group_join(struct check *k, const void *message);
 void check_group_fetch(struct check *k, const void *message);

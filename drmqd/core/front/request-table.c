@@ -79,6 +79,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "ordered_commit", .client = handle_position_commit, .is_forwarded = true,
                 .what = "commit offsets", .role = ROLE_USER,
                 .descriptor = MESSAGE(position_commit), .check = check_commit },
+        [FRAME_ORDERED_REJECT] = {
+                .name = "ordered_reject", .client = handle_ordered_reject,
+                .what = "reject messages", .role = ROLE_USER,
+                .descriptor = MESSAGE(ordered_reject), .check = check_ordered_reject },
         [FRAME_POSITION_FETCH] = {
                 .name = "position_fetch", .client = handle_position_fetch,
                 .what = "read committed offsets", .role = ROLE_USER,

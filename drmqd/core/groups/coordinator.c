@@ -738,6 +738,10 @@ void coordinator_on_leader(struct coordinator *c, bool is_leader) {
         coordinator_on_applied(c);
 }
 
+struct dead_letters *coordinator_dead_letters(const struct coordinator *c) {
+        return c->dead_letters;
+}
+
 struct coordinator *coordinator_free(struct coordinator *c) {
         struct flight *f;
 

@@ -27,6 +27,7 @@
 struct broker;
 struct conn;
 struct coordinator;
+struct dead_letters;
 struct shard;
 
 /* So long members have to come back: to who leads anew, or by another connection than they asked over. */
@@ -58,6 +59,7 @@ struct seat {
 
 int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret);
 struct coordinator *coordinator_free(struct coordinator *c);
+struct dead_letters *coordinator_dead_letters(const struct coordinator *c);
 
 /* The entry that goes next: writes one operation into it, and counts it. */
 struct byte_writer *coordinator_write(struct coordinator *c);

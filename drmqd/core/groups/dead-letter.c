@@ -16,9 +16,8 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
-#include "batch/builder.h"
 #include "drmqd/core/groups/coordinator.h"
-#include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -26,11 +25,6 @@
 /* Where something is in the way (no topic yet, a full disk) it is tried again after this. */
 #define RETRY_USEC (100 * USEC_PER_MSEC)
 #define CALL_USEC (5 * USEC_PER_SEC)
-#define HEADERS_MAX 11u
-/* Of those that it had: nobody sends so many, and a letter is made at once. */
-#define KEPT_HEADERS_MAX 10000u
-/* A message may be as long as a batch that is unpacked; what is added has room beside it. */
-#define LETTER_BYTES_MAX (BATCH_UNPACKED_BYTES_MAX + (64 << 10))
 /* That there is no room for a topic is said this often. */
 #define TOLD_USEC (10 * USEC_PER_MINUTE)
 
@@ -166,6 +160,7 @@ static void on_topic_made(struct peer_call *c, int error, const struct frame *an
                 on_no_room(d, g);
 }
 
+/* @g: NULL for an ordered group. */
 static void
 make_topic(struct dead_letters *d, struct group *g, const char *name, const struct topic *source) {
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
@@ -173,7 +168,8 @@ make_topic(struct dead_letters *d, struct group *g, const char *name, const stru
         const struct shard *metadata = broker_metadata(d->broker);
 
         if (shard_is_writable(metadata)) {
-                if (topics_make(d->broker, name, source->n_partitions, source->name) == -ENOSPC)
+                if (topics_make(d->broker, name, source->n_partitions, source->name) == -ENOSPC &&
+                    g)
                         on_no_room(d, g);
                 return; /* the retry sees whether it is there */
         }
@@ -186,7 +182,7 @@ make_topic(struct dead_letters *d, struct group *g, const char *name, const stru
         q.topic = topics;
         q.n_topic = 1;
         d->call.on_done = on_topic_made;
-        d->call_group_id = g->id;
+        d->call_group_id = g ? g->id : 0;
         (void) peers_call(d->broker->peers,
                           raft_leader(metadata->raft),
                           &d->call,
@@ -199,122 +195,68 @@ make_topic(struct dead_letters *d, struct group *g, const char *name, const stru
 
 /* A partition of the dead-letter topic on this shard; 0: there is none yet. The topic may be older than
  * the source, or than some of its partitions. */
-static uint64_t find_target(struct dead_letters *d, struct group *g) {
+static uint64_t
+find_partition(struct dead_letters *d, const char *group, uint64_t partition_id, struct group *g) {
         const struct state *metadata = broker_metadata(d->broker)->state;
-        const struct topic_partition *source = state_topic_partition(metadata, g->partition->id);
+        const struct topic_partition *source = state_topic_partition(metadata, partition_id);
         char name[TOPIC_NAME_MAX + 1];
         const struct topic *t;
 
         if (!source)
                 return 0; /* it is being deleted */
-        (void) snprintf(
-                name, sizeof(name), DEAD_LETTER_PREFIX "%s.%s", g->name, source->topic->name);
+        (void) snprintf(name, sizeof(name), DEAD_LETTER_PREFIX "%s.%s", group, source->topic->name);
         t = state_topic(metadata, name);
         for (uint32_t i = 0; t && i < t->n_partitions; i++) {
                 const struct topic_partition *tp =
                         t->partitions[(source->number + i) % t->n_partitions];
 
-                if (tp->shard == d->shard->number) {
-                        g->lacks_topic = false;
+                if (tp->shard == d->shard->number)
                         return tp->id;
-                }
         }
         make_topic(d, g, name, source->topic);
         return 0;
 }
 
+static uint64_t find_target(struct dead_letters *d, struct group *g) {
+        const uint64_t target = find_partition(d, g->name, g->partition->id, g);
+
+        if (target != 0)
+                g->lacks_topic = false;
+        return target;
+}
+
+uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id) {
+        return find_partition(d, group, partition_id, /* g= */ NULL);
+}
+
 /* ---- The message ---- */
 
-struct letter {
-        struct record_header *headers; /* room for those of the message, and HEADERS_MAX */
-        size_t n;
-        char texts[HEADERS_MAX][64];
-        size_t n_texts;
-};
-
-static void letter_add(struct letter *l, const char *name, const void *value, size_t n) {
-        l->headers[l->n++] = (struct record_header){
-                .key = (const uint8_t *) name,
-                .key_size = strlen(name),
-                .value = value,
-                .value_size = n,
-        };
-}
-
-static void letter_add_number(struct letter *l, const char *name, uint64_t value) {
-        char *text = l->texts[l->n_texts++];
-        int n = snprintf(text, sizeof(l->texts[0]), "%" PRIu64, value);
-
-        letter_add(l, name, text, (size_t) n);
-}
-
-static void letter_fill(struct letter *l,
-                        const struct dead_letters *d,
-                        const struct group *g,
-                        const struct record *record) {
-        const struct topic_partition *source =
-                state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
-        const struct waiting *w = group_waiting(g, d->offset);
-        const struct failure *failure =
-                failures_find(&g->groups->failures, g, d->offset, w->n_deliveries);
-        const char *why = d->is_raw                            ? DEAD_WHY_UNDECODABLE
-                          : w->n_failures >= g->settings.tries ? "failed"
-                                                               : "rejected";
-        struct header_iterator it;
-
-        header_iterator_init(&it, record);
-        while (l->n < MIN(record->n_headers, KEPT_HEADERS_MAX) &&
-               header_iterator_next(&it, l->headers + l->n))
-                l->n++;
-        letter_add(l, DEAD_HEADER_WHY, why, strlen(why));
-        letter_add(l, DEAD_HEADER_GROUP, g->name, strlen(g->name));
-        letter_add(l, DEAD_HEADER_TOPIC, source->topic->name, strlen(source->topic->name));
-        letter_add_number(l, DEAD_HEADER_PARTITION, source->number);
-        letter_add_number(l, DEAD_HEADER_OFFSET, (uint64_t) record->offset);
-        if (d->is_raw)
-                letter_add_number(
-                        l, DEAD_HEADER_LAST_OFFSET, (uint64_t) batch_last_offset(&d->view));
-        letter_add_number(l, DEAD_HEADER_DELIVERIES, w->n_deliveries);
-        letter_add_number(l, DEAD_HEADER_FAILURES, w->n_failures);
-        letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) shard_append_time_ms(d->shard));
-        if (failure) {
-                letter_add_number(l, DEAD_HEADER_EXIT_STATUS, failure->exit_status);
-                letter_add(l, DEAD_HEADER_STDERR, failure->text, failure->n_text);
-        }
-}
-
-/* Return: 0 and returns new batch; -ENOMEM; -EBADMSG the record is not to be read. */
+/* Return: as letter_pack(). */
 static int pack_letter(const struct dead_letters *d,
                        const struct group *g,
                        const struct record *record,
                        struct slice *ret) {
-        _cleanup_(mem_freep) struct record_header *headers =
-                new (struct record_header,
-                     (size_t) MIN(record->n_headers, KEPT_HEADERS_MAX) + HEADERS_MAX);
-        struct letter l = { .headers = headers };
-        struct batch_seal seal = SEAL_INIT;
-        struct builder b;
-        int r;
+        const struct topic_partition *source =
+                state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
+        const struct waiting *w = group_waiting(g, d->offset);
+        size_t n;
+        const struct letter_facts facts = {
+                .why = d->is_raw                            ? DEAD_WHY_UNDECODABLE
+                       : w->n_failures >= g->settings.tries ? "failed"
+                                                            : "rejected",
+                .group = g->name,
+                .topic = source->topic->name,
+                .partition = source->number,
+                .is_raw = d->is_raw,
+                .last_offset = (uint64_t) batch_last_offset(&d->view),
+                .n_deliveries = w->n_deliveries,
+                .n_failures = w->n_failures,
+                .time_ms = shard_append_time_ms(d->shard),
+                .source = log_read_slices(d->read, &n),
+                .failure = failures_find(&g->groups->failures, g, d->offset, w->n_deliveries),
+        };
 
-        if (!headers)
-                return -ENOMEM;
-        letter_fill(&l, d, g, record);
-        builder_init(&b, LETTER_BYTES_MAX, LETTER_BYTES_MAX);
-        r = builder_append(&b,
-                           record->key,
-                           record->key_size,
-                           record->value,
-                           record->value_size,
-                           l.headers,
-                           l.n,
-                           record->timestamp_ms);
-        /* What came packed, or it would not have come. */
-        if (builder_size(&b) > REQUEST_BYTES_MAX)
-                seal.codec = CODEC_ZSTD;
-        if (r >= 0)
-                r = builder_seal(&b, &seal, ret);
-        builder_done(&b);
-        return r;
+        return letter_pack(&facts, record, ret);
 }
 
 /* I4. Return: as pack_letter(). */
@@ -404,38 +346,17 @@ static struct group_settle outcome(const struct dead_letters *d, enum group_outc
 
 /* @batch: takes. Return: 0; -ENOMEM. */
 static int bury(struct dead_letters *d, uint64_t target, struct slice batch) {
-        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_PRODUCE, 2);
-        const uint64_t ticket = shard_next_ticket(d->shard);
         const int64_t time_ms = shard_append_time_ms(d->shard);
         const struct group_settle q = outcome(d, OUTCOME_BURY);
         struct byte_writer w;
-        struct batch_view v;
-        int r;
+        struct proposal *p;
 
-        if (!p) {
-                slice_done(&batch);
+        byte_writer_init(&w, 0);
+        group_write_settle(BUG(LETTER_APART) ? coordinator_write(d->coordinator) : &w, &q);
+        p = letter_proposal(d->shard, target, batch, &w, time_ms);
+        if (!p)
                 return -ENOMEM;
-        }
-        p->hold = batch;
-        p->slices[0] = (struct entry_slice){
-                .partition_id = target,
-                .base_offset = head_next_offset(&d->shard->head, target),
-                .batch = batch.data,
-                .batch_bytes = (uint32_t) batch.size,
-        };
-        r = batch_view_init(batch.data, batch.size, &v);
-        assert(r == 0); /* it was made here */
-        r = head_add(&d->shard->head, ticket, target, &v, p->slices[0].base_offset, time_ms);
-        if (r >= 0) {
-                byte_writer_init(&w, 0);
-                group_write_settle(BUG(LETTER_APART) ? coordinator_write(d->coordinator) : &w, &q);
-                r = outcomes_add(p, 1, d->shard, &w, ticket, time_ms);
-        }
-        if (r < 0) {
-                shard_forget_head(d->shard);
-                return r;
-        }
-        shard_propose(d->shard, TAKE_PTR(p), time_ms, &d->waiter, bury_on_done);
+        shard_propose(d->shard, p, time_ms, &d->waiter, bury_on_done);
         return 0;
 }
 

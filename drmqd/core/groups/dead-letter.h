@@ -24,5 +24,8 @@ int dead_letters_new(struct broker *b,
 struct dead_letters *dead_letters_free(struct dead_letters *d);
 /* There may be something to be buried. */
 void dead_letters_go_on(struct dead_letters *d);
+/* For an ordered group: returns the partition of this shard that takes the dead letters of @partition_id. If
+ * there is none yet, it returns 0 and begins to create it. */
+uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id);
 /* We lead no more. */
 void dead_letters_stop(struct dead_letters *d);

@@ -127,6 +127,7 @@ struct broker {
         struct list all_queries;       /* offsets.c */
         struct timestamps *timestamps; /* timestamps.c */
         struct list openings;          /* produce-open.c */
+        struct list rejects;           /* ordered-reject.c */
         uint64_t producer_counter;     /* producer-ids.c */
 
         struct metrics metrics;

@@ -118,6 +118,28 @@ static struct shard *route(struct request *r,
         return s;
 }
 
+/* Fails the request unless the member owns the partition. */
+static bool check_owner(struct request *r,
+                        const char *group,
+                        const char *member,
+                        uint64_t generation,
+                        uint64_t id) {
+        const struct topic_partition *tp = partition_of(r, id);
+
+        if (BUG(STALE_OWNER) || ordered_owns(group_of(r, group), member, generation, id))
+                return true;
+        ordered_counters(r->broker->ordered)->n_stale_commits++;
+        request_fail(r,
+                     DRMQ_ERROR_FENCED,
+                     "The member does not own %s/%" PRIu32 " in group %s under generation %" PRIu64
+                     ", so nothing was committed",
+                     tp->topic->name,
+                     tp->number,
+                     group,
+                     generation);
+        return false;
+}
+
 bool ordered_may_commit(struct request *r, const Drmq__Proto__PositionCommitRequest *q) {
         _cleanup_(mem_freep) uint64_t *ids = new0(uint64_t, q->n_position);
 
@@ -130,23 +152,16 @@ bool ordered_may_commit(struct request *r, const Drmq__Proto__PositionCommitRequ
         if (!route(r, q->group, ids, q->n_position, handle_position_commit))
                 return false;
 
-        for (size_t i = 0; q->member[0] && !BUG(STALE_OWNER) && i < q->n_position; i++) {
-                const struct topic_partition *tp = partition_of(r, ids[i]);
-
-                if (ordered_owns(group_of(r, q->group), q->member, q->generation, ids[i]))
-                        continue;
-                ordered_counters(r->broker->ordered)->n_stale_commits++;
-                request_fail(r,
-                             DRMQ_ERROR_FENCED,
-                             "The member does not own %s/%" PRIu32
-                             " in group %s under generation %" PRIu64 ", so nothing was committed",
-                             tp->topic->name,
-                             tp->number,
-                             q->group,
-                             q->generation);
-                return false;
-        }
+        for (size_t i = 0; q->member[0] && i < q->n_position; i++)
+                if (!check_owner(r, q->group, q->member, q->generation, ids[i]))
+                        return false;
         return true;
+}
+
+struct shard *ordered_may_reject(struct request *r, const Drmq__Proto__OrderedRejectRequest *q) {
+        struct shard *s = route(r, q->group, &q->partition_id, 1, handle_ordered_reject);
+
+        return s && check_owner(r, q->group, q->member, q->generation, q->partition_id) ? s : NULL;
 }
 
 static void offsets_answer(const struct offsets_call *call) {

@@ -16,6 +16,8 @@ void handle_ordered_offsets(struct request *r);
 /* For handle_position_commit(), which must propose the commit within the same call. Returns whether
  * it may do so. If not, the request is answered or deferred. */
 bool ordered_may_commit(struct request *r, const Drmq__Proto__PositionCommitRequest *q);
+/* Like ordered_may_commit(), for handle_ordered_reject(). Returns the partition's shard, or NULL. */
+struct shard *ordered_may_reject(struct request *r, const Drmq__Proto__OrderedRejectRequest *q);
 /* For handle_group_join(): returns whether no ordered group of that name reads the topics of the
  * partitions. If one does, the request is answered or deferred. */
 bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *ids, size_t n);
@@ -23,3 +25,7 @@ bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *
 void ordered_fail_leased(struct request *r, const char *group, const char *topic);
 /* Rejects a group with leases, because its name has a committed offset for partition @id. */
 void ordered_fail_committed(struct request *r, const char *group, uint64_t id);
+
+/* ordered-reject.c: served by the leader of the partition's shard. */
+void handle_ordered_reject(struct request *r);
+void ordered_rejects_free(struct broker *b);

@@ -1062,6 +1062,14 @@ static void change_trace(const struct change *c) {
                               is_extension(c->op) ? "extended to" : "created with",
                               t->n_partitions,
                               plural(t->n_partitions, "partition", "partitions"));
+                if (t && is_extension(c->op) &&
+                    t->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT)
+                        trace(c->broker->tracer,
+                              LOG_WARNING,
+                              DRMQ_MESSAGE_KEYS_MOVED,
+                              FIELDS(FIELD_TOPIC(t->name)),
+                              "Compacted topic %s has gained partitions, so new values and tombstones may not replace the old values of their keys",
+                              t->name);
         }
         if (c->n_topics > TRACED_MAX)
                 trace(c->broker->tracer,

@@ -178,3 +178,19 @@ serves_store() { # NODE
         stop_drmqd paused
         jq -e '.paused and [.notes[] | [.shard, .kind]] == [[1, "pinned"]]' <<<"$output"
 }
+
+@test "a produce entry that commits the offset of an ordered group is read, and salvaged" {
+        mkdir "$(drmqd_dir rejected)" "$(drmqd_dir rescued)"
+        tar -C "$(drmqd_dir rejected)" -xzf "$golden/rejected/killed.tar.gz"
+        drmqctl log dump "$(drmqd_dir rejected)/data" | grep -q '	produce	.*ledger at orders/0 1'
+        drmqctl log salvage "$(drmqd_dir rejected)/data" --to "$(drmqd_dir rescued)/data"
+        for node in rejected rescued; do
+                start_drmqd_as $node
+                export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+                drmqctl groups describe ledger --json >group.json
+                drmqctl dlq show ledger orders --json >letters.json
+                stop_drmqd $node
+                jq -e '.positions[0].position == 1' group.json
+                jq -se 'map(.value) == ["bad"]' letters.json
+        done
+}

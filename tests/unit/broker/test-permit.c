@@ -136,6 +136,8 @@ static const struct operation operations[] = {
           ONE(position, Position, position, .partition_id = ACCESS_PARTITION)) },
         { &native, FRAME_ORDERED_COMMIT, ROLE_USER, R, R, REQUEST(PositionCommit, position_commit, .group = "g",
           ONE(position, Position, position, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_ORDERED_REJECT, ROLE_USER, R, R, REQUEST(OrderedReject, ordered_reject, .group = "g",
+          .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_POSITION_FETCH, ROLE_USER, D, D, REQUEST(PositionFetch, position_fetch, .group = "g", PARTITION) },
         { &native, FRAME_ORDERED_OFFSETS, ROLE_USER, D, D, REQUEST(PositionFetch, position_fetch, .group = "g", PARTITION) },
         { &native, FRAME_GROUP_JOIN, ROLE_USER, R, R, REQUEST(GroupJoin, group_join, .group = "g", .member = 8,

@@ -27,8 +27,8 @@ export function DeadLetters({ group, topics }: { group: string; topics: [string,
   const next = page?.next_cursor;
 
   async function send(field: (name: string) => string) {
-    const { redriven, undecodable, remaining } = await redrive(group, topic, Number(field("limit")));
-    setResult(`Sent ${plural(redriven, "message")} back to ${topic}; ${count(remaining)} left.${undecodable ? ` ${count(undecodable)} could not be decoded.` : ""}`);
+    const { redriven, undecodable, skipped, remaining } = await redrive(group, topic, Number(field("limit")));
+    setResult(`Sent ${plural(redriven, "message")} back to ${topic}; ${count(remaining)} left.${undecodable ? ` ${count(undecodable)} could not be decoded.` : ""}${skipped ? ` ${count(skipped)} could not be sent.` : ""}`);
     setCursors([]);
     reload();
   }

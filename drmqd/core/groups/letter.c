@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/groups/letter.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/groups/outcomes.h"
+#include "proto/frame.h"
+
+#define HEADERS_MAX 12u
+/* Of those that it had: nobody sends so many, and a letter is made at once. */
+#define KEPT_HEADERS_MAX 10000u
+/* A message may be as long as a batch that is unpacked; what is added has room beside it. */
+#define LETTER_BYTES_MAX (BATCH_UNPACKED_BYTES_MAX + (64 << 10))
+
+struct letter {
+        struct record_header *headers; /* room for those of the message, and HEADERS_MAX */
+        size_t n;
+        char texts[HEADERS_MAX][64];
+        size_t n_texts;
+};
+
+static void letter_add(struct letter *l, const char *name, const void *value, size_t n) {
+        l->headers[l->n++] = (struct record_header){
+                .key = (const uint8_t *) name,
+                .key_size = strlen(name),
+                .value = value,
+                .value_size = n,
+        };
+}
+
+static void letter_add_number(struct letter *l, const char *name, uint64_t value) {
+        char *text = l->texts[l->n_texts++];
+        int n = snprintf(text, sizeof(l->texts[0]), "%" PRIu64, value);
+
+        letter_add(l, name, text, (size_t) n);
+}
+
+/* A time to live counts from when the message is due. Old packs do not have the append time. */
+static uint64_t ttl_ms(const struct letter_facts *f) {
+        const int64_t due_ms =
+                MAX(f->source->not_before_ms, f->source->append_time_ms ?: f->time_ms);
+
+        return f->source->expires_at_ms > due_ms ? (uint64_t) (f->source->expires_at_ms - due_ms)
+                                                 : 1;
+}
+
+static void
+letter_fill(struct letter *l, const struct letter_facts *f, const struct record *record) {
+        struct header_iterator it;
+
+        header_iterator_init(&it, record);
+        while (l->n < MIN(record->n_headers, KEPT_HEADERS_MAX) &&
+               header_iterator_next(&it, l->headers + l->n))
+                l->n++;
+        letter_add(l, DEAD_HEADER_WHY, f->why, strlen(f->why));
+        letter_add(l, DEAD_HEADER_GROUP, f->group, strlen(f->group));
+        letter_add(l, DEAD_HEADER_TOPIC, f->topic, strlen(f->topic));
+        letter_add_number(l, DEAD_HEADER_PARTITION, f->partition);
+        letter_add_number(l, DEAD_HEADER_OFFSET, (uint64_t) record->offset);
+        if (f->is_raw)
+                letter_add_number(l, DEAD_HEADER_LAST_OFFSET, f->last_offset);
+        letter_add_number(l, DEAD_HEADER_DELIVERIES, f->n_deliveries);
+        letter_add_number(l, DEAD_HEADER_FAILURES, f->n_failures);
+        letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) f->time_ms);
+        if (f->source->expires_at_ms > 0)
+                letter_add_number(l, DEAD_HEADER_TTL, ttl_ms(f));
+        if (f->failure) {
+                letter_add_number(l, DEAD_HEADER_EXIT_STATUS, f->failure->exit_status);
+                letter_add(l, DEAD_HEADER_STDERR, f->failure->text, f->failure->n_text);
+        }
+}
+
+int letter_pack(const struct letter_facts *facts, const struct record *record, struct slice *ret) {
+        _cleanup_(mem_freep) struct record_header *headers =
+                new (struct record_header,
+                     (size_t) MIN(record->n_headers, KEPT_HEADERS_MAX) + HEADERS_MAX);
+        struct letter l = { .headers = headers };
+        struct batch_seal seal = SEAL_INIT;
+        struct builder b;
+        int r;
+
+        if (!headers)
+                return -ENOMEM;
+        letter_fill(&l, facts, record);
+        builder_init(&b, LETTER_BYTES_MAX, LETTER_BYTES_MAX);
+        r = builder_append(&b,
+                           record->key,
+                           record->key_size,
+                           record->value,
+                           record->value_size,
+                           l.headers,
+                           l.n,
+                           record->timestamp_ms);
+        /* What came packed, or it would not have come. */
+        if (builder_size(&b) > REQUEST_BYTES_MAX)
+                seal.codec = CODEC_ZSTD;
+        if (r >= 0)
+                r = builder_seal(&b, &seal, ret);
+        builder_done(&b);
+        return r;
+}
+
+struct proposal *letter_proposal(struct shard *s,
+                                 uint64_t target,
+                                 struct slice letter,
+                                 struct byte_writer *operations,
+                                 int64_t time_ms) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_PRODUCE, 2);
+        _cleanup_(byte_writer_done) struct byte_writer w = *operations;
+        const uint64_t ticket = shard_next_ticket(s);
+        struct batch_view v;
+        int r;
+
+        *operations = (struct byte_writer){};
+        if (!p) {
+                slice_done(&letter);
+                return NULL;
+        }
+        p->hold = letter;
+        p->slices[0] = (struct entry_slice){
+                .partition_id = target,
+                .base_offset = head_next_offset(&s->head, target),
+                .batch = letter.data,
+                .batch_bytes = (uint32_t) letter.size,
+        };
+        r = batch_view_init(letter.data, letter.size, &v);
+        assert(r == 0); /* letter_pack() made it */
+        r = head_add(&s->head, ticket, target, &v, p->slices[0].base_offset, time_ms);
+        if (r >= 0)
+                r = outcomes_add(p, 1, s, &w, ticket, time_ms);
+        if (r < 0) {
+                shard_forget_head(s);
+                return NULL;
+        }
+        return TAKE_PTR(p);
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Builds a dead letter: a batch with a copy of one message, and headers that describe its failure
+ * (state/dead-letter.h). */
+
+#include "batch/builder.h"
+#include "drmqd/core/shard/shard.h"
+#include "log/reader.h"
+#include "state/dead-letter.h"
+#include "state/failures.h"
+
+struct letter_facts {
+        const char *why, *group, *topic;
+        uint32_t partition;
+        bool is_raw;          /* the record's value is a batch that cannot be decoded */
+        uint64_t last_offset; /* of that batch */
+        uint32_t n_deliveries, n_failures;
+        int64_t time_ms;
+        const struct log_read_slice *source; /* the batch that holds the message */
+        const struct failure *failure;       /* optional */
+};
+
+/* It uses only its arguments, so a job can call it.
+ * Return: 0; -ENOMEM; another error of builder_append() or builder_seal(). */
+int letter_pack(const struct letter_facts *facts, const struct record *record, struct slice *ret);
+/* Returns an entry that appends @letter to partition @target and applies @operations, or NULL if memory ran
+ * out. Takes both. The letter is in the shard's head, so the caller must propose the entry at once. */
+struct proposal *letter_proposal(struct shard *s,
+                                 uint64_t target,
+                                 struct slice letter,
+                                 struct byte_writer *operations,
+                                 int64_t time_ms);
