@@ -32,11 +32,11 @@ enum format {
 
 struct reader {
         struct http_request *request;
-        drmq_consumer *consumer;
+        drmq_consumer *consumer, *probe;
         enum format format;
         uint64_t limit, n_messages, next_offset;
         usec_t wait_usec;
-        bool is_following;
+        bool is_following, has_backlog;
         struct writer body;
         size_t n_charged;
 };
@@ -45,6 +45,7 @@ static void reader_free(struct http_request *q) {
         struct reader *d = q->userdata;
 
         drmq_consumer_free(d->consumer);
+        drmq_consumer_free(d->probe);
         writer_done(&d->body);
         mem_free(d);
 }
@@ -133,8 +134,12 @@ static int watch(struct reader *d, usec_t timeout_usec) {
 static void follow(struct reader *d) {
         struct http_request *q = d->request;
         const uint64_t offset = d->next_offset;
-        drmq_consumer *k;
+        drmq_consumer *k, *probe;
 
+        if (d->has_backlog) {
+                d->probe = TAKE_PTR(d->consumer);
+                (void) drmq_consumer_set_ready_callback(d->probe, NULL, NULL);
+        }
         d->is_following = true;
         if (subscribe(d, DRMQ_FROM_OFFSET, (int64_t) offset) < 0)
                 return;
@@ -143,9 +148,10 @@ static void follow(struct reader *d) {
                 return;
         }
         k = TAKE_PTR(d->consumer);
+        probe = TAKE_PTR(d->probe);
         reader_free(q);
         q->on_free = NULL;
-        stream_start(q, k, offset);
+        stream_start(q, k, probe, offset);
 }
 
 static bool add_message(struct reader *d, const drmq_message *m) {
@@ -180,6 +186,7 @@ static int collect(struct reader *d) {
 
                 if (d->format == FORMAT_EVENTS) {
                         d->next_offset = drmq_message_offset(m);
+                        d->has_backlog = true;
                         return 1;
                 }
                 if (!add_message(d, m))
@@ -197,10 +204,8 @@ static void on_ready(void *userdata) {
 
         /* After some messages, an error is left for the next request to meet. */
         if (r < 0 && d->n_messages == 0) {
-                (void) fail(d,
-                            r,
-                            r == -ENOMEM ? "The gateway's buffers are full (--max-memory)."
-                                         : drmq_client_error(http_client(q)));
+                (void) fail(
+                        d, r, r == -ENOMEM ? HTTP_BUFFERS_FULL : drmq_client_error(http_client(q)));
                 return;
         }
         if (r == 0 &&

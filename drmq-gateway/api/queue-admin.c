@@ -153,7 +153,7 @@ static int list_letters(struct http_request *q, drmq_client *c) {
                 r = fill_page(c, &t, &p);
         if (r < 0) {
                 writer_done(&p.body);
-                return r;
+                return r == -ENOMEM ? http_fail_errno(q, r, HTTP_BUFFERS_FULL) : r;
         }
         if (p.is_full)
                 (void) snprintf(cursor,

@@ -9,6 +9,7 @@
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/api/lease-token.h"
 #include "drmq-gateway/api/message.h"
+#include "drmq-gateway/server/server.h"
 
 #define LEASE_MS_DEFAULT 30000u
 #define LEASE_MS_MIN 1000u
@@ -43,18 +44,40 @@ await_operation(struct http_request *q, int r, drmq_operation *op, drmq_ready_ca
 
 /* ---- Receive ---- */
 
+static void on_released(void *userdata) {
+        drmq_operation_free(userdata);
+}
+
+/* Returns the messages from @first on to the group, without counting a failure. If that fails, their
+ * leases run out. */
+static void release_from(struct http_request *q, size_t first) {
+        struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
+        drmq_operation *op;
+        size_t n = 0;
+
+        while (n < ELEMENTSOF(receipts) &&
+               drmq_operation_message(q->userdata, first + n, receipts + n))
+                n++;
+        if (n > 0 &&
+            drmq_receipts_settle(client_of(q), DRMQ_OUTCOME_RELEASE, receipts, n, 0, &op) >= 0)
+                (void) drmq_operation_set_ready_callback(op, on_released, op);
+}
+
 static void on_received(void *userdata) {
         struct http_request *q = userdata;
         const int n = drmq_operation_wait(q->userdata);
+        size_t n_charged = 0;
         struct writer w;
+        int i;
 
         if (n < 0) {
-                (void) fail_client(q, n);
+                (void) (n == -ENOMEM ? http_fail_errno(q, n, HTTP_BUFFERS_FULL)
+                                     : fail_client(q, n));
                 return;
         }
         writer_init_memory(&w);
         writer_put_string(&w, "{\"messages\":[");
-        for (int i = 0; i < n; i++) {
+        for (i = 0; i < n; i++) {
                 struct drmq_receipt receipt;
                 const drmq_message *m = drmq_operation_message(q->userdata, (size_t) i, &receipt);
 
@@ -65,10 +88,22 @@ static void on_received(void *userdata) {
                 writer_put_string(&w, ",\"lease\":\"");
                 lease_token_put(&w, q->group, q->topic, &receipt);
                 writer_put_string(&w, "\"}");
+                if (!server_charge(q, w.n - n_charged))
+                        break;
+                n_charged = w.n;
         }
-        writer_put_string(&w, "]}\n");
-        q->gateway->n_consumed += (uint64_t) n;
+        server_uncharge(q, n_charged); /* the reply charges them again */
+        release_from(q, (size_t) i);
         drop_operation(q);
+        if (i == 0 && n > 0) {
+                writer_done(&w);
+                (void) http_fail(q, 503, HTTP_BUFFERS_FULL);
+                return;
+        }
+        if (i < n)
+                w.n = n_charged;
+        writer_put_string(&w, "]}\n");
+        q->gateway->n_consumed += (uint64_t) i;
         (void) http_reply_writer(q, 200, "application/json", &w);
 }
 

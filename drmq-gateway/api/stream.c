@@ -19,6 +19,7 @@
 struct stream {
         struct http_request *request;
         drmq_consumer *consumer; /* NULL: the stream ends after the buffered bytes */
+        drmq_consumer *probe;
         struct writer buffer;
         size_t n_sent, n_charged; /* of the buffer */
 };
@@ -27,6 +28,7 @@ static void stream_free(struct http_request *q) {
         struct stream *s = q->userdata;
 
         drmq_consumer_free(s->consumer);
+        drmq_consumer_free(s->probe);
         writer_done(&s->buffer);
         mem_free(s);
 }
@@ -34,6 +36,7 @@ static void stream_free(struct http_request *q) {
 static void on_ready(void *userdata) {
         struct stream *s = userdata;
 
+        s->probe = drmq_consumer_free(s->probe);
         server_resume(s->request);
 }
 
@@ -65,7 +68,7 @@ static void refill(struct stream *s) {
         if (w->n_max > 4 * (size_t) BLOCK_BYTES)
                 writer_done(w);
 
-        while (s->consumer && w->n < BLOCK_BYTES &&
+        while (s->consumer && !s->probe && w->n < BLOCK_BYTES &&
                (r = drmq_consumer_poll(s->consumer, 1, 0)) > 0) {
                 const drmq_message *m = drmq_consumer_message(s->consumer, 0);
 
@@ -78,12 +81,15 @@ static void refill(struct stream *s) {
         }
         if (!server_charge(q, w->n)) {
                 writer_done(w);
-                end_with_problem(s, 503, "The gateway's buffers are full (--max-memory).");
+                end_with_problem(s, 503, HTTP_BUFFERS_FULL);
                 return;
         }
         s->n_charged = w->n;
         if (r < 0)
-                end_with_problem(s, http_status_of_errno(r), drmq_client_error(http_client(q)));
+                end_with_problem(s,
+                                 http_status_of_errno(r),
+                                 r == -ENOMEM ? HTTP_BUFFERS_FULL
+                                              : drmq_client_error(http_client(q)));
 }
 
 static ssize_t on_read(void *userdata, _unused_ uint64_t position, char *dest, size_t n) {
@@ -108,17 +114,19 @@ static ssize_t on_read(void *userdata, _unused_ uint64_t position, char *dest, s
         return (ssize_t) n;
 }
 
-void stream_start(struct http_request *q, drmq_consumer *k, uint64_t offset) {
+void stream_start(struct http_request *q, drmq_consumer *k, drmq_consumer *probe, uint64_t offset) {
         struct stream *s = new0(struct stream, 1);
         struct MHD_Response *response;
 
         if (!s) {
                 drmq_consumer_free(k);
+                drmq_consumer_free(probe);
                 (void) http_fail_errno(q, -ENOMEM, NULL);
                 return;
         }
         s->request = q;
         s->consumer = k;
+        s->probe = probe;
         q->userdata = s;
         q->on_free = stream_free;
         (void) drmq_consumer_set_ready_callback(k, on_ready, s);

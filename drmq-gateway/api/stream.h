@@ -4,5 +4,7 @@
 #include "drmq-gateway/server/http.h"
 
 /* Replies with Server-Sent Events for the request's partition, starting at @offset. Takes @k, a
- * consumer that is subscribed there. Replaces q->userdata and q->on_free. */
-void stream_start(struct http_request *q, drmq_consumer *k, uint64_t offset);
+ * consumer that is subscribed there. Replaces q->userdata and q->on_free.
+ * Also takes @probe, the consumer that found the first message, or NULL. Its batch stays charged until @k has
+ * fetched the same one, so that streams without room are rejected before they decompress anything. */
+void stream_start(struct http_request *q, drmq_consumer *k, drmq_consumer *probe, uint64_t offset);

@@ -34,7 +34,7 @@ struct gateway {
 
         struct list watched; /* requests that called http_watch() */
         uint64_t n_connections, n_requests;
-        uint64_t n_buffered; /* bytes that count against config.max_memory */
+        _Atomic uint64_t n_buffered; /* bytes that count against config.max_memory */
 
         uint64_t responses[600]; /* by HTTP status */
         uint64_t n_produced, n_consumed;

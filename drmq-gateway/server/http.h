@@ -26,6 +26,7 @@
 #define HTTP_JSON_DEPTH_MAX 64u
 /* The limit of http_json(), because a parsed tree is many times larger than its text. */
 #define HTTP_JSON_BYTES_MAX ((size_t) 256 << 10)
+#define HTTP_BUFFERS_FULL "The gateway's buffers are full (--max-memory)."
 
 struct http_request;
 

@@ -14,6 +14,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/parse.h"
+#include "batch/compress.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/guard.h"
@@ -28,6 +29,7 @@
 #define SLOWEST_BYTES_PER_SEC (64u << 10)
 /* A request may always buffer this much, so that large requests cannot lock out small ones. */
 #define FREE_BYTES (16u << 10)
+#define LARGE_BATCH_BYTES (4u << 20)
 /* Holds a request's headers. libmicrohttpd zeroes it after each request, so its size costs time. */
 #define CONNECTION_BYTES (16u << 10)
 
@@ -196,6 +198,20 @@ void server_uncharge(struct http_request *q, size_t n) {
         q->gateway->n_buffered -= n;
 }
 
+/* libdrmq holds a decompressed batch until its last message is taken, which depends on the HTTP client.
+ * Large batches leave a quarter of the limit to others. */
+static bool on_decompress(int64_t n_bytes, void *userdata) {
+        struct gateway *g = userdata;
+        const uint64_t max = g->config.max_memory;
+        const uint64_t n_buffered = g->n_buffered += (uint64_t) n_bytes;
+
+        if (n_bytes <= FREE_BYTES ||
+            n_buffered <= (n_bytes > LARGE_BATCH_BYTES ? max / 4 * 3 : max))
+                return true;
+        g->n_buffered -= (uint64_t) n_bytes;
+        return false;
+}
+
 /* ---- Waiting ---- */
 
 void server_suspend(struct http_request *q) {
@@ -279,7 +295,7 @@ void server_on_reply(struct http_request *q) {
         else if (!server_charge(q, q->response_size)) {
                 MHD_destroy_response(TAKE_PTR(q->response));
                 q->status = 0;
-                (void) http_fail(q, 503, "The gateway's buffers are full (--max-memory).");
+                (void) http_fail(q, 503, HTTP_BUFFERS_FULL);
         }
         server_resume(q);
 }
@@ -398,7 +414,7 @@ static enum MHD_Result take_body(struct http_request *q, const char *data, size_
                                      : NULL;
 
                 if (!body)
-                        return reject(q, 503, "The gateway's buffers are full (--max-memory).");
+                        return reject(q, 503, HTTP_BUFFERS_FULL);
                 q->body = body;
                 q->body_capacity = capacity;
         }
@@ -624,6 +640,7 @@ int server_new(struct gateway *g, struct server **ret) {
 
         if (!s)
                 return -ENOMEM;
+        codec_set_meter(on_decompress, g);
         s->gateway = g;
         s->stop_deadline_usec = USEC_INFINITY;
         list_init(&s->connections);

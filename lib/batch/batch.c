@@ -245,7 +245,7 @@ void batch_iterator_done(struct batch_iterator *it) {
         if (!it)
                 return;
 
-        slice_done(&it->decompressed);
+        codec_release(&it->decompressed);
         *it = (struct batch_iterator){};
 }
 

@@ -20,6 +20,7 @@
 #include <zstd_errors.h>
 
 #include "base/alloc.h"
+#include "base/bytes.h"
 #include "batch/batch-format.h"
 
 /* windowBits of zlib: 32 KiB and a gzip header. */
@@ -61,6 +62,36 @@ struct codec_ops {
         int (*decompress)(struct codec_context *c, const uint8_t *p, size_t n, struct output *o);
 };
 
+static codec_meter_t meter;
+static void *meter_userdata;
+
+void codec_set_meter(codec_meter_t function, void *userdata) {
+        meter = function;
+        meter_userdata = userdata;
+}
+
+static struct buf *output_buf_new(size_t capacity) {
+        struct buf *b;
+
+        if (meter && !meter((int64_t) capacity, meter_userdata))
+                return NULL;
+        b = buf_new(capacity);
+        if (!b && meter)
+                (void) meter(-(int64_t) capacity, meter_userdata);
+        return b;
+}
+
+static struct buf *output_buf_free(struct buf *b) {
+        if (b && meter)
+                (void) meter(-(int64_t) b->capacity, meter_userdata);
+        return buf_unref(b);
+}
+
+void codec_release(struct slice *s) {
+        output_buf_free(s->buf);
+        *s = (struct slice){};
+}
+
 static void codec_context_clear(struct codec_context *c) {
         if (c->has_deflate)
                 (void) deflateEnd(
@@ -94,13 +125,13 @@ static int output_reserve(struct output *o, size_t hint) {
                 return 0;
 
         capacity = MIN(MAX(MAX(capacity * 2, hint), (size_t) OUTPUT_FIRST_BYTES), o->limit);
-        buf = buf_new(capacity);
+        buf = output_buf_new(capacity);
         if (!buf)
                 return -ENOMEM;
 
         if (o->buf)
                 memcpy(buf->data, o->buf->data, o->size);
-        buf_unref(o->buf);
+        output_buf_free(o->buf);
         o->buf = buf;
         return 0;
 }
@@ -160,6 +191,9 @@ static int gzip_compress(struct codec_context *c,
 }
 
 static int gzip_decompress(struct codec_context *c, const uint8_t *p, size_t n, struct output *o) {
+        /* The trailer has the size of the last member. Deflate cannot compress by more than 1032. */
+        const size_t stated = n >= 4 ? le32_load(p + n - 4) : 0;
+        const size_t hint = stated / 1032 <= n ? stated + 1 : n * 4;
         z_stream *z = &c->inflate;
         int r;
 
@@ -174,7 +208,7 @@ static int gzip_decompress(struct codec_context *c, const uint8_t *p, size_t n, 
         z->next_in = (uint8_t *) p;
         z->avail_in = (unsigned) n;
         for (;;) {
-                r = output_reserve(o, n * 4);
+                r = output_reserve(o, hint);
                 if (r < 0)
                         return r;
 
@@ -299,7 +333,7 @@ snappy_decompress(_unused_ struct codec_context *c, const uint8_t *p, size_t n, 
         if (r < 0)
                 return r;
 
-        o->buf = buf_new(o->size);
+        o->buf = output_buf_new(o->size);
         if (!o->buf)
                 return -ENOMEM;
 
@@ -566,16 +600,17 @@ int codec_decompress(struct codec_context *c,
                 return -EBADMSG;
 
         o.limit = max_bytes + 1; /* I1 */
-        r = codec_table[codec].decompress(c ?: &once, p, n, &o);
+        /* A context that is kept would keep its window, which no meter sees. */
+        r = codec_table[codec].decompress(c && !meter ? c : &once, p, n, &o);
         if (r >= 0 && o.size > max_bytes)
                 r = -EMSGSIZE;
         if (r < 0) {
-                buf_unref(o.buf);
+                output_buf_free(o.buf);
                 return r;
         }
 
         if (o.size == 0)
-                o.buf = buf_unref(o.buf);
+                o.buf = output_buf_free(o.buf);
         *ret = (struct slice){ .buf = o.buf, .data = o.buf ? o.buf->data : NULL, .size = o.size };
         return 0;
 }

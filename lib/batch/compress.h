@@ -76,7 +76,7 @@ int codec_compress(struct codec_context *c,
  * @n:         bytes at @p
  * @max_bytes: the most that may come out, whatever the blob says of itself; also bounds the memory
  *             used (lz4 takes up to 8 MiB besides)
- * @ret:       returns new; slice_done()
+ * @ret:       returns new; codec_release(), or slice_done() in a process without a meter
  *
  * Return: 0; -EMSGSIZE more than @max_bytes would come out; -EBADMSG damaged, cut off or followed
  * by something else; -EOPNOTSUPP no such codec; -ENOMEM.
@@ -87,3 +87,10 @@ int codec_decompress(struct codec_context *c,
                      size_t n,
                      size_t max_bytes,
                      struct slice *ret);
+void codec_release(struct slice *s);
+
+/* Is asked before @n_bytes of decompressed data are allocated, and told with a negative number when they
+ * are freed. If it returns false, the decompression fails with -ENOMEM. Any thread may call it. */
+typedef bool (*codec_meter_t)(int64_t n_bytes, void *userdata);
+/* For the whole process. Call it before the first decompression. */
+void codec_set_meter(codec_meter_t function, void *userdata);

@@ -188,3 +188,48 @@ END
                 expect 2
         done
 }
+
+# Stores one small compressed batch of 8 MiB, in 128 messages. As JSON, no socket buffer can hold it.
+send_inflating() { # TOPIC
+        perl -e 'print "\1" x 65000, "\n" for 1..128' | drmq-send "$1" --compress zstd --batch 8M --linger 1min
+}
+
+@test "decompressed batches count against --max-memory on every way out" {
+        start_gateway --max-body 1M --max-memory 4M
+        send_inflating inflating
+        send_inflating dlq.g.inflating
+        for path in /topics/inflating/partitions/0/{consume,'stream?offset=0'} \
+                /consumer-groups/g/topics/inflating/dead-letters; do
+                http GET "$path"
+                problem 503 max-memory
+        done
+        http POST /consumer-groups/g/topics/inflating/receive
+        problem 503 max-memory
+        wait_until is_buffering_nothing
+        [ "$(drmq-recv inflating -g g -n 128 | wc -l)" -eq 128 ]
+}
+
+@test "slow streams of a compressed batch leave memory for other requests" {
+        start_gateway --max-body 1M --max-memory 48M
+        send_inflating slow
+        for _ in {1..12}; do
+                send_raw 'GET /topics/slow/partitions/0/stream?offset=0 HTTP/1.1\r\nHost: localhost\r\n\r\n'
+                read -r -t 30 _ <&"$socket"
+        done
+        wait_until is_buffering_over $((8 << 20))
+        [ "$(metric buffered_bytes)" -le $((40 << 20)) ]
+        head -c 500K /dev/zero >body
+        http POST /topics/slow/produce "${raw[@]}" --data-binary @body
+        problem 413 # from the node, so the gateway had room for it
+}
+
+@test "a receive returns the messages that fit --max-memory, and releases the others" {
+        start_gateway --max-body 512K --max-memory 1M
+        perl -e 'print "\1" x 10000, "\n" for 1..40' | drmq-send escaped --batch 12K
+        http POST /consumer-groups/g/topics/escaped/receive -d '{"max_messages": 40, "lease_ms": 600000}'
+        replies 200
+        n=$(jq '.messages | length' <<<"$body")
+        [ "$n" -gt 0 ]
+        [ "$n" -lt 18 ]
+        [ "$(timeout 30 drmq-recv escaped -g g -n $((40 - n)) | wc -l)" -eq $((40 - n)) ]
+}
