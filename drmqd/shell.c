@@ -39,8 +39,6 @@
 #define PROGRESS_EXTEND_USEC (60 * USEC_PER_SEC)
 /* How often people are told that a start takes its time. */
 #define PROGRESS_LOG_USEC (10 * USEC_PER_SEC)
-/* How often it is told that connections are refused. */
-#define REFUSED_USEC (10 * USEC_PER_SEC)
 
 struct shell {
         struct config *config;
@@ -69,8 +67,6 @@ struct shell {
         struct io_timer watchdog_timer;
         struct status_line status;
         usec_t progress_usec, progress_log_usec; /* when progress is told next */
-        usec_t refused_usec;                     /* the same of refused connections */
-        uint64_t n_refused;                      /* since it was told */
 };
 
 static void shell_done(struct shell *s) {
@@ -161,31 +157,8 @@ static void warn_peers_ignored(const struct config *c) {
 
 /* Clients */
 
-static void tell_refused(struct shell *s) {
-        const usec_t now = now_monotonic_usec();
-
-        s->n_refused++;
-        if (now < s->refused_usec)
-                return;
-
-        log_event(LOG_WARNING,
-                  DRMQ_MESSAGE_CONNECTION_REFUSED,
-                  /* fields= */ NULL,
-                  "%" PRIu64 " %s rejected: the limit of %" PRIu64
-                  " is reached (limits.connections)",
-                  s->n_refused,
-                  plural(s->n_refused, "connection was", "connections were"),
-                  s->config->broker.connections_max);
-        s->n_refused = 0;
-        s->refused_usec = usec_add(now, REFUSED_USEC);
-}
-
 static void shell_let_in(struct shell *s, struct io_stream *stream, uint16_t port) {
-        int r;
-
-        r = broker_accept_on(s->broker, stream, port);
-        if (r == -EMFILE)
-                tell_refused(s);
+        (void) broker_accept_on(s->broker, stream, port); /* it counts what it rejects */
         status_line_on_connection(&s->status);
 }
 

@@ -17,6 +17,7 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/conn/admission.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/front/http-conn.h"
@@ -423,19 +424,6 @@ static const struct shard_events shard_events = {
         .on_event_done = on_shard_event_done,
 };
 
-/* At the limit, the oldest connection that has yet to log in makes room, so that strangers cannot keep others
- * out by holding connections. */
-static void evict_stranger(struct broker *b) {
-        if (b->n_conns < b->connections_max || auth_anonymous(b) != ANONYMOUS_NONE)
-                return;
-        LIST_FOREACH(&b->conns, c, struct conn, link)
-                if (c->is_restricted) {
-                        conn_close(c, CONN_END_ACCESS);
-                        conn_free(c);
-                        return;
-                }
-}
-
 int broker_accept(struct broker *b, struct io_stream *s) {
         return broker_accept_on(b, s, /* port= */ 0);
 }
@@ -447,11 +435,9 @@ int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port) {
         assert(b);
         assert(s);
 
-        evict_stranger(b);
         r = b->stage != BROKER_SERVING && !(b->stage == BROKER_STARTING && b->has_peers)
                     ? -ECANCELED
-            : b->n_conns >= b->connections_max ? -EMFILE
-                                               : conn_new(b, s, &c);
+                    : admission_accept(b, s, &c);
         if (r < 0) {
                 b->metrics.n_refused++;
                 io_stream_close(s);
@@ -777,6 +763,7 @@ int broker_new(struct io *io,
         b->started_usec = config->started_usec;
         b->stop_timer = (struct io_timer){ .on_timer = broker_on_stop_timer, .userdata = b };
         list_init(&b->conns);
+        list_init(&b->candidates);
         list_init(&b->dirty_conns);
         list_init(&b->paused_conns);
         list_init(&b->paused_small_conns);

@@ -48,8 +48,8 @@ void broker_start(struct broker *b);
  * at. */
 void broker_reconfigure(struct broker *b, const struct broker_config *config);
 /* Takes an accepted stream; events go to the broker from now on. Before it serves, only where other
- * nodes are named: they are let in, clients are told to come again. Return: 0; -EMFILE over
- * connections_max; -ENOMEM; the stream is closed then too. */
+ * nodes are named: they are let in, clients are told to come again. Return: 0; -ECANCELED it
+ * does not serve; -ENOMEM; the stream is closed then too. For the limit, see conn/admission.h. */
 int broker_accept(struct broker *b, struct io_stream *s);
 /* Like broker_accept(), for a stream that arrived on a TCP port, which may be that of a listener. */
 int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port);

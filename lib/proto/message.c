@@ -67,8 +67,11 @@ static uint64_t varint_read(struct byte_reader *r) {
         return 0;
 }
 
-static bool
-message_is_sound(const ProtobufCMessageDescriptor *d, const uint8_t *p, size_t n, unsigned depth) {
+static bool message_is_sound(const ProtobufCMessageDescriptor *d,
+                             const uint8_t *p,
+                             size_t n,
+                             unsigned depth,
+                             size_t *n_fields) {
         struct byte_reader r;
 
         if (depth > NESTED_MAX)
@@ -80,6 +83,7 @@ message_is_sound(const ProtobufCMessageDescriptor *d, const uint8_t *p, size_t n
                 uint64_t tag, length;
                 const uint8_t *q;
 
+                (*n_fields)++;
                 tag = varint_read(&r);
                 if (r.failed || tag >> 3 == 0 || tag >> 3 > INT32_MAX)
                         return false;
@@ -106,7 +110,8 @@ message_is_sound(const ProtobufCMessageDescriptor *d, const uint8_t *p, size_t n
                             memchr(q, 0, (size_t) length)) /* I2 */
                                 return false;
                         if (f->type == PROTOBUF_C_TYPE_MESSAGE &&
-                            !message_is_sound(f->descriptor, q, (size_t) length, depth + 1))
+                            !message_is_sound(
+                                    f->descriptor, q, (size_t) length, depth + 1, n_fields))
                                 return false;
                         break;
                 default:
@@ -117,7 +122,11 @@ message_is_sound(const ProtobufCMessageDescriptor *d, const uint8_t *p, size_t n
         return byte_reader_result(&r) == 0;
 }
 
-int message_unpack(const ProtobufCMessageDescriptor *descriptor, struct slice header, void **ret) {
+static int unpack(const ProtobufCMessageDescriptor *descriptor,
+                  struct slice header,
+                  size_t fields_max,
+                  void **ret) {
+        size_t n_fields = 0;
         struct arena arena = { 0 };
         ProtobufCAllocator allocator = {
                 .alloc = arena_alloc,
@@ -130,8 +139,10 @@ int message_unpack(const ProtobufCMessageDescriptor *descriptor, struct slice he
         assert(ret);
 
         if (header.size > FRAME_HEADER_BYTES_MAX ||
-            !message_is_sound(descriptor, header.data, header.size, /* depth= */ 0))
+            !message_is_sound(descriptor, header.data, header.size, /* depth= */ 0, &n_fields))
                 return -EBADMSG;
+        if (n_fields > fields_max)
+                return -E2BIG;
 
         arena.left_bytes = MESSAGE_COST_BASE + MESSAGE_COST_MAX * header.size;
         m = protobuf_c_message_unpack(descriptor,
@@ -143,6 +154,16 @@ int message_unpack(const ProtobufCMessageDescriptor *descriptor, struct slice he
 
         *ret = m;
         return 0;
+}
+
+int message_unpack(const ProtobufCMessageDescriptor *descriptor, struct slice header, void **ret) {
+        return unpack(descriptor, header, SIZE_MAX, ret);
+}
+
+int message_unpack_request(const ProtobufCMessageDescriptor *descriptor,
+                           struct slice header,
+                           void **ret) {
+        return unpack(descriptor, header, REQUEST_FIELDS_MAX, ret);
 }
 
 void *message_free(void *message) {

@@ -17,6 +17,13 @@
 /* Return: 0, and a new message (message_free()); -EBADMSG; -ENOMEM. An empty header is an empty
  * message. */
 int message_unpack(const ProtobufCMessageDescriptor *descriptor, struct slice header, void **ret);
+/* A field of two bytes can cost an allocation and a result. This many fields, nested ones included,
+ * suffice for the largest commit and for 100000 new topics. */
+#define REQUEST_FIELDS_MAX 1000000u
+/* Like message_unpack(), but returns -E2BIG above REQUEST_FIELDS_MAX. */
+int message_unpack_request(const ProtobufCMessageDescriptor *descriptor,
+                           struct slice header,
+                           void **ret);
 /* Takes NULL, returns NULL. For messages from message_unpack() only. */
 void *message_free(void *message);
 static inline _unused_ void message_freep(void *p) {

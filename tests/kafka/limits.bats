@@ -55,3 +55,29 @@ start_nodes() { # COUNT
         drmqctl topics create kept --retention forever
         KAFKA=$DRMQ_BROKERS py_case messages behind_a_rejection kept
 }
+
+@test "clients that fill limits.connections keep out neither the owner, health checks nor nodes" {
+        cluster_start 3 --set limits.connections=8
+        export KAFKA=$DRMQ_BROKERS
+        cluster_kill 1 TERM
+        cluster_node_start 1 --set limits.connections=8 --peers "$(cluster_peers_of 1)" \
+                --listen "unix:$BATS_TEST_TMPDIR/socket"
+        cluster_wait_healthy
+        cluster_kill 3 TERM
+        mkfifo "$BATS_TEST_TMPDIR/hold"
+        py_case limits fill_connections "$(cluster_address 1)" "$(cluster_address 2)" \
+                <"$BATS_TEST_TMPDIR/hold" >"$BATS_TEST_TMPDIR/full" 3>&- &
+        crowd=$!
+        exec {hold}<>"$BATS_TEST_TMPDIR/hold"
+        wait_until test -s "$BATS_TEST_TMPDIR/full"
+
+        run drmqctl -b "$(cluster_address 1)" --timeout 300ms whoami
+        [ "$status" -ne 0 ]
+        drmqctl -b "unix:$BATS_TEST_TMPDIR/socket" whoami
+        [ "$(curl -s --noproxy '*' -m 30 -o /dev/null -w '%{http_code}' "http://$(cluster_address 1)/health")" != 000 ]
+        cluster_node_start 3
+        wait_until curl -sf --noproxy '*' -m 30 "http://$(cluster_address 3)/health"
+
+        echo >&"$hold"
+        wait "$crowd"
+}

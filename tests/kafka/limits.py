@@ -121,3 +121,18 @@ def inflating_batches(topic):
     results = c.call(produce_request(topic, {i: data for i in range(100)})).topics[0][1]
     assert [r[1] for r in results] == [0] * 5 + [6] * 95, results
     assert produce(c, topic, batch([bytes(200)], codec="zstd"))[0] == 87
+
+
+def fill_connections(*addresses):
+    """Holds all connections that the nodes allow, until it reads a line."""
+    held = []
+    for address in addresses:
+        try:
+            for _ in range(100):
+                held.append(Connection(address))
+                held[-1].ask("list")
+            raise AssertionError("no limit")
+        except (struct.error, ConnectionError):
+            pass
+    print("full", flush=True)
+    input()

@@ -14,6 +14,7 @@
 #include "drmqd/core/conn/conn.h"
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/admission.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/hooks.h"
@@ -94,6 +95,9 @@ static int conn_next(struct conn *c) {
                 while ((*protocol)->matches && !(*protocol)->matches(p))
                         protocol++;
                 c->protocol = *protocol;
+                if (!c->protocol->is_monitoring && !c->protocol->has_peers &&
+                    !admission_take_client(c))
+                        return 0;
         }
         conn_update_limits(c);
         conn_update_quota(c);
@@ -384,6 +388,7 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
         conn_init_principal(c);
         list_init(&c->dirty);
         list_init(&c->paused);
+        list_init(&c->candidate);
         list_init(&c->requests);
         list_init(&c->line);
         list_init(&c->fetches);
@@ -421,6 +426,7 @@ struct conn *conn_free(struct conn *c) {
                 c->protocol->on_free(c);
         b->conn_events->on_gone(&c->seats);
         quota_detach(c);
+        admission_release(c);
         b->metrics.n_ended[c->is_closing ? c->end : CONN_END_STOP]++;
 
         io_timer_cancel(b->io, &c->idle);

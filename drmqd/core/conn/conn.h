@@ -69,6 +69,8 @@ struct conn_protocol {
         enum conn_end end;
         /* Its requests are probes: see request.is_probe. */
         bool is_monitoring;
+        /* Other nodes speak it too, so next() calls admission_take_client() itself. */
+        bool has_peers;
 };
 
 /* Calls from connections to the services above them. broker.c fills in the table. */
@@ -84,11 +86,12 @@ struct conn_events {
 };
 
 struct conn {
-        struct list link;    /* broker.conns */
-        struct list dirty;   /* broker.dirty_conns: something is to be written, or read on */
-        struct list paused;  /* broker.paused_conns, or .paused_small_conns */
-        struct list fetches; /* fetches whose turn has not come (fetch.c) */
-        bool is_fetching;    /* one of this connection's fetches is being read */
+        struct list link;      /* broker.conns */
+        struct list dirty;     /* broker.dirty_conns: something is to be written, or read on */
+        struct list paused;    /* broker.paused_conns, or .paused_small_conns */
+        struct list candidate; /* broker.candidates */
+        struct list fetches;   /* fetches whose turn has not come (fetch.c) */
+        bool is_fetching;      /* one of this connection's fetches is being read */
         struct list requests;
         size_t n_requests;
         size_t n_put_off;  /* requests to produce that wait before they are judged, … */
@@ -123,6 +126,7 @@ struct conn {
         struct principal principal;
         struct login_state *login; /* front/login.c; mem_free() */
         bool is_restricted;
+        bool has_owner_place; /* admission.h */
         struct io_timer login_timer;
         size_t n_holds; /* request_hold_conn() */
 

@@ -307,10 +307,12 @@ void request_fail_of(
 }
 
 bool request_unpack(struct request *r, const ProtobufCMessageDescriptor *descriptor, void **ret) {
-        const int k = message_unpack(descriptor, r->frame.header, ret);
+        const int k = message_unpack_request(descriptor, r->frame.header, ret);
 
         if (k == -ENOMEM)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else if (k == -E2BIG)
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The request has too many fields");
         else if (k < 0)
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
         return k >= 0;

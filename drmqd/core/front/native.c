@@ -2,6 +2,7 @@
 #include "drmqd/core/front/native.h"
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/admission.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/front/dispatch.h"
@@ -42,9 +43,9 @@ static bool is_produce(const struct request *r) {
 static void remind(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__ProduceRequest *q = NULL;
 
-        if (!is_produce(r) || (message_unpack(&drmq__proto__produce_request__descriptor,
-                                              r->frame.header,
-                                              (void **) &q) >= 0 &&
+        if (!is_produce(r) || (message_unpack_request(&drmq__proto__produce_request__descriptor,
+                                                      r->frame.header,
+                                                      (void **) &q) >= 0 &&
                                q->acks != DRMQ__PROTO__ACKS__ACKS_NONE))
                 send_throttle(r->conn, /* is_waiting= */ true);
 }
@@ -173,11 +174,18 @@ static int conn_request(struct conn *c, struct frame *f) {
 
 static int conn_greet(struct conn *c) {
         uint8_t greeting[GREETING_BYTES], reply[GREETING_BYTES];
+        size_t n_following;
         int r;
 
         r = frame_reader_take(&c->in, greeting, sizeof(greeting));
         if (r <= 0)
                 return r;
+
+        /* A node sends its hello with the greeting. A client that was greeted would take this node for
+         * available, and come back at once. */
+        (void) frame_reader_peek(&c->in, &n_following);
+        if (n_following == 0 && !admission_take_client(c))
+                return 0;
 
         r = greeting_answer(greeting, reply);
         if (r == -EPROTO)
@@ -214,7 +222,7 @@ static int conn_next(struct conn *c) {
                 /* It is told so, as any request. */
         }
 
-        r = conn_request(c, &f);
+        r = admission_take_client(c) ? conn_request(c, &f) : 0;
         frame_done(&f);
         return r < 0 ? r : 1;
 }
@@ -223,4 +231,5 @@ const struct conn_protocol native_protocol = {
         .name = "native",
         .next = conn_next,
         .end = CONN_END_PROTOCOL,
+        .has_peers = true,
 };

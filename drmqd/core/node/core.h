@@ -105,6 +105,10 @@ struct broker {
 
         struct list conns;
         size_t n_conns;
+        struct list candidates; /* conn/admission.h */
+        size_t n_candidates, n_owner_conns;
+        uint64_t n_unlogged_rejections;
+        usec_t rejection_log_usec;
         struct list dirty_conns;
         /* Who waits for the budget of requests: in the order in which they are let in; and for the
          * one of small requests. */

@@ -90,7 +90,7 @@ const char *conn_end_name(enum conn_end why) {
                 [CONN_END_PROTOCOL] = "protocol", [CONN_END_IDLE] = "idle",
                 [CONN_END_UNREAD] = "unread",     [CONN_END_HTTP] = "http",
                 [CONN_END_STOP] = "stop",         [CONN_END_NODE] = "node",
-                [CONN_END_ACCESS] = "access",
+                [CONN_END_ACCESS] = "access",     [CONN_END_LIMIT] = "limit",
         };
 
         assert(why < _CONN_END_MAX);

@@ -46,6 +46,7 @@ enum conn_end {
         CONN_END_STOP,     /* the node stopped */
         CONN_END_NODE,     /* it is another node's: a link from now on */
         CONN_END_ACCESS,   /* it did not log in in time, or it lost rights */
+        CONN_END_LIMIT,    /* limits.connections was reached */
         _CONN_END_MAX,
 };
 

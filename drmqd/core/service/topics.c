@@ -32,6 +32,8 @@
 /* A partition takes at least so many bytes of an answer: two for itself, and two each for its id
  * and its shard. */
 #define PARTITION_ANSWER_BYTES_MIN 6u
+/* What a metadata response may list beyond all partitions, because its request repeats names. */
+#define REPEATED_PARTITIONS_MAX 65536u
 
 /* How many topics of one request are named in the journal; the rest are counted. */
 #define TRACED_MAX 10u
@@ -335,7 +337,8 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
 
                         n_partitions += t ? t->n_partitions : 0;
                 }
-        if (n_partitions > FRAME_HEADER_BYTES_MAX / PARTITION_ANSWER_BYTES_MIN) {
+        if (n_partitions > FRAME_HEADER_BYTES_MAX / PARTITION_ANSWER_BYTES_MIN ||
+            n_partitions > state->topic_partitions.n_nodes + REPEATED_PARTITIONS_MAX) {
                 /* before it takes memory */
                 request_fail(r, DRMQ_ERROR_TOO_LARGE, "The response would be too large");
                 return;
@@ -541,15 +544,18 @@ static bool topic_is_on(const struct topic *t, uint64_t shard) {
 /* How many partitions @t needs to have one on each shard of @with, which those that come are laid with;
  * as many as it has: it has them. */
 static uint32_t partitions_to_reach(const struct topic *t, const struct topic *with) {
-        uint32_t n = t->n_partitions;
+        _cleanup_(shard_set_done) struct shard_set seen = {};
 
-        for (uint32_t i = 0; i < with->n_partitions; i++) {
-                const uint32_t number = t->n_partitions + i;
+        for (uint32_t n = t->n_partitions + with->n_partitions; n > t->n_partitions; n--) {
+                const uint64_t shard = plan_shard_with(with, n - 1);
+                const size_t n_seen = seen.n;
 
-                if (!topic_is_on(t, plan_shard_with(with, number)))
-                        n = number + 1;
+                if (shard_set_add(&seen, shard) >= 0 && seen.n == n_seen)
+                        continue;
+                if (!topic_is_on(t, shard))
+                        return MIN(n, PARTITIONS_PER_TOPIC_MAX);
         }
-        return MIN(n, PARTITIONS_PER_TOPIC_MAX);
+        return t->n_partitions;
 }
 
 /* A topic that is there takes dead letters from all shards of the one that they come from; its messages
@@ -1313,6 +1319,10 @@ void handle_metadata(struct request *r) {
         if (!request_unpack(r, &drmq__proto__metadata_request__descriptor, (void **) &q))
                 return;
 
+        if (q->n_topic > TOPICS_PER_REQUEST_MAX) {
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The request names too many topics");
+                return;
+        }
         if (q->current && request_await_news(r, handle_metadata))
                 return;
         for (size_t i = 0; i < q->n_topic; i++)

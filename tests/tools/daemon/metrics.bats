@@ -171,7 +171,7 @@ raw() {
 
         [ "$(n connections_refused_total)" = 0 ]
         exec {x}<>"/dev/tcp/${address%:*}/${address##*:}" {y}<>"/dev/tcp/${address%:*}/${address##*:}"
-        run drmqctl -b "$b" --timeout 200ms status
+        run drmqctl -b "$address" --timeout 200ms status
         [ "$status" -ne 0 ]
         exec {x}>&- {y}>&-
         is_counted() { [ "$(n connections_refused_total)" -ge 1 ]; }

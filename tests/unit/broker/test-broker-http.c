@@ -410,9 +410,9 @@ TEST(where_too_many_answers_wait_a_large_report_is_not_made) {
         end(&f);
 }
 
-TEST(an_http_connection_counts_as_one) {
+TEST(health_is_served_past_the_connection_limit) {
         struct broker_fixture f;
-        struct broker_client c, other;
+        struct broker_client c;
 
         broker_fixture_init(&f, 1);
         f.config.connections_max = 1;
@@ -420,14 +420,9 @@ TEST(an_http_connection_counts_as_one) {
         dial(&c, &f);
         say(&c, "GET /hea");
         broker_fixture_run(&f, USEC_PER_SEC);
-        dial(&other, &f);
-        say(&other, GET_HEALTH);
-        ASSERT_TRUE(broker_client_wait_end(&other, USEC_PER_SEC));
-        ASSERT_EQ(other.n_raw, 0);
-        broker_client_end(&other);
-        broker_client_end(&c);
-        broker_fixture_run(&f, USEC_PER_SEC);
         expect(&f, GET_HEALTH, 200, "ok\n");
+        ASSERT_EQ(f.broker->metrics.n_refused, 0);
+        broker_client_end(&c);
         end(&f);
 }
 

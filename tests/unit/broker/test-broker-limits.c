@@ -7,7 +7,7 @@
  */
 
 #include "base/crc32c.h"
-#include "drmqd/core/conn/conn.h"
+#include "drmqd/core/conn/admission.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "proto/message.h"
@@ -1226,6 +1226,7 @@ TEST(answers_that_nobody_reads_share_one_budget) {
 
 TEST(connections_past_the_limit_are_refused) {
         struct broker_client clients[4];
+        uint8_t greeting[GREETING_BYTES];
         struct broker_fixture f;
 
         broker_fixture_init(&f, 3);
@@ -1234,8 +1235,11 @@ TEST(connections_past_the_limit_are_refused) {
         for (size_t i = 0; i < 3; i++)
                 broker_client_connect(&clients[i], &f);
         broker_client_dial(&clients[3], &f);
+        greeting_encode_client(greeting);
+        broker_client_bytes(&clients[3], greeting, sizeof(greeting));
         ASSERT_TRUE(broker_client_wait_end(&clients[3], USEC_PER_SEC));
-        ASSERT_EQ(f.accepted, -EMFILE);
+        ASSERT_EQ(clients[3].n_raw, 0);
+        ASSERT_EQ(f.broker->metrics.n_ended[CONN_END_LIMIT], 1);
         broker_client_end(&clients[3]);
 
         broker_client_end(&clients[0]);
@@ -1243,6 +1247,75 @@ TEST(connections_past_the_limit_are_refused) {
         broker_client_connect(&clients[3], &f);
         for (size_t i = 1; i < 4; i++)
                 broker_client_end(&clients[i]);
+        check_is_well(&f);
+        broker_fixture_done(&f);
+}
+
+TEST(silent_connections_past_the_limit_are_bounded) {
+        static struct broker_client crowd[CANDIDATES_MAX + 10];
+        struct broker_fixture f;
+        struct broker_client c;
+
+        broker_fixture_init(&f, 3);
+        f.config.connections_max = 1;
+        broker_fixture_start(&f);
+        broker_client_connect(&c, &f);
+        for (size_t i = 0; i < ELEMENTSOF(crowd); i++)
+                broker_client_dial(crowd + i, &f);
+        broker_fixture_run(&f, USEC_PER_SEC);
+        ASSERT_EQ(f.broker->n_conns, 1 + CANDIDATES_MAX);
+        ASSERT_EQ(f.broker->metrics.n_refused, 10);
+        ASSERT_FALSE(c.has_ended);
+        for (size_t i = 0; i < ELEMENTSOF(crowd); i++)
+                broker_client_end(crowd + i);
+        broker_client_end(&c);
+        check_is_well(&f);
+        broker_fixture_done(&f);
+}
+
+/* ---- The work of a request ---- */
+
+/* Returns the error for a request whose field 1 is repeated @n times. */
+static enum drmq_error
+ask_repeated(struct broker_client *c, uint16_t type, const char *item, size_t n) {
+        _cleanup_(mem_freep) ProtobufCMessageUnknownField *fields =
+                new (ProtobufCMessageUnknownField, n);
+        _cleanup_(broker_reply_freep) struct broker_reply *r = NULL;
+        Drmq__Proto__MetricsRequest request = DRMQ__PROTO__METRICS_REQUEST__INIT;
+
+        ASSERT_NOT_NULL(fields);
+        for (size_t i = 0; i < n; i++)
+                fields[i] = (ProtobufCMessageUnknownField){
+                        1, PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, 1 + item[0], (uint8_t *) item
+                };
+        request.base.unknown_fields = fields;
+        request.base.n_unknown_fields = (unsigned) n;
+        r = broker_client_wait(c, broker_client_send(c, type, &request, NULL, 0, NULL, 0));
+        return broker_reply_error(r);
+}
+
+TEST(a_request_cannot_multiply_its_work) {
+        static const struct {
+                uint16_t type;
+                const char *item; /* with its length */
+                size_t n;
+                enum drmq_error error;
+        } cases[] = {
+                { FRAME_METADATA, "\1w", 3, DRMQ_ERROR_NONE },
+                { FRAME_METADATA, "\1w", 100, DRMQ_ERROR_TOO_LARGE },
+                { FRAME_METADATA, "\1x", 100001, DRMQ_ERROR_TOO_LARGE },
+                { FRAME_TOPIC_DELETE, "\1x", REQUEST_FIELDS_MAX + 1, DRMQ_ERROR_TOO_LARGE },
+                { FRAME_OFFSETS, "\0", REQUEST_FIELDS_MAX + 1, DRMQ_ERROR_TOO_LARGE },
+        };
+        struct broker_fixture f;
+        struct broker_client c;
+
+        begin(&f, &c, 3);
+        (void) broker_client_topic(&c, "w", 1000);
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++)
+                ASSERT_EQ(ask_repeated(&c, cases[i].type, cases[i].item, cases[i].n),
+                          cases[i].error);
+        broker_client_end(&c);
         check_is_well(&f);
         broker_fixture_done(&f);
 }

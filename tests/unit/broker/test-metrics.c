@@ -449,6 +449,7 @@ TEST(who_is_refused_is_counted) {
         broker_fixture_start(&f);
         broker_client_connect(&c, &f);
         broker_client_dial(&other, &f);
+        broker_client_bytes(&other, "\0\0\0\20", 4); /* Kafka */
         ASSERT_TRUE(broker_client_wait_end(&other, USEC_PER_SEC));
         broker_client_end(&other);
         ASSERT_EQ(metric(&f, "drmq_connections_refused_total"), 1);
