@@ -275,7 +275,7 @@ static bool put_base64(struct output *o, const void *p, size_t n) {
         return is_complete;
 }
 
-/* Makes any bytes printable on one line. The output layer already replaces the C0 control characters. */
+/* Makes any bytes printable on one line. The output layer already replaces the control characters. */
 static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
         const bool is_valid = is_text(p, n);
         _cleanup_(mem_freep) uint8_t *text = NULL;
@@ -283,11 +283,8 @@ static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
         while (n > 0 && p[n - 1] == '\n')
                 n--;
         text = n > 0 ? mem_alloc0(n + 1) : NULL;
-        for (size_t i = 0; text && i < n; i++) {
+        for (size_t i = 0; text && i < n; i++)
                 text[i] = !is_valid && (p[i] == 0 || p[i] >= 0x80) ? '?' : p[i];
-                if (i > 0 && text[i - 1] == 0xc2 && text[i] < 0xa0) /* a C1 control character */
-                        text[i - 1] = text[i] = ' ';
-        }
         output_text(o, (const char *) text);
         return text || n == 0;
 }

@@ -16,6 +16,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/parse.h"
+#include "base/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
@@ -244,26 +245,20 @@ int shell_set_single(struct shell *s, bool is_single) {
 
 /* ---- Messages ---- */
 
-/* Whether the byte is, or is a part of, what changes a terminal: ASCII's control characters, and the others
- * of ISO 6429, which UTF-8 has as 0xc2 and one of 0x80 to 0x9f. */
-static bool is_control(const char *p, size_t n, size_t i) {
-        const unsigned char c = (unsigned char) p[i];
-
-        if (c < 0x80)
-                return (c < ' ' && c != '\n' && c != '\t') || c == 0x7f;
-        if (c == 0xc2)
-                return i + 1 < n && ((unsigned char) p[i + 1] & 0xe0) == 0x80;
-        return c < 0xa0 && i > 0 && (unsigned char) p[i - 1] == 0xc2;
-}
-
 /* As they are, but for what would change the terminal. */
 static void print_visibly(struct writer *w, const char *p, size_t n) {
         static const char digits[] = "0123456789abcdef";
 
         for (size_t i = 0; i < n; i++) {
-                const unsigned char c = (unsigned char) p[i];
+                const size_t k = text_span(p + i, n - i);
+                unsigned char c;
 
-                if (is_control(p, n, i)) {
+                writer_put(w, p + i, k);
+                i += k;
+                if (i == n)
+                        break;
+                c = (unsigned char) p[i];
+                if (c != '\n' && c != '\t') {
                         const char text[] = { '\\', 'x', digits[c >> 4], digits[c & 15] };
 
                         writer_put(w, text, sizeof(text));

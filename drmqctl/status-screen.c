@@ -9,6 +9,7 @@
 
 #include "base/format.h"
 #include "base/logging.h"
+#include "base/text.h"
 #include "cli/writer.h"
 
 #define COLUMNS 80u
@@ -25,9 +26,7 @@ static _printf_(3, 4) void put_field(struct writer *w, const char *label, const 
         va_start(ap, format);
         (void) vsnprintf(text, sizeof(text), format, ap);
         va_end(ap);
-        for (char *p = text; *p; p++)
-                if ((unsigned char) *p < ' ' || *p == 0x7f)
-                        *p = ' ';
+        (void) text_blank_controls(text);
 
         (void) snprintf(margin, sizeof(margin), "%*s: ", LABEL_WIDTH, label);
         writer_put_string(w, margin);

@@ -7,6 +7,7 @@
 
 #include "base/format.h"
 #include "base/logging.h"
+#include "base/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
@@ -55,10 +56,14 @@ static int show_json(const struct view *v, const struct drmq_event *events, size
 
 /* A line each: a table would have a title for each answer. */
 static int show_lines(const struct drmq_event *events, size_t n) {
-        char time[FORMAT_MAX];
+        char time[FORMAT_MAX], text[LOG_TEXT_MAX];
 
-        for (size_t i = 0; i < n; i++)
-                (void) printf("%s\t%s\n", format_time_ms(time, events[i].time_ms), events[i].text);
+        for (size_t i = 0; i < n; i++) {
+                (void) snprintf(text, sizeof(text), "%s", events[i].text);
+                (void) printf("%s\t%s\n",
+                              format_time_ms(time, events[i].time_ms),
+                              text_blank_controls(text));
+        }
         if ((fflush(stdout) == 0 && !ferror(stdout)) || errno == EPIPE)
                 return 0;
         return log_error_errno(-errno, "Cannot write to stdout: %m");

@@ -7,6 +7,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/text.h"
+
 static int field_format(const struct field *f, char *buffer, size_t n) {
         const char *name;
 
@@ -35,7 +37,7 @@ void field_strings_make(struct field_strings *s, const struct field *fields) {
                 k = field_format(f, s->bytes + used, room);
                 if (k < 0)
                         continue;
-                s->strings[n_strings++] = s->bytes + used;
+                s->strings[n_strings++] = text_blank_controls(s->bytes + used);
                 if ((size_t) k >= room)
                         break; /* that one is cut */
                 used += (size_t) k + 1;

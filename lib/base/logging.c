@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/fs.h"
+#include "base/text.h"
 
 /* What a program is by name, to whom and how much it talks: the one thing here that is per
  * process. */
@@ -79,9 +80,7 @@ static void write_line(const struct log_record *record) {
                 return;
 
         n = MIN((size_t) k, sizeof(line) - 1);
-        for (size_t i = 0; i < n; i++)
-                if ((unsigned char) line[i] < ' ' || line[i] == 0x7f)
-                        line[i] = ' ';
+        (void) text_blank_controls(line);
         line[n] = '\n';
 
         /* I1. There is nobody to tell that telling failed. */
@@ -126,7 +125,7 @@ static _printf_(5, 0) void log_formatted(int level,
         log_emit(&(struct log_record){ .level = level,
                                        .message_id = message_id,
                                        .fields = strings.strings,
-                                       .text = text });
+                                       .text = text_blank_controls(text) });
 }
 
 int log_full_errno(int level, int error, const char *format, ...) {

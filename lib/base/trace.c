@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/logging.h"
+#include "base/text.h"
 
 void trace(const struct tracer *t,
            int level,
@@ -35,7 +36,7 @@ void trace(const struct tracer *t,
                 &(struct log_record){ .level = level,
                                       .message_id = message_id,
                                       .fields = strings.strings,
-                                      .text = text });
+                                      .text = text_blank_controls(text) });
 }
 
 int trace_progress(

@@ -60,11 +60,6 @@ cell_text(const struct cell *c, enum output_kind kind, bool is_for_people, char 
         return dest;
 }
 
-static void put_text(struct writer *w, const char *s) {
-        for (; *s; s++)
-                writer_put_byte(w, (unsigned char) *s < ' ' || *s == 0x7f ? ' ' : *s);
-}
-
 static void put_blanks(struct writer *w, size_t n) {
         while (n-- > 0)
                 writer_put_byte(w, ' ');
@@ -81,7 +76,7 @@ put_padded(struct writer *w, const char *s, size_t width, enum output_kind kind,
 
         if (is_at_right(kind))
                 put_blanks(w, n_blanks);
-        put_text(w, s);
+        writer_put_text(w, s);
         if (!is_at_right(kind) && !is_last)
                 put_blanks(w, n_blanks);
 }
@@ -169,7 +164,7 @@ static void write_record(const struct output *o, struct writer *w, bool is_for_p
                         put_blanks(w, width - strlen(column_label(k)));
                 writer_put_string(w, is_for_people ? column_label(k) : k->title);
                 writer_put_string(w, is_for_people ? ": " : "\t");
-                put_text(w, cell_text(c, k->kind, is_for_people, text));
+                writer_put_text(w, cell_text(c, k->kind, is_for_people, text));
                 writer_put_byte(w, '\n');
         }
 }
@@ -196,7 +191,7 @@ void output_write_plain(const struct output *o, struct writer *w) {
 
                         if (!k->title)
                                 continue;
-                        put_text(w, cell_text(output_cell(o, i, j), k->kind, false, text));
+                        writer_put_text(w, cell_text(output_cell(o, i, j), k->kind, false, text));
                         writer_put_byte(w, j == last ? '\n' : '\t');
                 }
 }

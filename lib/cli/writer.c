@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/text.h"
 #include "cli/interrupt.h"
 
 int writer_init(struct writer *w, int fd, size_t n_max) {
@@ -108,6 +109,17 @@ void writer_put_string(struct writer *w, const char *s) {
         writer_put(w, s, strlen(s));
 }
 
+void writer_put_text(struct writer *w, const char *s) {
+        for (size_t n = strlen(s), k; n > 0; s += k, n -= k) {
+                k = text_span(s, n);
+                writer_put(w, s, k);
+                if (k < n) {
+                        writer_put_byte(w, ' ');
+                        k++;
+                }
+        }
+}
+
 void writer_put_uint(struct writer *w, uint64_t v) {
         char digits[20], *p = digits + sizeof(digits);
 
@@ -156,11 +168,14 @@ void writer_put_json(struct writer *w, const char *s, size_t n) {
         writer_put_byte(w, '"');
         for (size_t i = 0; i < n; i++) {
                 unsigned char c = (unsigned char) s[i];
+                const bool is_c1 =
+                        c == 0xc2 && i + 1 < n && ((unsigned char) s[i + 1] & 0xe0) == 0x80;
 
-                if (c >= ' ' && c != '"' && c != '\\' && c != 0x7f)
+                if (c >= ' ' && c != '"' && c != '\\' && c != 0x7f && !is_c1)
                         continue;
                 writer_put(w, s + begin, i - begin);
-                put_escaped(w, c);
+                i += is_c1;
+                put_escaped(w, (unsigned char) s[i]);
                 begin = i + 1;
         }
         writer_put(w, s + begin, n - begin);
@@ -184,28 +199,13 @@ void writer_put_base64(struct writer *w, const void *p, size_t n) {
         }
 }
 
-/* Length of the sequence that @c begins, and the range of its second byte (Unicode 15, table 3-7);
- * 0: begins none. */
-static unsigned utf8_sequence(uint8_t c, uint8_t *ret_low, uint8_t *ret_high) {
-        *ret_low = c == 0xe0 ? 0xa0 : c == 0xf0 ? 0x90 : 0x80;
-        *ret_high = c == 0xed ? 0x9f : c == 0xf4 ? 0x8f : 0xbf;
-        if (c >= 0xc2 && c <= 0xdf)
-                return 2;
-        if (c >= 0xe0 && c <= 0xef)
-                return 3;
-        if (c >= 0xf0 && c <= 0xf4)
-                return 4;
-        return 0;
-}
-
 bool utf8_is_valid(const void *p, size_t n) {
         const uint8_t *s = p;
         size_t i = 0;
 
         while (i < n) {
-                uint8_t low, high;
                 uint64_t word;
-                unsigned k;
+                size_t k;
 
                 if (n - i >= sizeof(word)) { /* eight of ASCII at once */
                         memcpy(&word, s + i, sizeof(word));
@@ -219,12 +219,9 @@ bool utf8_is_valid(const void *p, size_t n) {
                         continue;
                 }
 
-                k = utf8_sequence(s[i], &low, &high);
-                if (k == 0 || n - i < k || s[i + 1] < low || s[i + 1] > high)
+                k = utf8_sequence_length(s + i, n - i);
+                if (k == 0)
                         return false;
-                for (unsigned j = 2; j < k; j++)
-                        if ((s[i + j] & 0xc0) != 0x80)
-                                return false;
                 i += k;
         }
         return true;

@@ -55,6 +55,8 @@ static inline void writer_put_byte(struct writer *w, char c) {
 }
 
 void writer_put_string(struct writer *w, const char *s);
+/* For text from other people: writes a space for each control byte (base/text.h). */
+void writer_put_text(struct writer *w, const char *s);
 void writer_put_uint(struct writer *w, uint64_t v);
 void writer_put_int(struct writer *w, int64_t v);
 /* A JSON string with its quotes: @n bytes of UTF-8. */

@@ -167,6 +167,7 @@ TEST(an_event_arrives_with_its_fields) {
 }
 
 TEST(a_text_with_line_ends_forges_no_field) {
+        const char *fields[] = { "DRMQ_TOPIC=a\nPRIORITY=0", NULL };
         static char entry[65536];
         int fd = be_journal();
         bool is_file;
@@ -174,10 +175,8 @@ TEST(a_text_with_line_ends_forges_no_field) {
 
         log_setup("x", LOG_INFO);
         ASSERT_EQ(journal_set_sink(), 1);
-        log_event(LOG_NOTICE,
-                  DRMQ_MESSAGE_LEADER_ELECTED,
-                  FIELDS(FIELD_TOPIC("a\nPRIORITY=0")),
-                  "b\nDRMQ_NODE=other");
+        log_emit(&(const struct log_record){
+                .level = LOG_NOTICE, .fields = fields, .text = "b\nDRMQ_NODE=other" });
         n = receive(fd, entry, sizeof(entry), &is_file);
         /* such a value has its length before it, and its name alone on a line */
         ASSERT_TRUE(has_line(entry, n, "PRIORITY=5"));
@@ -270,7 +269,7 @@ TEST(an_error_reaches_a_journal_whose_socket_is_full) {
         for (unsigned i = 0; i < n_errors; i++)
                 log_error("Next\nerror");
         ASSERT_OK(dup2(saved_stderr, STDERR_FILENO));
-        ASSERT_STREQ(journal_last_error(), "Next\nerror");
+        ASSERT_STREQ(journal_last_error(), "Next error");
 
         do
                 n = receive(fd, entry, sizeof(entry), &is_file);

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Text from other people, on its way to a terminal or a log. A control byte is a C0 control character, DEL, or
+ * a byte of a C1 control character. C1 has two forms: U+0080 to U+009F in UTF-8, and a byte from 0x80 to 0x9f
+ * that is not part of a valid UTF-8 sequence.
+ */
+
+#include "base/macro.h"
+
+/* The length of the UTF-8 sequence of several bytes that starts at @p, or 0 if it is not valid. */
+size_t utf8_sequence_length(const void *p, size_t n);
+
+/* The number of bytes before the first control byte. */
+size_t text_span(const char *s, size_t n);
+/* Replaces each control byte with a space. Returns @s. */
+char *text_blank_controls(char *s);
