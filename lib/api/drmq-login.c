@@ -2,18 +2,40 @@
 
 /* The credentials of a client: from its caller, or from the environment. */
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "api/api.h"
 #include "auth/auth.h"
 #include "auth/password.h"
 #include "auth/token.h"
+#include "base/alloc.h"
 
 static const char *variable(const char *name) {
         const char *value = secure_getenv(name);
 
         return value && *value ? value : NULL;
+}
+
+/* A pipe or a terminal gives its secret only once. */
+static int read_again(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
+        struct stat st;
+
+        return stat(path, &st) >= 0 && S_ISREG(st.st_mode) ? password_read(path, ret) : -ESPIPE;
+}
+
+/* Symbolic links stay unresolved, because replacing one is a common way to change a secret. */
+static int follow_file(struct credentials *credentials, const char *path) {
+        char dir[PATH_MAX];
+
+        credentials->read_secret = read_again;
+        credentials->path = path[0] != '/' && getcwd(dir, sizeof(dir))
+                                    ? mem_asprintf("%s/%s", dir, path)
+                                    : mem_strdup(path);
+        return credentials->path ? 0 : -ENOMEM;
 }
 
 int client_init_login(drmq_client *c) {
@@ -51,7 +73,7 @@ int client_init_login(drmq_client *c) {
         r = credentials_set(
                 credentials, user ? CREDENTIALS_PASSWORD : CREDENTIALS_TOKEN, user, secret);
         auth_forget(secret, sizeof(secret));
-        return r;
+        return r < 0 ? r : follow_file(credentials, path);
 }
 
 static int set(drmq_client *c, enum credentials_kind kind, const char *user, const char *secret) {
@@ -118,6 +140,8 @@ _public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
                 from->timeout_usec = timeout_usec;
         }
         r = set(c, source->kind, source->user, source->secret);
+        if (r >= 0 && source->path && follow_file(roster_credentials(c->roster), source->path) < 0)
+                return client_no_memory(c);
         if (r >= 0 && credentials_set_ticket(roster_credentials(c->roster),
                                              source->ticket_user,
                                              source->ticket_password) < 0)

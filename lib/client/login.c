@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "auth/auth.h"
-#include "auth/scram.h"
 #include "base/alloc.h"
 #include "client/call.h"
 
@@ -13,7 +12,10 @@ static_assert(LOGIN_TEXT_MAX == CALL_TEXT_MAX, "answer_unpack() writes it");
 struct login {
         enum credentials_kind kind;
         bool is_ticket, has_proved;
-        char *password;
+        bool is_from_file; /* `secret` is the file's new content, which no node has accepted yet */
+        struct credentials *credentials;
+        struct io *io;
+        char *secret;
         struct scram scram;
 };
 
@@ -45,9 +47,11 @@ int credentials_set(struct credentials *c,
                     const char *secret) {
         const int r = replace_pair(&c->user, &c->secret, user, secret);
 
-        if (r >= 0)
-                c->kind = kind;
-        return r;
+        if (r < 0)
+                return r;
+        c->kind = kind;
+        c->path = mem_free(c->path);
+        return 0;
 }
 
 int credentials_set_ticket(struct credentials *c, const char *user, const char *password) {
@@ -62,7 +66,7 @@ void credentials_done(struct credentials *c) {
 struct login *login_free(struct login *l) {
         if (!l)
                 return NULL;
-        secret_free(l->password);
+        secret_free(l->secret);
         auth_forget(l, sizeof(*l));
         return mem_free(l);
 }
@@ -90,26 +94,35 @@ static int give_up(char *text, int error, const char *why) {
         return error;
 }
 
-static int
-start_scram(struct login *l, const struct credentials *c, struct io *io, struct frame_queue *out) {
+static int send_first_step(struct login *l, const char *secret, struct frame_queue *out) {
+        const struct credentials *c = l->credentials;
         uint8_t random[SCRAM_NONCE_BYTES];
 
-        l->password = mem_strdup(l->is_ticket ? c->ticket_password : c->secret);
-        if (!l->password)
+        if (l->kind == CREDENTIALS_ANONYMOUS)
+                return send_step(out, c->client_name, "ANONYMOUS", "");
+
+        secret_free(l->secret);
+        l->secret = mem_strdup(secret);
+        if (!l->secret)
                 return -ENOMEM;
-        io_random(io, random, sizeof(random));
+        if (l->kind == CREDENTIALS_TOKEN)
+                return send_step(out, c->client_name, "TOKEN", l->secret);
+
+        l->has_proved = false;
+        io_random(l->io, random, sizeof(random));
         if (scram_client_start(
                     &l->scram, SCRAM_SHA_256, l->is_ticket ? c->ticket_user : c->user, random) < 0)
                 return -EACCES;
         return send_step(out, c->client_name, "SCRAM-SHA-256", l->scram.out);
 }
 
-int login_start(const struct credentials *c,
+int login_start(struct credentials *c,
                 struct io_stream *stream,
                 struct frame_queue *out,
                 struct login **ret,
                 char text[static LOGIN_TEXT_MAX]) {
         _cleanup_(login_freep) struct login *l = NULL;
+        char current[PASSWORD_BYTES_MAX + 1];
         int r;
 
         *ret = NULL;
@@ -124,9 +137,16 @@ int login_start(const struct credentials *c,
                 return -ENOMEM;
         l->is_ticket = c->kind == CREDENTIALS_NONE;
         l->kind = l->is_ticket ? CREDENTIALS_PASSWORD : c->kind;
-        r = l->kind == CREDENTIALS_PASSWORD ? start_scram(l, c, stream->io, out)
-            : l->kind == CREDENTIALS_TOKEN  ? send_step(out, c->client_name, "TOKEN", c->secret)
-                                            : send_step(out, c->client_name, "ANONYMOUS", "");
+        l->credentials = c;
+        l->io = stream->io;
+        l->is_from_file =
+                c->path && c->read_secret(c->path, current) >= 0 && !streq(current, c->secret);
+        r = send_first_step(l,
+                            l->is_ticket      ? c->ticket_password
+                            : l->is_from_file ? current
+                                              : c->secret,
+                            out);
+        auth_forget(current, sizeof(current));
         if (r == -EACCES)
                 return give_up(text, r, "Login failed: the user name is not valid");
         if (r >= 0)
@@ -150,6 +170,14 @@ static int on_error(const struct login *l, uint32_t code, char *text) {
         return -EAGAIN;
 }
 
+static int on_accepted(struct login *l) {
+        if (l->is_from_file) {
+                secret_free(l->credentials->secret);
+                l->credentials->secret = TAKE_PTR(l->secret);
+        }
+        return 1;
+}
+
 int login_continue(struct login *l,
                    const struct frame *response,
                    struct frame_queue *out,
@@ -169,12 +197,17 @@ int login_continue(struct login *l,
                           text);
         if (r < 0)
                 return r;
+        if (code == DRMQ_ERROR_LOGIN_FAILED && l->is_from_file) {
+                l->is_from_file = false;
+                text[0] = '\0';
+                return send_first_step(l, l->credentials->secret, out);
+        }
         if (code != DRMQ_ERROR_NONE)
                 return on_error(l, code, text);
         if (!m || m->is_done != (l->kind != CREDENTIALS_PASSWORD || l->has_proved))
                 return -EPROTO;
         if (l->kind != CREDENTIALS_PASSWORD)
-                return 1;
+                return on_accepted(l);
 
         if (l->has_proved) {
                 r = scram_client_finish(&l->scram, m->data.data, m->data.len);
@@ -183,11 +216,11 @@ int login_continue(struct login *l,
                                 text,
                                 r,
                                 "Login failed: the node could not prove that it knows this user");
-                return r == -EBADMSG ? -EPROTO : r < 0 ? r : 1;
+                return r == -EBADMSG ? -EPROTO : r < 0 ? r : on_accepted(l);
         }
         l->has_proved = true;
         r = scram_client_prove(&l->scram,
-                               l->password,
+                               l->secret,
                                l->is_ticket ? 1 : SCRAM_ITERATIONS_MIN,
                                m->data.data,
                                m->data.len);

@@ -4,6 +4,7 @@
 /* The client's side of a login (drmqd/core/front/login.h). A session logs in after its greeting, before it
  * counts as up. A password is proved with SCRAM-SHA-256, and the node must prove itself in return. */
 
+#include "auth/scram.h"
 #include "io/io.h"
 #include "proto/frame.h"
 
@@ -21,12 +22,16 @@ enum credentials_kind {
 struct credentials {
         enum credentials_kind kind;
         char *user, *secret;
+        /* The file that `secret` came from, or NULL. Each login tries its current content first, and then
+         * `secret`, so the file may change before the cluster does. */
+        char *path;
+        int (*read_secret)(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]);
         const char *client_name; /* borrowed; may be NULL */
         /* From a node's Unix socket. Used for TCP connections if there are no other credentials. */
         char *ticket_user, *ticket_password;
 };
 
-/* These copy the strings, which may be NULL. Return: 0; -ENOMEM. */
+/* These copy the strings, which may be NULL. credentials_set() forgets the path. Return: 0; -ENOMEM. */
 int credentials_set(struct credentials *c,
                     enum credentials_kind kind,
                     const char *user,
@@ -38,7 +43,7 @@ struct login;
 
 /* Queues the first request on @out. @c may be NULL.
  * Return: 0, and NULL in @ret if no login is needed; -EACCES, with the reason in @text; -ENOMEM. */
-int login_start(const struct credentials *c,
+int login_start(struct credentials *c,
                 struct io_stream *stream,
                 struct frame_queue *out,
                 struct login **ret,

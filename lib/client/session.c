@@ -59,7 +59,7 @@ struct session {
         size_t n_attempts; /* since a connection stood that was of use */
         uint64_t n_connections;
         struct list watches;
-        const struct credentials *credentials;
+        struct credentials *credentials;
         struct throttle *throttle;
         struct login *login; /* GREETING: the greeting has arrived, and a login is in progress */
         int denial;          /* negative errno */
@@ -172,7 +172,7 @@ const struct address *session_address(const struct session *s) {
         return s->state == SESSION_IDLE ? NULL : bootstrap_current(&s->bootstrap);
 }
 
-void session_set_credentials(struct session *s, const struct credentials *credentials) {
+void session_set_credentials(struct session *s, struct credentials *credentials) {
         s->credentials = credentials;
 }
 

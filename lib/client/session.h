@@ -111,7 +111,7 @@ void session_watch_add(struct session *s, struct session_watch *w);
 void session_watch_remove(struct session_watch *w);
 
 /* Every new connection logs in with these. Borrows them until session_free(). */
-void session_set_credentials(struct session *s, const struct credentials *credentials);
+void session_set_credentials(struct session *s, struct credentials *credentials);
 /* Where the node's throttle notices are recorded. Borrows it until session_free(). */
 void session_set_throttle(struct session *s, struct throttle *throttle);
 /* Notes that the node has denied access, for session_describe(). The next attempt follows after the longest
