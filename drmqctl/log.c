@@ -91,6 +91,14 @@ unsigned log_warn_of_packs(const char *path) {
         return n;
 }
 
+void log_warn_of_review(enum review review, bool had_other_nodes) {
+        if (review != REVIEW_NONE)
+                log_warning("%s. " REVIEW_ADVICE, review_describe(review));
+        else if (had_other_nodes)
+                log_warning("Users, permissions and settings are as this node last saw them. "
+                            "Repeat any change that only the other nodes had");
+}
+
 /* ---- dump ---- */
 
 struct dump {
@@ -114,7 +122,7 @@ static void put_text(struct dump *d, const char *s) {
         if (d->view->form == OUTPUT_JSON)
                 writer_put_json(&d->output, s, utf8_is_valid(s, strlen(s)) ? strlen(s) : 0);
         else
-                writer_put_string(&d->output, s);
+                writer_put_text(&d->output, s);
 }
 
 static void put_member(struct dump *d, const char *name, uint64_t v) {
@@ -586,7 +594,7 @@ static void on_finding(void *userdata, const struct verify_finding *f) {
         }
 
         writer_put_string(w, f->is_damage ? "damage\t" : "note\t");
-        writer_put_string(w, f->path);
+        writer_put_text(w, f->path);
         writer_put_byte(w, '\t');
         writer_put_uint(w, f->pos);
         writer_put_byte(w, '\t');
@@ -617,7 +625,7 @@ static void on_finding(void *userdata, const struct verify_finding *f) {
                                 text, sizeof(text), " offset %" PRIu64 " on: ", f->first_offset);
                 writer_put_string(w, text);
         }
-        writer_put_string(w, f->what);
+        writer_put_text(w, f->what);
         writer_put_byte(w, '\n');
 }
 
@@ -766,6 +774,11 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                          sums.n_batches,
                          plural(sums.n_batches, "batch", "batches"),
                          view->to);
+                if (sums.n_users > 0)
+                        log_info("Kept %" PRIu64 " %s, with permissions and tokens",
+                                 sums.n_users,
+                                 plural(sums.n_users, "user", "users"));
+                log_warn_of_review(sums.review, sums.had_other_nodes);
                 if (sums.n_anew > 0)
                         log_warning("%" PRIu64 " partition(s) are empty: their shards had no "
                                     "replica on that node",
@@ -785,6 +798,8 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                                   sums.n_nameless);
                         r = EXIT_PARTLY;
                 }
+                if (sums.review >= REVIEW_ANONYMOUS)
+                        r = EXIT_PARTLY;
         }
 
         offline_node_free(v.node);
@@ -818,6 +833,7 @@ static void tell_loss(const struct accept_shard *s, const struct offline_node *n
                 (void) printf("Shard %" PRIu64 ": producer state is lost; a batch that is "
                               "resent now may be stored twice\n",
                               s->number);
+        log_warn_of_review(s->review, /* had_other_nodes= */ false);
 }
 
 static bool is_agreed(const char *path) {

@@ -307,6 +307,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                            v->data_dir,
                            recover_identity(rec)->node_id,
                            recover_n_accepted(rec) > 0 ? "" : ", and nothing was changed");
+                log_warn_of_review(recover_review(rec), /* had_other_nodes= */ false);
                 r = EXIT_DONE;
                 goto finish;
         }
@@ -336,6 +337,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                            v->data_dir,
                            format_id128(text, id.cluster_id),
                            id.node_id);
+                log_warn_of_review(recover_review(rec), recover_n_others(rec) > 0);
                 r = EXIT_DONE;
         }
 

@@ -143,6 +143,8 @@ static void find_node_trouble(const struct drmq_node_info *n, struct findings *f
                                      n->shards[i].shard,
                                      what);
         }
+        if (n->security_problem[0])
+                findings_add(f, CLUSTER_DEGRADED, "%s", n->security_problem);
 }
 
 /* An older node cannot report this, and the next request shows any other failure. */

@@ -222,6 +222,8 @@ int whoami_show(char **args, size_t n_args, void *userdata) {
                 return connect_error(v->client, r, "Cannot get the identity");
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
+        if (caller->note[0])
+                log_warning("%s", caller->note);
         output_text(o, caller->name);
         output_text(o, role_name(caller->role));
         return show(v, o);

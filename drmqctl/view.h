@@ -5,6 +5,7 @@
 
 #include "cli/output.h"
 #include "drmq.h"
+#include "state/review.h"
 #include "drmqctl/topic-settings.h"
 
 struct view {
@@ -107,4 +108,6 @@ int log_salvage(char **args, size_t n_args, void *userdata);
 int log_accept_loss(char **args, size_t n_args, void *userdata);
 /* Warns of each missing or unreadable pack and each lost manifest in a data directory. Returns their number. */
 unsigned log_warn_of_packs(const char *path);
+/* Warns if a repair cannot be sure of the users, permissions and settings. */
+void log_warn_of_review(enum review review, bool had_other_nodes);
 int node_recover(char **args, size_t n_args, void *userdata);

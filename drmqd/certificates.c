@@ -261,3 +261,7 @@ void certificates_report(struct certificates *t, struct broker_usage *usage) {
         usage->certificate_expiry = tls_context_expiry(main_context(t));
         usage->n_failed_handshakes = t->n_failed_handshakes;
 }
+
+const char *certificates_problem(struct certificates *t) {
+        return tls_context_problem(t->clients) ?: tls_context_problem(t->nodes);
+}

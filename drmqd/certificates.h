@@ -37,3 +37,5 @@ int certificates_add_listeners(struct certificates *t,
 /* Reads the files again. Return: 0; -EINVAL the old ones stay in use. */
 int certificates_reload(struct certificates *t);
 void certificates_report(struct certificates *t, struct broker_usage *usage);
+/* Why the certificates need attention, or NULL. */
+const char *certificates_problem(struct certificates *t);

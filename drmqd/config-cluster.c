@@ -76,6 +76,8 @@ int config_add_cluster(struct config *c,
                 _cleanup_(mem_freep) char *why = NULL;
                 int r;
 
+                if (streq(s->key, REVIEW_KEY))
+                        continue;
                 if (!k || !config_key_is_of_cluster(k))
                         r = config_notes_add(
                                 notes,

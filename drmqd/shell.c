@@ -234,6 +234,10 @@ static void on_broker_fatal(void *userdata, int error, const char *what) {
                              : EX_IOERR);
 }
 
+static const char *broker_certificate_problem(void *userdata) {
+        return certificates_problem(&((struct shell *) userdata)->certificates);
+}
+
 static void on_broker_usage(void *userdata, struct broker_usage *ret) {
         struct shell *s = userdata;
 
@@ -346,6 +350,7 @@ static const struct broker_events broker_events = {
         .on_stopped = on_broker_stopped,
         .on_fatal = on_broker_fatal,
         .on_usage = on_broker_usage,
+        .certificate_problem = broker_certificate_problem,
         .on_judge_setting = on_broker_judge_setting,
         .on_settings = on_broker_settings,
         .on_event_done = on_broker_event_done,

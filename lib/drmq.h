@@ -855,9 +855,10 @@ struct drmq_node_info {
         uint64_t n_snapshots, snapshot_bytes; /* held; for them alone */
         size_t n_shards;
         const struct drmq_shard_info *shards;
-        uint64_t resident_bytes; /* resident set size of the process; 0 if unknown */
-        const char *anonymous;   /* auth.anonymous: "admin", "data" or "none" */
-        bool is_open;            /* other machines can use the node without a login */
+        uint64_t resident_bytes;      /* resident set size of the process; 0 if unknown */
+        const char *anonymous;        /* auth.anonymous: "admin", "data" or "none" */
+        bool is_open;                 /* other machines can use the node without a login */
+        const char *security_problem; /* about logins or TLS certificates, or "" */
 };
 int drmq_status(drmq_client *c, const struct drmq_node_info **ret);
 /* What the node counts, in the text format of Prometheus; borrowed until the next call on @c. */
@@ -901,6 +902,7 @@ struct drmq_caller_info {
         const char *name; /* a user, "uid:NUMBER", "metrics-token" or "anonymous" */
         enum drmq_role role;
         const char *anonymous; /* auth.anonymous on the node */
+        const char *note;      /* why a caller with a valid certificate is anonymous, or "" */
 };
 int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret);
 

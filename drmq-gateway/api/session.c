@@ -8,11 +8,12 @@
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/caller.h"
 
-#define SESSION_USEC (USEC_PER_MINUTE * 60 * 8)
-#define SESSION_LABEL "dashboard session"
+#define SESSION_USEC ((usec_t) SESSION_LIFETIME_MS * USEC_PER_MSEC)
 
 static int get_session(struct http_request *q, drmq_client *c) {
-        static const struct drmq_caller_info older_node = { "anonymous", DRMQ_ROLE_ADMIN, "admin" };
+        static const struct drmq_caller_info older_node = {
+                "anonymous", DRMQ_ROLE_ADMIN, "admin", ""
+        };
         const struct drmq_caller_info *caller = &older_node;
         const struct drmq_node_info *node;
         json_auto_t *session = NULL;

@@ -13,13 +13,14 @@
 struct https_certificate {
         unsigned n_refs;
         gnutls_certificate_credentials_t credentials;
-        time_t expiry;
+        time_t start, expiry; /* of the whole chain */
 };
 
 struct https {
         char *certificate_file, *key_file;
         struct https_certificate *current;
-        uint32_t stamp; /* of the files at the last attempt to load them */
+        uint32_t stamp;    /* of the files at the last attempt to load them */
+        time_t retry_time; /* when the rejected certificate becomes valid; 0: never */
         usec_t checked_usec;
 };
 
@@ -31,21 +32,27 @@ static void certificate_unref(struct https_certificate *c) {
         mem_free(c);
 }
 
-static time_t chain_expiry(gnutls_certificate_credentials_t credentials) {
+static void find_validity(struct https_certificate *c) {
         gnutls_x509_crt_t *chain;
-        time_t expiry = 0;
         unsigned n;
 
-        if (gnutls_certificate_get_x509_crt(credentials, 0, &chain, &n) < 0)
-                return 0;
+        if (gnutls_certificate_get_x509_crt(c->credentials, 0, &chain, &n) < 0)
+                return;
         for (unsigned i = 0; i < n; i++) {
                 const time_t t = gnutls_x509_crt_get_expiration_time(chain[i]);
 
-                expiry = i == 0 ? t : MIN(expiry, t);
+                c->expiry = i == 0 ? t : MIN(c->expiry, t);
+                c->start = MAX(c->start, gnutls_x509_crt_get_activation_time(chain[i]));
                 gnutls_x509_crt_deinit(chain[i]);
         }
         gnutls_free((void *) chain);
-        return expiry;
+}
+
+/* Returns NULL if the certificate is valid now. */
+static const char *validity_problem(const struct https_certificate *c) {
+        const time_t now = now_wall_ms() / 1000;
+
+        return now < c->start ? "is not valid yet" : now > c->expiry ? "has expired" : NULL;
 }
 
 static uint32_t stamp_of(const struct https *h) {
@@ -57,8 +64,10 @@ static uint32_t stamp_of(const struct https *h) {
 static int load(struct https *h) {
         const char *const key_file = h->key_file ?: h->certificate_file;
         struct https_certificate *c;
+        const char *problem;
         int r;
 
+        h->retry_time = 0;
         h->stamp = stamp_of(h);
         if (access(h->certificate_file, R_OK) < 0)
                 return log_error_errno(-errno, "Cannot read %s: %m", h->certificate_file);
@@ -82,9 +91,15 @@ static int load(struct https *h) {
                                        gnutls_strerror(r));
         }
 
-        c->expiry = chain_expiry(c->credentials);
-        if (c->expiry < now_wall_ms() / 1000)
-                log_warning("The certificate in %s has expired", h->certificate_file);
+        find_validity(c);
+        problem = validity_problem(c);
+        if (problem)
+                log_warning("The certificate in %s %s", h->certificate_file, problem);
+        if (problem && h->current && !validity_problem(h->current)) {
+                h->retry_time = c->start > now_wall_ms() / 1000 ? c->start : 0;
+                certificate_unref(c);
+                return -EKEYEXPIRED;
+        }
         certificate_unref(h->current);
         h->current = c;
         return 0;
@@ -143,7 +158,8 @@ static void refresh(struct https *h) {
         if (now < usec_add(h->checked_usec, USEC_PER_SEC))
                 return;
         h->checked_usec = now;
-        if (stamp_of(h) != h->stamp)
+        if (stamp_of(h) != h->stamp ||
+            (h->retry_time != 0 && now_wall_ms() / 1000 >= h->retry_time))
                 https_reload(h);
 }
 

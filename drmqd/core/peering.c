@@ -6,6 +6,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/mesh.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -144,6 +145,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         ping.time_ms = io_wall_ms(b->io);
         ping.is_below_reserve = is_below_reserve(b);
         ping.has_corruption = b->scrubber && scrubber_has_corruption(b->scrubber);
+        ping.has_certificate_problem = auth_certificate_problem(b) != NULL;
         ping.damaged_shard = damaged;
         ping.n_damaged_shard = list_damaged(b, damaged);
         for (size_t i = 0; i < ping.n_lag; i++)
@@ -200,6 +202,7 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                 on_compaction(b, node_id, incarnation, ping->compaction[i]);
         if (b->scrubber)
                 scrubber_on_ping(b->scrubber, node_id, ping->has_corruption);
+        auth_on_ping(b, node_id, ping->has_certificate_problem);
         watch_on_lags(b, node_id, ping->lag, ping->n_lag);
         return mesh_on_ping(b->mesh, node_id, ping->gossip.data, ping->gossip.len);
 }

@@ -217,6 +217,7 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                 .name = keep(l, m->caller),
                 .role = (enum drmq_role) m->caller_role,
                 .anonymous = keep(l, m->anonymous),
+                .note = keep(l, m->caller_note),
         };
         for (size_t i = 0; i < m->n_user; i++)
                 take_user(l, m->user[i]);

@@ -819,6 +819,7 @@ static int on_status(int r, const ProtobufCMessage *answer, void *userdata) {
                              : streq(m->anonymous, "data") ? "data"
                                                            : "admin",
                 .is_open = m->is_open,
+                .security_problem = client_keep_string(c, m->security_problem),
                 .n_connections = m->n_connections,
                 .n_topics = m->n_topics,
                 .n_partitions = m->n_partitions,
@@ -830,7 +831,8 @@ static int on_status(int r, const ProtobufCMessage *answer, void *userdata) {
                 .snapshot_bytes = m->snapshot_bytes,
         };
         mem_free(address);
-        if (!info->name || !info->version || !info->data_dir || !info->sync || !info->address)
+        if (!info->name || !info->version || !info->data_dir || !info->sync || !info->address ||
+            !info->security_problem)
                 return client_no_memory(c);
         memcpy(info->cluster_id, m->cluster_id.data, sizeof(info->cluster_id));
         memcpy(info->incarnation, m->incarnation.data, sizeof(info->incarnation));

@@ -10,6 +10,10 @@
 #define TOKEN_TEXT_BYTES (5u + 16u + 1u + 2u * TOKEN_RANDOM_BYTES + 1u)
 /* The limit for a token that an operator makes up, such as the metrics token. */
 #define TOKEN_BYTES_MAX 1024u
+/* A token with this label and this lifetime is a session of the dashboard. A change of its user's password
+ * revokes it. */
+#define SESSION_LABEL "dashboard session"
+#define SESSION_LIFETIME_MS (INT64_C(8) * 60 * 60 * 1000)
 
 void token_format(char dest[static TOKEN_TEXT_BYTES],
                   uint64_t id,

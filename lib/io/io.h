@@ -139,8 +139,8 @@ struct io_stream {
         /* TLS. These fields are final before the first byte can be read, and the pointers are valid
          * until the stream is closed. */
         bool is_encrypted;
-        const char
-                *certificate_name; /* the common name in a verified client certificate, or NULL */
+        const char *
+                certificate_name; /* the common name in a verified client certificate ("": none), or NULL */
         const uint8_t
                 *binding; /* IO_BINDING_BYTES that only the two ends know: io_stream_encrypt() */
         const char *error_text; /* why TLS failed, if a read returned IO_TLS_FAILED; else NULL */

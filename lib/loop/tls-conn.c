@@ -452,7 +452,7 @@ static int establish(struct tls_conn *t) {
         const X509 *x = SSL_get0_peer_certificate(t->ssl);
 
         if (t->role == TLS_SERVER && x && SSL_get_verify_result(t->ssl) == X509_V_OK)
-                t->certificate_name = common_name(x);
+                t->certificate_name = common_name(x) ?: mem_strdup("");
         if (t->role == TLS_NODE && SSL_export_keying_material(t->ssl,
                                                               t->binding,
                                                               sizeof(t->binding),

@@ -18,11 +18,18 @@
 #define CIPHERS_TLS12 "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20"
 #define CIPHERS_TLS13 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
+/* When all certificates of a chain are valid, in seconds since 1970. */
+struct validity {
+        int64_t start, expiry;
+};
+
 struct tls_context {
         struct tls_config config; /* owns its strings */
         SSL_CTX *ctx;
-        int64_t expiry;
-        uint32_t stamp; /* of the files at the last attempt to load them */
+        struct validity validity;
+        bool is_rejected;   /* the last attempt to load the files failed */
+        int64_t retry_time; /* when the rejected certificate becomes valid; 0: never */
+        uint32_t stamp;     /* of the files at the last attempt to load them */
         usec_t checked_usec;
 };
 
@@ -159,6 +166,11 @@ static int use_trust(SSL_CTX *ctx, const struct tls_config *config, char *text) 
                         config->ca_file,
                         load_error(config->ca_file, "it contains no certificate in PEM format"));
 
+        /* Every certificate in the file is a trust anchor, even if it is not a root. */
+        if (config->ca_file &&
+            X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ctx), X509_V_FLAG_PARTIAL_CHAIN) != 1)
+                return setup_failed(text);
+
         /* Clients with several certificates choose by this list. */
         if (config->role == TLS_SERVER)
                 SSL_CTX_set_client_CA_list(ctx, SSL_load_client_CA_file(config->ca_file));
@@ -198,20 +210,40 @@ static int configure(SSL_CTX *ctx, const struct tls_config *config, char *text) 
         return r < 0 ? r : use_trust(ctx, config, text);
 }
 
-static int64_t expiry_of(const X509 *x) {
+static int64_t seconds_of(const ASN1_TIME *t, int64_t fallback) {
         struct tm tm = {};
 
-        return ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) == 1 ? timegm(&tm) : INT64_MAX;
+        return ASN1_TIME_to_tm(t, &tm) == 1 ? timegm(&tm) : fallback;
 }
 
-static int64_t chain_expiry(SSL_CTX *ctx) {
-        int64_t expiry = expiry_of(SSL_CTX_get0_certificate(ctx));
+static void validity_narrow(struct validity *v, const X509 *x) {
+        v->start = MAX(v->start, seconds_of(X509_get0_notBefore(x), 0));
+        v->expiry = MIN(v->expiry, seconds_of(X509_get0_notAfter(x), INT64_MAX));
+}
+
+static struct validity chain_validity(SSL_CTX *ctx) {
+        struct validity v = { 0, INT64_MAX };
         STACK_OF(X509) *chain = NULL;
 
+        validity_narrow(&v, SSL_CTX_get0_certificate(ctx));
         (void) SSL_CTX_get0_chain_certs(ctx, (void *) &chain);
         for (int i = 0; i < sk_X509_num(chain); i++)
-                expiry = MIN(expiry, expiry_of(sk_X509_value(chain, i)));
-        return expiry;
+                validity_narrow(&v, sk_X509_value(chain, i));
+        return v;
+}
+
+/* A certificate that is not valid now never replaces one that is. */
+static int check_replacement(struct tls_context *c, struct validity next, char *text) {
+        const int64_t now = now_wall_ms() / 1000;
+
+        if (!c->ctx || now < c->validity.start || now > c->validity.expiry ||
+            (now >= next.start && now <= next.expiry))
+                return 0;
+        c->retry_time = now < next.start ? next.start : 0;
+        return load_failed(text,
+                           "certificate",
+                           c->config.certificate_file,
+                           now < next.start ? "it is not valid yet" : "it has expired");
 }
 
 static uint32_t files_stamp(const struct tls_config *config) {
@@ -221,15 +253,22 @@ static uint32_t files_stamp(const struct tls_config *config) {
 }
 
 int tls_context_load(struct tls_context *c, char reterr_text[static TLS_TEXT_MAX]) {
+        struct validity validity = {};
         SSL_CTX *ctx;
         int r;
 
+        c->retry_time = 0;
         c->stamp = files_stamp(&c->config);
         c->checked_usec = now_monotonic_usec();
 
         ERR_clear_error();
         ctx = SSL_CTX_new(TLS_method());
         r = ctx ? configure(ctx, &c->config, reterr_text) : setup_failed(reterr_text);
+        if (r >= 0 && c->config.certificate_file) {
+                validity = chain_validity(ctx);
+                r = check_replacement(c, validity, reterr_text);
+        }
+        c->is_rejected = r < 0;
         if (r < 0) {
                 SSL_CTX_free(ctx);
                 return r;
@@ -237,7 +276,7 @@ int tls_context_load(struct tls_context *c, char reterr_text[static TLS_TEXT_MAX
 
         SSL_CTX_free(c->ctx);
         c->ctx = ctx;
-        c->expiry = c->config.certificate_file ? chain_expiry(ctx) : 0;
+        c->validity = validity;
         return 0;
 }
 
@@ -249,7 +288,8 @@ void tls_context_refresh(struct tls_context *c) {
         if (now < usec_add(c->checked_usec, REFRESH_USEC))
                 return;
         c->checked_usec = now;
-        if (files_stamp(&c->config) == c->stamp)
+        if (files_stamp(&c->config) == c->stamp &&
+            (c->retry_time == 0 || now_wall_ms() / 1000 < c->retry_time))
                 return;
 
         r = tls_context_load(c, text);
@@ -258,7 +298,22 @@ void tls_context_refresh(struct tls_context *c) {
 }
 
 int64_t tls_context_expiry(const struct tls_context *c) {
-        return c->expiry;
+        return c->validity.expiry;
+}
+
+const char *tls_context_problem(struct tls_context *c) {
+        int64_t now;
+
+        if (!c || !c->ctx || !c->config.certificate_file)
+                return NULL;
+
+        tls_context_refresh(c);
+        now = now_wall_ms() / 1000;
+        if (now > c->validity.expiry)
+                return "the TLS certificate has expired";
+        if (now < c->validity.start)
+                return "the TLS certificate is not valid yet";
+        return c->is_rejected ? "the new TLS certificate files were rejected" : NULL;
 }
 
 const struct tls_config *tls_context_config(const struct tls_context *c) {

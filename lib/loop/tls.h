@@ -41,7 +41,8 @@ int tls_context_new(const struct tls_config *config, struct tls_context **ret);
 struct tls_context *tls_context_free(struct tls_context *c);
 DEFINE_CLEANUP(struct tls_context *, tls_context_free)
 
-/* Reads the files. After a failure, the previous ones stay in use.
+/* Reads the files. After a failure, the previous ones stay in use. It is a failure if the new certificate is
+ * not valid now and the previous one is.
  * Return: 0; -EINVAL, with the reason in @reterr_text. */
 int tls_context_load(struct tls_context *c, char reterr_text[static TLS_TEXT_MAX]);
 /* Loads the files if one has changed since the last attempt. Looks at most once a second. */
@@ -49,6 +50,9 @@ void tls_context_refresh(struct tls_context *c);
 /* When the first certificate of the chain in certificate_file expires, in seconds since 1970.
  * Returns 0 if there is no such file. */
 int64_t tls_context_expiry(const struct tls_context *c);
+/* Refreshes the files. Returns NULL unless the certificate in use is not valid now, or the files were rejected.
+ * @c may be NULL. */
+const char *tls_context_problem(struct tls_context *c);
 
 const struct tls_config *tls_context_config(const struct tls_context *c);
 /* For a new connection: loads or refreshes the files. Returns NULL if they have never loaded. */

@@ -355,6 +355,26 @@ static bool has_others(const struct accept_loss *a, const struct work *w) {
         return s && (s->n_nodes > 1 || (s->n_nodes == 1 && s->nodes[0] != self));
 }
 
+/* The lost entries of shard 0 may have closed the cluster or revoked a right. */
+static int mark_for_review(struct work *w) {
+        _cleanup_(byte_writer_done) struct byte_writer body = {};
+        int r;
+
+        w->shard.review = review_write_loss(&body, w->state);
+        r = byte_writer_result(&body);
+        if (r < 0)
+                return r;
+        return state_apply(w->state,
+                           &(const struct entry){
+                                   .index = w->state->index + 1,
+                                   .term = w->state->term,
+                                   .append_time_ms = w->state->time_ms,
+                                   .kind = ENTRY_ADMIN,
+                                   .body = body.data,
+                                   .body_bytes = (uint32_t) body.size,
+                           });
+}
+
 /* What a start would find, and what follows from it. */
 static int examine(struct accept_loss *a, struct work *w) {
         struct recovery_report report;
@@ -394,7 +414,8 @@ static int examine(struct accept_loss *a, struct work *w) {
         w->shard.forgets_producers =
                 checkpoint_index > report.last_index ||
                 (report.first_damaged_index > 0 && report.first_damaged_index <= checkpoint_index);
-        return find_partitions(a, w);
+        r = w->shard.number == 0 ? mark_for_review(w) : 0;
+        return r < 0 ? r : find_partitions(a, w);
 }
 
 static int note_topics(struct accept_loss *a, const struct state *topics) {

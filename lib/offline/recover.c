@@ -26,6 +26,7 @@ struct recover {
         size_t n_shards;
         size_t n_allocated;
         unsigned n_accepted;
+        enum review review;
 };
 
 /* ---- Looking ---- */
@@ -194,6 +195,7 @@ static int look(struct io *io, const char *path, struct recover **ret, char **re
                                 CONTAINER_OF(p, struct topic_partition, by_id)->shard ==
                                 r->shards[i].number;
 
+        r->review = review_of(r->metadata);
         *ret = TAKE_PTR(r);
         return 0;
 }
@@ -257,6 +259,10 @@ const struct node_identity *recover_identity(const struct recover *r) {
 
 unsigned recover_n_accepted(const struct recover *r) {
         return r->n_accepted;
+}
+
+enum review recover_review(const struct recover *r) {
+        return r->review;
 }
 
 size_t recover_n_others(const struct recover *r) {
@@ -418,16 +424,20 @@ static int append_to(struct io *io,
         return r < 0 ? r : forget_floor(io, dir);
 }
 
+/* @ret_review: NULL unless other nodes may have had a newer state of shard 0. */
 static int make_own(struct io *io,
                     const char *path,
                     const struct state *metadata,
                     const struct node_identity *id,
                     const char *address,
                     const uint64_t *shards,
-                    size_t n_shards) {
+                    size_t n_shards,
+                    enum review *ret_review) {
         _cleanup_(byte_writer_done) struct byte_writer cluster = {};
         int r = 0;
 
+        if (ret_review)
+                *ret_review = review_write_stale(&cluster, metadata);
         write_cluster(metadata, id, address, shards, n_shards, &cluster);
         for (size_t i = n_shards; i > 0 && r >= 0; i--) /* shard 0 last */
                 r = append_to(io, path, shards[i - 1], id, /* others_term= */ 0, &cluster);
@@ -472,7 +482,14 @@ int recover_run(struct recover *r, struct node_identity *ret) {
 
         node_identity_init(&id, r->io, datadir_identity(r->dir)->node_id);
         shards = datadir_shards(r->dir, &n);
-        k = make_own(r->io, r->path, r->metadata, &id, /* address= */ NULL, shards, n);
+        k = make_own(r->io,
+                     r->path,
+                     r->metadata,
+                     &id,
+                     /* address= */ NULL,
+                     shards,
+                     n,
+                     recover_n_others(r) > 0 ? &r->review : NULL);
         if (k >= 0)
                 k = write_origin(r);
         if (k >= 0)
@@ -521,7 +538,8 @@ int recover_make_own(struct io *io,
         r = load_state(io, dir, 0, &metadata);
         if (r < 0)
                 return r;
-        r = make_own(io, path, metadata, identity, address, shards, n_shards);
+        r = make_own(
+                io, path, metadata, identity, address, shards, n_shards, /* ret_review= */ NULL);
         if (r < 0)
                 return r;
 

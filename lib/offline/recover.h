@@ -21,6 +21,7 @@
 
 #include "io/io.h"
 #include "log/datadir.h"
+#include "state/review.h"
 
 struct recover_shard {
         uint64_t number;
@@ -63,6 +64,8 @@ const struct recover_shard *recover_shards(const struct recover *r, size_t *ret_
 const struct node_identity *recover_identity(const struct recover *r);
 /* Of how many shards a loss was accepted. */
 unsigned recover_n_accepted(const struct recover *r);
+/* The mark that shard 0 has now. recover_run() may set it. */
+enum review recover_review(const struct recover *r);
 /* How many other nodes the cluster had. */
 size_t recover_n_others(const struct recover *r);
 /* Whether it is a cluster of this node alone, whole, to which nothing has to be done. */

@@ -25,6 +25,7 @@
 #include "state/state.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
+#define ACCESS_BYTES ((size_t) 256 << 10)
 #define WAIT_USEC (1 * USEC_PER_SEC)
 /* What a daemon is just writing is looked at again so often. */
 #define LOOKS_MAX 100u
@@ -37,6 +38,7 @@ struct salvage {
         void *userdata;
         struct salvage_sums sums;
         struct datadir *dir;
+        bool has_lost_metadata; /* entries of shard 0 are, or may be, missing */
 };
 
 /* A log under way. */
@@ -373,6 +375,21 @@ add_stored_partitions(const struct course *c, const struct state *topics, struct
         return store_restore_partitions(store, state);
 }
 
+/* Notes the signs, other than a gap, that shard 0 went on after @state. */
+static int check_metadata_end(const struct course *c, const struct state *state) {
+        uint64_t index = 0;
+        const int r = checkpoint_newest(c->salvage->io, c->dir, 0, &index);
+
+        c->salvage->has_lost_metadata |= walk_first_index(c->walk) == 0 || state->index == 0;
+        if (r < 0 || index <= state->index)
+                return r;
+        /* A running daemon may have written that checkpoint since (I2). */
+        const int k = course_has_next(c);
+
+        c->salvage->has_lost_metadata |= k == 0;
+        return MIN(k, 0);
+}
+
 /* What a shard's log says at its end, as far as it is good. What is lost of shard 0 is counted; of the
  * others when their messages are read. */
 static int
@@ -402,9 +419,12 @@ load_state(struct salvage *s, uint64_t number, const struct state *topics, struc
                 r = state_apply(state, &e);
                 if (r < 0 && r != -EBADMSG) /* it may rest on one that is lost */
                         return r;
+                s->has_lost_metadata |= number == 0 && r < 0;
         }
         if (r >= 0 && number == 0)
                 r = course_end(&c, walk_last_index(c.walk));
+        if (r >= 0 && number == 0)
+                r = check_metadata_end(&c, state);
         if (r < 0)
                 return r;
 
@@ -454,12 +474,66 @@ static int append_shards(struct writer_log *l, const struct state *topics) {
 
 /* The new logs may have operations that need the old cluster's feature level. */
 static int append_feature_level(struct writer_log *l, const struct state *topics) {
+        const uint64_t level = MAX(topics->cluster.feature_level,
+                                   access_is_used(topics) ? (uint64_t) FEATURE_LEVEL_ACCESS : 0);
         struct byte_writer w = {};
 
-        if (topics->cluster.feature_level < FEATURE_LEVEL_POLICIES)
+        if (level < FEATURE_LEVEL_POLICIES && topics->cluster.settings.n_nodes == 0)
                 return 0;
-        cluster_write_feature_level(&w, topics->cluster.feature_level);
+        cluster_write_feature_level(&w, MAX(level, (uint64_t) FEATURE_LEVEL_SETTINGS));
         return append_admin(l, &w, /* time_ms= */ 0);
+}
+
+static int append_user(struct writer_log *l, const struct access_user *u) {
+        struct byte_writer w = {};
+
+        access_write_user(&w, u);
+        LIST_FOREACH(&u->tokens, t, struct access_token, in_user)
+                access_write_token(&w, t);
+        for (enum access_resource i = 0; i < _RESOURCE_MAX; i++)
+                MAP_FOREACH(u->rules + i, n) {
+                        const struct access_rule *rule =
+                                CONTAINER_OF(n, struct access_rule, by_pattern);
+                        const int r =
+                                w.size < ACCESS_BYTES ? 0 : append_admin(l, &w, /* time_ms= */ 0);
+
+                        if (r < 0)
+                                return r;
+                        access_write_rule(&w, u->name, i, rule->pattern, rule->rights);
+                }
+        return append_admin(l, &w, /* time_ms= */ 0);
+}
+
+static bool had_other_nodes(const struct state *topics) {
+        size_t n = 0;
+
+        MAP_FOREACH(&topics->cluster.nodes, i)
+                n += CONTAINER_OF(i, struct cluster_node, by_id)->state != NODE_REMOVED;
+        return n > 1;
+}
+
+/* Copies the users and the cluster's settings, and closes the copy if they may be incomplete. */
+static int append_access(struct salvage *s, struct writer_log *l, const struct state *topics) {
+        struct byte_writer w = {};
+
+        MAP_FOREACH(&topics->access.users, n) {
+                const int r = append_user(l, CONTAINER_OF(n, struct access_user, by_name));
+
+                if (r < 0)
+                        return r;
+                s->sums.n_users++;
+        }
+        MAP_FOREACH(&topics->cluster.settings, n) {
+                const struct cluster_setting *setting =
+                        CONTAINER_OF(n, struct cluster_setting, by_key);
+
+                cluster_write_setting(&w, setting->key, setting->value);
+        }
+        s->sums.had_other_nodes = had_other_nodes(topics);
+        s->sums.review = s->has_lost_metadata      ? review_write_loss(&w, topics)
+                         : s->sums.had_other_nodes ? review_write_stale(&w, topics)
+                                                   : review_of(topics);
+        return w.size > 0 ? append_admin(l, &w, /* time_ms= */ 0) : byte_writer_result(&w);
 }
 
 static int append_settings(struct writer_log *l, const struct topic *t) {
@@ -514,6 +588,7 @@ static int append_nameless(struct salvage *s,
                 r = append_admin(l, &w, p->last_append_ms);
                 if (r < 0)
                         return r;
+                s->has_lost_metadata |= p->id >= topics->next_partition_id;
                 s->sums.n_nameless++;
                 s->sums.n_topics++;
         }
@@ -547,6 +622,8 @@ static int salvage_topics(struct salvage *s,
                 r = append_topic(s, &l, sorted[i]);
         for (size_t i = 0; i < n_messages && r >= 0; i++)
                 r = append_nameless(s, &l, topics, numbers[i], messages[i]);
+        if (r >= 0)
+                r = append_access(s, &l, topics);
         return r < 0 ? r : writer_log_finish(&l);
 }
 
@@ -1011,6 +1088,14 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
 
 /* ---- The directory ---- */
 
+static int load_metadata(struct salvage *s, struct state **ret) {
+        const uint64_t n_before = s->sums.n_lost_places;
+        const int r = load_state(s, 0, /* topics= */ NULL, ret);
+
+        s->has_lost_metadata |= s->sums.n_lost_places > n_before;
+        return r;
+}
+
 static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
         _cleanup_(state_freep) struct state *topics = NULL;
         struct state *messages[DATADIR_SHARDS_MAX] = {};
@@ -1020,7 +1105,7 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
 
         for (size_t i = 0; i < info->n_shards && r >= 0; i++)
                 if (info->shards[i] == 0)
-                        r = load_state(s, 0, /* topics= */ NULL, &topics);
+                        r = load_metadata(s, &topics);
                 else {
                         numbers[n] = info->shards[i];
                         r = load_state(s, info->shards[i], topics, &messages[n]);
@@ -1028,6 +1113,7 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
                 }
         if (r >= 0 && !topics) {
                 s->sums.n_lost_places++;
+                s->has_lost_metadata = true;
                 r = state_new(&topics);
         }
         if (r >= 0)

@@ -14,11 +14,15 @@
  * The batches of packs go back into the new log, and topic settings are kept. What the shard's state says is
  * deleted stays deleted. If the manifest is lost, packs are found by their trailers.
  *
+ * Users, rules, tokens and cluster settings are kept. If some may be missing, the copy is marked for review
+ * (state/review.h).
+ *
  * It is built in a staging directory and published when all of it is synced (staging.h).
  */
 
 #include "io/io.h"
 #include "offline/staging.h"
+#include "state/review.h"
 
 struct salvage_sums {
         uint64_t n_topics;
@@ -32,6 +36,9 @@ struct salvage_sums {
         uint64_t n_nameless;     /* partitions whose topic is not known */
         uint64_t n_anew;         /* partitions that the node had no replica of: they are empty */
         bool has_lost_compacted; /* some of the lost offsets are in a compacted topic */
+        uint64_t n_users;
+        bool had_other_nodes;
+        enum review review;
 };
 
 struct salvage_events {

@@ -33,6 +33,12 @@ tls_ca() {
                 -keyout "$tls/$1.key" -out "$tls/$1.pem" 2>/dev/null
 }
 
+# tls_intermediate NAME [CA]
+tls_intermediate() {
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj "/CN=Test CA $1" \
+                -CA "$tls/${2:-ca}.pem" -CAkey "$tls/${2:-ca}.key" -keyout "$tls/$1.key" -out "$tls/$1.pem" 2>/dev/null
+}
+
 # tls_certificate NAME [ALTERNATIVE NAMES [CA [DAYS]]] — NAME is also the common name. With -1 days, it has expired.
 tls_certificate() {
         local ca=$tls/${3:-ca}

@@ -336,3 +336,53 @@ start_to_corrupt() {
         expect 0
         [ "$output" = first ]
 }
+
+@test "a worker follows its password file and its token file, which may change before the cluster does" {
+        local out=$BATS_TEST_TMPDIR/out token=$BATS_TEST_TMPDIR/token old pids=()
+
+        add_user rotated
+        drmqctl acl allow rotated read --topic rotation --group '*'
+        drmqctl acl allow rotated read --topic unused
+        drmqctl tokens create rotated >"$token"
+        old=$(cut -d _ -f 2 "$token")
+        drmq-send rotation 1
+        as rotated drmq-recv rotation -g by-password -n 3 --exec cat >>"$out" 3>&- &
+        pids+=($!)
+        as anonymous drmq-recv rotation --token-file "$token" -g by-token -n 3 --exec cat >>"$out" 3>&- &
+        pids+=($!)
+        has_received() { [ "$(tr -cd "$1" <"$out")" = "$1$1" ]; }
+        is_idle() { drmqctl groups list --json | jq -es 'map(select(.topic == "rotation") | .lag) == [0, 0]'; }
+        wait_until has_received 1
+
+        # Losing a right closes the connections, while only the old password is valid.
+        echo 'the new secret' >"$(password_file rotated)"
+        drmqctl tokens create rotated >"$token"
+        wait_until is_idle
+        drmqctl acl revoke rotated read --topic unused
+        drmq-send rotation 2
+        wait_until has_received 2
+
+        wait_until is_idle
+        drmqctl users passwd rotated --password-file "$(password_file rotated)"
+        drmqctl tokens revoke "$old"
+        drmq-send rotation 3
+        wait "${pids[0]}"
+        wait "${pids[1]}"
+        has_received 3
+}
+
+@test "a valid certificate that names no user is reported as that" {
+        local secure=(-b "tls://$(tls_address)" --ca "$tls/ca.pem" --cert "$tls/ghost.pem" --cert-key "$tls/ghost.key")
+
+        tls_certificate ghost
+        run_timeout drmq-recv "${secure[@]}" orders -e
+        expect 6
+        says 'client certificate names "ghost", which is not a user.*users add'
+        log_has 'Denied: user anonymous .*client certificate names "ghost"'
+
+        drmqctl config set auth.anonymous data
+        run_timeout drmqctl "${secure[@]}" whoami
+        drmqctl config set auth.anonymous none
+        expect 0
+        says 'client certificate names "ghost", which is not a user'
+}

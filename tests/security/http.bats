@@ -315,3 +315,24 @@ is_rejected() { # STATUS PATTERN
         few_connections() { [ "$(drmqctl status --json | jq .connections)" -lt 100 ]; }
         wait_until few_connections
 }
+
+@test "a new password ends the user's sessions, and no other token or session" {
+        local own other token
+
+        add_user changer
+        token=$(drmqctl tokens create changer --label 'dashboard session')
+        http POST /session -d '{"user":"changer","password":"the secret of changer"}'
+        own=$(header Set-Cookie)
+        http POST /session -d '{"user":"app","password":"the secret of app"}'
+        other=$(header Set-Cookie)
+        http GET /session -b "${own%%;*}"
+        replies 200
+
+        echo another | drmqctl users passwd changer --password-file -
+        http GET /session -b "${own%%;*}"
+        problem 401
+        http GET /session -b "${other%%;*}"
+        replies 200 '.user == "app"'
+        http GET /session -H "Authorization: Bearer $token"
+        replies 200 '.user == "changer"'
+}

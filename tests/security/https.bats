@@ -80,6 +80,16 @@ serves() {
         wait_until grep -qa 'still there' feed
 }
 
+@test "an expired certificate does not replace a valid one" {
+        tls_certificate expired IP:127.0.0.1 ca -1
+        cp "$tls/expired.pem" gateway.pem
+        cp "$tls/expired.key" gateway.key
+        kill -HUP "${pids[0]}"
+        wait_until grep -q 'Keeping the old certificate' log
+        grep -q 'gateway.pem has expired' log
+        serves gateway
+}
+
 @test "a stalled handshake does not keep the gateway busy" {
         perl -MIO::Socket::INET -e '$s = IO::Socket::INET->new(shift) or die; syswrite $s, "\x16\x03\x01\x10\x00\x01";
                 $| = 1; print "sent\n"; sysread $s, $_, 1' "$address" >stalled 3>&- &

@@ -57,3 +57,21 @@ teardown() { cluster_teardown; }
         done
         DRMQ_USER=admin DRMQ_PASSWORD_FILE=$BATS_TEST_TMPDIR/password cluster_wait_healthy
 }
+
+@test "config unset does not open a cluster that was created closed" {
+        cluster_add_node 1
+        cluster_node_start 1 "${closed[@]}" --listen "unix:$BATS_TEST_TMPDIR/socket"
+        run_timeout drmqctl -b "unix:$BATS_TEST_TMPDIR/socket" config unset auth.anonymous
+        [ "$status" -ne 0 ]
+        says 'anonymous clients would be administrators.*config set auth.anonymous admin'
+        run -6 drmq-send -b "$(cluster_address 1)" orders anonymous
+}
+
+@test "config unset returns a cluster that was created open to that state" {
+        start_drmqd
+        drmqctl config set auth.anonymous none
+        drmqctl config unset auth.anonymous
+        run drmq-send -b "$(cat "$(drmqd_dir)/address")" orders anonymous
+        stop_drmqd
+        [ "$status" -eq 0 ]
+}

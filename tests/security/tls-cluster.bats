@@ -78,6 +78,19 @@ knows_all() { # ADDRESS
         says_in_log 3 'TLS with node 2 .* not valid for host 127.0.0.1'
 }
 
+@test "status reports another node that has rejected its new certificate" {
+        reports_it() { drmqctl -b "$(cluster_address 1)" status | grep 'degraded: node 2 has an expired or rejected TLS'; }
+
+        cp "$tls/node.pem" "$tls/node.key" .
+        cluster_start 2 "${secret[@]}"
+        restart 2 "${secret[@]}" --set "tls.certificate_file=$PWD/node.pem" --set "tls.key_file=$PWD/node.key"
+        cluster_wait_healthy
+        : >node.pem
+        cluster_until 20 reports_it
+        cp "$tls/node.pem" .
+        cluster_wait_healthy
+}
+
 @test "links become encrypted with feature level 7, after which the old handshake is rejected" {
         local i
 

@@ -123,6 +123,8 @@ all_rejected() {
         rejected 'its certificate has expired' "${secure[@]}"
         all_rejected
         grep "The certificate in $tls/$own.pem has expired" "$log"
+        run -1 drmqctl -b "unix:$(drmqd_dir "$own")/socket" status
+        [[ $output == *'degraded: the TLS certificate has expired'* ]]
         grep 'TLS handshake with 127.0.0.1:[0-9]* failed: it rejected our certificate, which has expired' "$log"
 }
 
@@ -180,6 +182,38 @@ all_rejected() {
         [ "$(metric drmq_tls_certificate_expiry_seconds)" -gt $(($(date +%s) + 600 * 86400)) ]
         printf 'GET /health HTTP/1.1\r\nHost: x\r\n\r\n' >&"$request"
         wait_until grep -q 'HTTP/1.1 200' "$out"
+}
+
+@test "an intermediate CA is a trust anchor, and its root still vouches for it" {
+        local ca
+
+        tls_intermediate issuing
+        tls_intermediate sibling
+        tls_certificate leaf IP:127.0.0.1 issuing
+        tls_certificate cousin "" sibling
+        cat "$tls/issuing.pem" >>"$tls/leaf.pem"
+        cat "$tls/sibling.pem" "$tls/ca.pem" >>"$tls/cousin.pem"
+        start_own leaf --set "tls.client_ca_file=$tls/issuing.pem" --set tls.require_client_certificate=yes
+        for ca in issuing ca; do
+                drmqctl -b "tls://$address" --ca "$tls/$ca.pem" --cert "$tls/leaf.pem" --cert-key "$tls/leaf.key" topics list
+        done
+        rejected 'not signed by a trusted CA' -b "tls://$address" --ca "$tls/sibling.pem"
+        rejected 'whose CA it does not trust' "${secure[@]}" --cert "$tls/cousin.pem" --cert-key "$tls/cousin.key"
+        all_rejected
+}
+
+@test "an expired certificate does not replace a valid one, and status reports it" {
+        start_own node
+        install_certificate expired
+        run -78 drmqd --reload "$(cat "$(drmqd_dir "$own")/pid")"
+        grep "Keeping the old TLS certificates: cannot load the certificate from $tls/$own.pem: it has expired" "$log"
+        serves node
+        run -1 drmqctl "${secure[@]}" status
+        [[ $output == *'degraded: the new TLS certificate files were rejected'* ]]
+        curl -fsS --cacert "$tls/ca.pem" "https://$address/health" | grep 'ok, but the new TLS certificate'
+
+        install_certificate node
+        wait_until drmqctl "${secure[@]}" status
 }
 
 @test "certificates can come from credentials" {

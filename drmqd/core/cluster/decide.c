@@ -912,11 +912,15 @@ static enum drmq_error judge_access(struct decision *d, struct byte_writer *w) {
                        : users_validate_change(d->broker, d->message, w, d->text, sizeof(d->text));
 }
 
-/* An older node would ignore the setting and stay open. */
 static enum drmq_error judge_anonymous(struct decision *d, const char *value) {
         const char *why = users_validate_anonymous(d->broker, value);
 
-        return why ? refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", why) : judge_access_level(d);
+        if (why)
+                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", why);
+        /* An older node would ignore the setting and stay open. A repair sets it at any feature level. */
+        return cluster_setting(cluster_of(d), REVIEW_KEY) && streq(value, "admin")
+                       ? DRMQ_ERROR_NONE
+                       : judge_access_level(d);
 }
 
 static enum drmq_error judge_setting_level(struct decision *d) {
@@ -941,6 +945,8 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
         const struct cluster *c = cluster_of(d);
         const struct cluster_setting *s = cluster_setting(c, q->key);
         const bool is_set = q->value[0] != '\0';
+        const bool ends_review =
+                is_set && streq(q->key, ANONYMOUS_KEY) && cluster_setting(c, REVIEW_KEY);
         _cleanup_(mem_freep) char *why = NULL;
         const struct broker *b = d->broker;
         enum drmq_error code;
@@ -964,7 +970,7 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               DRMQ_ERROR_INVALID_ARGUMENT,
                               "%s",
                               why ?: "This node does not support cluster settings");
-        if (is_set ? s && streq(s->value, q->value) : !s)
+        if (is_set ? s && streq(s->value, q->value) && !ends_review : !s)
                 return DRMQ_ERROR_NONE; /* I2 */
         code = streq(q->key, ANONYMOUS_KEY) ? judge_anonymous(d, q->value) : judge_setting_level(d);
         if (code != DRMQ_ERROR_NONE)
@@ -975,6 +981,8 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               "The cluster has reached the maximum number of settings");
 
         cluster_write_setting(w, q->key, q->value);
+        if (ends_review)
+                cluster_write_setting(w, REVIEW_KEY, "");
         return is_set ? decide(d,
                                DRMQ_MESSAGE_SETTING_CHANGED,
                                "Cluster setting %s was set to %s",

@@ -5,8 +5,10 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "auth/token.h"
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "drmqd/core/cluster/birth-record.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
 
@@ -47,6 +49,14 @@ static bool set_verifier(struct access_user *u, ProtobufCBinaryData verifier) {
         return true;
 }
 
+/* A session stands for the password that opened it. */
+static void revoke_sessions(const struct change *c) {
+        LIST_FOREACH(&c->user->tokens, t, struct access_token, in_user)
+                if (streq(t->label, SESSION_LABEL) &&
+                    t->expires_ms - t->created_ms == SESSION_LIFETIME_MS)
+                        access_write_token_remove(c->w, t->id);
+}
+
 static enum drmq_error change_user(const struct change *c) {
         const Drmq__Proto__AccessChangeRequest *q = c->q;
         const bool is_new = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD;
@@ -74,6 +84,8 @@ static enum drmq_error change_user(const struct change *c) {
                 next.quotas[q->quota[i]->kind] = q->quota[i]->value;
         }
         access_write_user(c->w, &next);
+        if (c->user && q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD)
+                revoke_sessions(c);
         return DRMQ_ERROR_NONE;
 }
 
@@ -239,9 +251,24 @@ bool users_plan_first_admin(const struct broker *b, struct byte_writer *w) {
         return true;
 }
 
+/* Without the setting, anonymous clients are administrators. That restores the cluster's original state only
+ * if it was created open, which a node knows only if it has the bootstrap entries. */
+static bool may_unset_anonymous(const struct broker *b) {
+        const struct state *state = broker_metadata_state(b);
+        const struct cluster_setting *s = cluster_setting(&state->cluster, ANONYMOUS_KEY);
+
+        if (review_of(state) != REVIEW_NONE)
+                return false;
+        return b->birth_record ? b->birth_record->anonymous == ANONYMOUS_ADMIN
+                               : !s || streq(s->value, "admin");
+}
+
 const char *users_validate_anonymous(const struct broker *b, const char *value) {
         unsigned n_nodes = 0;
 
+        if (!value[0] && !may_unset_anonymous(b))
+                return "Without this setting, anonymous clients would be administrators. If you want "
+                       "that, run: drmqctl config set auth.anonymous admin";
         if (!value[0] || streq(value, "admin"))
                 return NULL;
         MAP_FOREACH(&broker_metadata_state(b)->cluster.nodes, i)
@@ -356,6 +383,7 @@ void handle_access_list(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__AccessListRequest *q = NULL;
         _cleanup_(rows_done) struct rows rows = { 0 };
         const struct access *state = auth_state(r->broker);
+        char note[CERTIFICATE_NOTE_MAX];
         struct grants grants;
         const char *only;
 
@@ -377,6 +405,7 @@ void handle_access_list(struct request *r) {
                 return;
         }
         response.caller = r->conn->principal.name;
+        response.caller_note = (char *) conn_certificate_note(r->conn, note);
         response.caller_role = grants.role;
         response.anonymous = (char *) anonymous_access_name(auth_anonymous(r->broker));
         request_answer(r, &response, NULL, 0, NULL, 0);

@@ -59,8 +59,9 @@ void audit_change(struct conn *c, const char *operation, const char *what) {
 }
 
 void audit_denial(struct conn *c, const char *operation, const char *what) {
-        char text[1024], suffix[SUFFIX_MAX];
+        char text[1024], suffix[SUFFIX_MAX], note[CERTIFICATE_NOTE_MAX];
 
+        (void) conn_certificate_note(c, note);
         if (take_turn(c->broker, &c->broker->auth->denials, suffix))
                 trace(c->broker->tracer,
                       LOG_NOTICE,
@@ -68,10 +69,12 @@ void audit_denial(struct conn *c, const char *operation, const char *what) {
                       FIELDS(FIELD_USER(c->principal.name),
                              FIELD_PEER(conn_address(c)),
                              FIELD_OPERATION(operation)),
-                      "Denied: user %s (%s) may not %s%s",
+                      "Denied: user %s (%s) may not %s%s%s%s",
                       c->principal.name,
                       conn_address(c),
                       printable(text, sizeof(text), what),
+                      note[0] ? ". " : "",
+                      note,
                       suffix);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/conn/auth.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "auth/token.h"
@@ -86,6 +87,9 @@ void auth_scan_log(struct broker *b) {
 
         if (!s)
                 return;
+        /* A corrupt log may have lost the entry that created the cluster closed. */
+        if (!s->raft && s->state->cluster.feature_level == 0)
+                b->auth->log_has_changes = true;
         first = MAX(s->state->index + 1, shard_log_first_index(s->log));
         last = shard_log_written_index(s->log);
         if (first <= last && shard_log_replay(s->log, first, last, scan_entry, b->auth) < 0)
@@ -100,10 +104,18 @@ const char *anonymous_access_name(enum anonymous_access value) {
         return value == ANONYMOUS_ADMIN ? "admin" : value == ANONYMOUS_DATA ? "data" : "none";
 }
 
+enum review auth_review(const struct broker *b) {
+        const enum review review = review_of(broker_metadata_state(b));
+
+        return review == REVIEW_STALE && !b->auth->has_secret ? REVIEW_NONE : review;
+}
+
 enum anonymous_access auth_anonymous(const struct broker *b) {
         const struct cluster *c = &broker_metadata_state(b)->cluster;
         const struct cluster_setting *s;
 
+        if (auth_review(b) != REVIEW_NONE)
+                return ANONYMOUS_NONE;
         /* Until the owner has merged the cluster's settings into the configuration, the stricter one holds. */
         if (c->n_setting_changes == b->n_setting_changes && b->stage != BROKER_STARTING)
                 return b->auth->anonymous;
@@ -164,6 +176,34 @@ bool auth_lacks_first_admin(const struct broker *b) {
         return true;
 }
 
+const char *auth_certificate_problem(const struct broker *b) {
+        return b->events->certificate_problem ? b->events->certificate_problem(b->userdata) : NULL;
+}
+
+void auth_on_ping(struct broker *b, uint64_t node_id, bool has_certificate_problem) {
+        if (has_certificate_problem)
+                b->auth->bad_certificate_node_id = node_id;
+        else if (b->auth->bad_certificate_node_id == node_id)
+                b->auth->bad_certificate_node_id = 0;
+}
+
+bool auth_find_problem(const struct broker *b, char *dest, size_t n) {
+        const uint64_t other = b->auth->bad_certificate_node_id;
+        const char *own = auth_review(b) == REVIEW_USERS ? "logins are suspended after a repair"
+                                                         : auth_certificate_problem(b);
+
+        if (own)
+                (void) snprintf(dest, n, "%s", own);
+        else if (other != 0 && peers_is_up(b->peers, other))
+                (void) snprintf(dest,
+                                n,
+                                "node %" PRIu64 " has an expired or rejected TLS certificate",
+                                other);
+        else
+                return false;
+        return true;
+}
+
 int auth_ticket_password(const struct broker *b,
                          const char *name,
                          char ret[static TICKET_PASSWORD_BYTES]) {
@@ -194,6 +234,20 @@ static void warn_if_open(struct broker *b) {
         b->auth->has_warned = is_open;
 }
 
+static void warn_of_review(struct broker *b) {
+        const enum review review = auth_review(b);
+
+        if (review == REVIEW_NONE || b->auth->has_warned_of_review)
+                return;
+        b->auth->has_warned_of_review = true;
+        trace(b->tracer,
+              LOG_WARNING,
+              DRMQ_MESSAGE_ACCESS_REVIEW,
+              /* fields= */ NULL,
+              "%s. " REVIEW_ADVICE,
+              review_describe(review));
+}
+
 void auth_settle(struct broker *b) {
         const enum anonymous_access anonymous = auth_anonymous(b);
         const uint64_t version = auth_state(b)->version;
@@ -203,6 +257,7 @@ void auth_settle(struct broker *b) {
                 a->serving_usec = io_now(b->io);
         if (a->is_reachable && b->stage == BROKER_SERVING)
                 warn_if_open(b);
+        warn_of_review(b);
         if (a->seen_version == version && a->seen_anonymous == anonymous)
                 return;
 

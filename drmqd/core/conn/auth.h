@@ -47,9 +47,12 @@ struct auth {
         bool is_current;      /* shard 0 has been up to date at some time since the start */
         bool log_has_changes; /* at the start, unapplied entries concerned access */
         bool has_warned;      /* that the node is open */
-        usec_t serving_usec;  /* when it began to serve; 0: not yet */
+        bool has_warned_of_review;
+        usec_t serving_usec; /* when it began to serve; 0: not yet */
         uint64_t seen_version;
         enum anonymous_access seen_anonymous;
+
+        uint64_t bad_certificate_node_id; /* the last other node that reported one; 0: none */
 
         struct rights_slot *cache; /* AUTH_CACHE_SLOTS, allocated on first use */
         usec_t throttle[AUTH_THROTTLE_SLOTS];
@@ -67,6 +70,11 @@ void auth_scan_log(struct broker *b);
 void auth_settle(struct broker *b);
 
 const struct access *auth_state(const struct broker *b);
+/* The mark of a repair that is in force on this node. */
+enum review auth_review(const struct broker *b);
+#define LOGINS_SUSPENDED                                                                           \
+        "Logins are suspended because a repair may have lost changes to users. An administrator "  \
+        "must review them; see the node's log"
 /* The value of auth.anonymous that is in force. */
 enum anonymous_access auth_anonymous(const struct broker *b);
 const char *anonymous_access_name(enum anonymous_access value);
@@ -80,6 +88,12 @@ bool auth_may_be_stale(const struct broker *b);
 bool auth_may_have_missed_start(const struct broker *b);
 /* Whether the configured first administrator still has to be created. */
 bool auth_lacks_first_admin(const struct broker *b);
+
+/* Why this node's TLS certificate needs attention, or NULL. */
+const char *auth_certificate_problem(const struct broker *b);
+void auth_on_ping(struct broker *b, uint64_t node_id, bool has_certificate_problem);
+/* Whether logins or certificates degrade the cluster. If so, writes the reason, which anyone may read. */
+bool auth_find_problem(const struct broker *b, char *dest, size_t n);
 
 /* The password of the ticket with this SCRAM user name. Return: 0; -ENOMEM. */
 int auth_ticket_password(const struct broker *b,

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/parse.h"
+#include "base/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
 #include "state/dead-letter.h"
@@ -83,7 +84,8 @@ static const struct access_user *valid_user(const struct conn *c) {
         const struct access_user *u = access_find_user(state, p->name);
         const struct access_token *t;
 
-        if (!u || u->id != p->user_id || u->n_revocations != p->n_revocations)
+        if (!u || u->id != p->user_id || u->n_revocations != p->n_revocations ||
+            auth_review(c->broker) == REVIEW_USERS)
                 return NULL;
         if (p->password_stamp != 0 && p->password_stamp != password_stamp(u->verifier) &&
             p->next_password_stamp != password_stamp(u->verifier))
@@ -112,6 +114,24 @@ grants_of(enum access_role role, unsigned rights, const struct access_user *u) {
 bool conn_lacks_certificate(const struct conn *c) {
         return c->broker->auth->requires_certificate && c->stream && !c->stream->is_local &&
                !c->stream->is_encrypted;
+}
+
+const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]) {
+        const char *name = c->stream ? c->stream->certificate_name : NULL;
+
+        if (!name || c->principal.kind != PRINCIPAL_ANONYMOUS || c->principal.has_logged_in)
+                dest[0] = '\0';
+        else if (!name[0])
+                (void) snprintf(
+                        dest,
+                        CERTIFICATE_NOTE_MAX,
+                        "The client certificate names no user: it needs exactly one common name");
+        else
+                (void) snprintf(dest,
+                                CERTIFICATE_NOTE_MAX,
+                                "The client certificate names \"%.128s\", which is not a user",
+                                name);
+        return text_blank_controls(dest);
 }
 
 struct grants conn_grants(struct conn *c) {

@@ -65,6 +65,9 @@ bool conn_lacks_certificate(const struct conn *c);
 #define LACKS_CERTIFICATE                                                                          \
         "This node requires a client certificate (tls.require_client_certificate); use its "       \
         "tls:// address"
+#define CERTIFICATE_NOTE_MAX 200u
+/* If the client is anonymous although it has a valid certificate, says why. Otherwise the text is empty. */
+const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]);
 /* I2. It is also true for an anonymous client that is no longer admitted. */
 bool conn_has_lost_rights(struct conn *c);
 /* For the journal: "10.0.0.1:4711", or "local" on a Unix socket. */

@@ -424,6 +424,12 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         }
         if (depends_on_users(r->broker, q) && await_users(r))
                 return;
+        if (auth_review(r->broker) == REVIEW_USERS && depends_on_users(r->broker, q) &&
+            needs_certificate(r->broker, q)) {
+                audit_failed_login(c, "", mechanism, "logins are suspended after a repair");
+                fail(r, DRMQ_ERROR_LOGIN_FAILED, LOGINS_SUSPENDED);
+                return;
+        }
 
         c->login = new0(struct login_state, 1);
         if (!c->login) {

@@ -52,7 +52,7 @@ static void report_denial(const struct check *k, const char *operation, char *te
         /* A partition id must not reveal the name of a topic. */
         const bool is_named = k->partition_id == 0 || !k->name ||
                               grants_rights(&k->grants, k->resource, k->name) != 0;
-        char what[280];
+        char what[280], note[CERTIFICATE_NOTE_MAX];
 
         describe_denial(k, /* names_topic= */ true, what, sizeof(what));
         audit_denial(k->conn, operation, what);
@@ -63,6 +63,13 @@ static void report_denial(const struct check *k, const char *operation, char *te
                                 PERMIT_TEXT_MAX,
                                 "User anonymous may not %s. " LACKS_CERTIFICATE,
                                 what);
+        else if (conn_certificate_note(k->conn, note)[0])
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "User anonymous may not %.200s. %s. An administrator adds one with: drmqctl users add NAME --no-password",
+                        what,
+                        note);
         else if (p->kind == PRINCIPAL_ANONYMOUS || p->kind == PRINCIPAL_NOBODY)
                 (void) snprintf(
                         text,
@@ -71,6 +78,8 @@ static void report_denial(const struct check *k, const char *operation, char *te
                         "DRMQ_PASSWORD_FILE, or use the node's Unix socket. An administrator "
                         "creates a login with: drmqctl users add NAME",
                         what);
+        else if (!k->grants.is_admitted && auth_review(k->conn->broker) == REVIEW_USERS)
+                (void) snprintf(text, PERMIT_TEXT_MAX, LOGINS_SUSPENDED);
         else if (!k->grants.is_admitted)
                 (void) snprintf(text, PERMIT_TEXT_MAX, "The login of user %s has expired", p->name);
         else if (k->name && is_named && k->grants.user)

@@ -6,6 +6,7 @@
 #include "base/macro.h"
 #include "base/time.h"
 #include "base/trace.h"
+#include "state/review.h"
 
 #define REQUEST_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
 #define FETCH_BUDGET_BYTES_DEFAULT (UINT64_C(32) << 20)
@@ -43,8 +44,6 @@ struct broker_listener {
         uint16_t port;       /* that its clients connect to on this node */
         const char *address; /* that they are given for this node */
 };
-
-#define ANONYMOUS_KEY "auth.anonymous"
 
 /* The rights of a client without a login. */
 enum anonymous_access {
@@ -175,6 +174,8 @@ struct broker_events {
         void (*on_fatal)(void *userdata, int error, const char *what);
         /* For metrics: fills @ret in as far as it can; what it leaves is 0. NULL: nobody knows. */
         void (*on_usage)(void *userdata, struct broker_usage *ret);
+        /* Why the TLS certificate needs attention, or NULL. It must be cheap. May be NULL. */
+        const char *(*certificate_problem)(void *userdata);
         /* Whether the cluster can set a key of the configuration: asked where shard 0 is led, before it is
          * logged. @value: empty: it is to set it no more. NULL: it can set none. Return: 0; -EINVAL, and why
          * in a new string; -ENOMEM. */

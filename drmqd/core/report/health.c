@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -252,7 +253,8 @@ enum broker_condition broker_condition(const struct broker *b, char *dest, size_
                         return has_no_leader(s) ? BROKER_NO_QUORUM : BROKER_UNAVAILABLE;
                 }
         }
-        return find_degradation(b, &why) ? BROKER_DEGRADED : BROKER_HEALTHY;
+        return find_degradation(b, &why) || auth_find_problem(b, dest, n_dest) ? BROKER_DEGRADED
+                                                                               : BROKER_HEALTHY;
 }
 
 bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
