@@ -257,7 +257,9 @@ struct shard_log {
 };
 
 static inline uint64_t group_end(const struct group *g) {
-        return group_end_pos(g->pos, g->size, g->sector_bytes);
+        /* A group without entries leaves the rest of its sector to the next one (J7 of writes.c). */
+        return group_end_pos(
+                g->pos, g->size, g->n_entries > 0 || g->rolls ? g->sector_bytes : LOG_SECTOR_BYTES);
 }
 
 /* The newest segment; NULL: no file is good. */

@@ -14,8 +14,9 @@
  *      zeroed and synced.
  *  J5  A truncation runs alone: no other job of the log is under way meanwhile.
  *  J6  What is written and not synced is in the newest file alone: a roll syncs.
- *  J7  Every write ends on a boundary of the device's sectors, so no later write touches a sector
- *      that holds its entries.
+ *  J7  Every write of entries ends on a boundary of the device's sectors, so no later write touches a
+ *      sector that holds them. The empty group that follows a pause takes only 512 bytes. If the next
+ *      write destroys it, the log is as it was before that group.
  *  J8  A direct write never shares a unit of the page cache with space that may still be zeroed: the
  *      kernel could not drop that unit while it is dirty, and would report an I/O error.
  */
@@ -374,7 +375,7 @@ static void finish_roll(struct shard_log *l) {
         if (l->roll_index > 0 && old->last_index >= l->roll_index) {
                 l->roll_index = 0;
                 /* Who asked has more to do on that disk. */
-                l->zero_step_bytes = ZERO_STEP_BYTES_MIN;
+                l->zero_step_bytes = MIN(ZERO_STEP_BYTES_MIN, shard_log_newest(l)->zeroed_pos);
         }
 }
 
@@ -640,12 +641,13 @@ static void on_group_done(struct io_job *job, int r) {
         }
 }
 
-/* Only a group that is synced by itself gains from a direct write. It must begin on a sector boundary,
- * which a log with smaller sectors may not have left; otherwise aligning it could need more room than the
+/* Only a group that is synced by itself gains from a direct write. It must cover whole sectors,
+ * which an empty group and the one after it do not; otherwise aligning it could need more room than the
  * group has in front of its data. */
 static bool
 may_write_direct(const struct shard_log *l, const struct segment *s, const struct group *g) {
         return l->config.sync_usec == 0 && !g->rolls && g->pos % g->sector_bytes == 0 &&
+               group_end(g) % g->sector_bytes == 0 &&
                (s->zeroed_pos >= l->config.segment_bytes ||
                 ALIGN_TO(group_end(g), FOLIO_BYTES_MAX) <= s->zeroed_pos); /* J8 */
 }

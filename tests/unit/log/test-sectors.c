@@ -140,6 +140,25 @@ TEST(a_log_that_was_written_without_padding_loses_nothing) {
                 ASSERT_EQ(count_losses(scenarios[i], 512, 0), 0);
 }
 
+TEST(a_message_after_a_pause_takes_one_sector) {
+        _cleanup_(log_fixture_done) struct log_fixture f;
+        uint64_t n_bytes;
+
+        prepare(&f, 1, 0);
+        ASSERT_OK(log_fixture_open(&f));
+        n_bytes = shard_log_bytes_since_open(f.log);
+        for (unsigned i = 0; i < 10; i++) {
+                struct entry e;
+
+                go_idle(&f);
+                log_fixture_entry(9 + i, /* term= */ 1, /* n_bytes= */ 100, &e);
+                ASSERT_OK(shard_log_append(f.log, &e));
+                shard_log_flush(f.log);
+                sim_disk_run_jobs(f.disk);
+        }
+        ASSERT_EQ(shard_log_bytes_since_open(f.log) - n_bytes, UINT64_C(10) * IO_SECTOR_BYTES_MAX);
+}
+
 /* Shows that the scenarios can detect the fault. */
 TEST(without_padding_every_scenario_loses_entries) {
         for (size_t i = 0; i < ELEMENTSOF(scenarios); i++)
