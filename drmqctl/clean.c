@@ -157,6 +157,10 @@ static int run(const struct view *v, bool start) {
         if (r != 0)
                 return r;
 
+        /* The first request to a shard's leader may enable the cleaner, too late for the followers that were
+         * asked before. */
+        if (start && ns.n > 1)
+                (void) nodes_ask(&ns, start);
         if (nodes_ask(&ns, start) && v->wait)
                 nodes_wait(v, &ns);
         return nodes_show_cleaners(v, &ns);

@@ -85,7 +85,8 @@ struct pack_usage {
         uint32_t live_rows;
         bool must_erase;   /* it holds purged messages */
         bool is_corrupt;   /* a rewrite failed */
-        usec_t dying_usec; /* since when it has been half dead; 0: it is not */
+        bool is_padded;    /* its segment is much larger than its batches */
+        usec_t dying_usec; /* since when it has been half dead or padded; 0: it is not */
 };
 
 struct pack {

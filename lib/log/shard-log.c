@@ -431,6 +431,7 @@ void shard_log_segment(const struct shard_log *l, size_t i, struct shard_log_seg
                 .first_index = s->header.first_index,
                 .last_index = s->last_index,
                 .n_bytes = file_bytes(s),
+                .used_bytes = s->end_pos,
                 .last_time_ms = s->last_time_ms,
                 .generation = s->header.generation,
                 .salt = s->header.salt,

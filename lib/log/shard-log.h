@@ -329,6 +329,7 @@ struct shard_log_segment {
         uint64_t first_index;
         uint64_t last_index;  /* first_index - 1: no entry */
         uint64_t n_bytes;     /* of the file */
+        uint64_t used_bytes;  /* without the zeroes ahead of the writer */
         int64_t last_time_ms; /* append time of the last entry, here or before; 0: unknown */
         uint64_t generation;  /* with the salt: which file it is */
         uint32_t salt;

@@ -23,6 +23,8 @@
 #include "log/shard-log-internal.h"
 
 #define ZERO_STEP_BYTES_MAX (UINT64_C(16) << 20)
+/* The first step after shard_log_roll_anyway(). The cleaner rolls to free space, even if the log is quiet. */
+#define ZERO_STEP_BYTES_CLEANED (UINT64_C(256) << 10)
 #define SPACE_RETRY_USEC USEC_PER_SEC
 /* A step of zeroing that begins so soon after the last one is twice as large; so late, half as
  * large. */
@@ -251,6 +253,9 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         step_bytes = l->zero_step_bytes;
         if (is_next && (l->roll_index > 0 || (l->groups_are_large && !l->next_file)))
                 step_bytes = ZERO_STEP_BYTES_MIN;
+        if (is_next && l->roll_index > 0 && l->roll_takes_reserve && !is_short(l) &&
+            !l->groups_are_large)
+                step_bytes = ZERO_STEP_BYTES_CLEANED;
         to_pos = MIN(from_pos + step_bytes, l->config.segment_bytes);
         to_pos = MAX(from_pos, ALIGN_TO(MAX(to_pos, need_pos), PAGE_BYTES));
 

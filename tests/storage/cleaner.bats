@@ -198,6 +198,23 @@ received() { # NODE
         kept_is_intact
 }
 
+@test "clean --wait frees the padding of a quiet log on all nodes, without a policy" {
+        cluster_start 3 --set log.sector_size=4096
+        drmqctl topics create slow
+        # The followers are asked first.
+        drmqctl transfer-leader 1 --to 3
+        for ((i = 1; i <= 150; i++)); do
+                printf '%0100d\n' "$i" | drmq-send slow
+        done
+        drmqctl clean --wait
+        for node in 1 2 3; do
+                [ "$(cleaner store_bytes "$node")" -gt 15000 ]
+                [ "$(cleaner store_bytes "$node")" -le $((4 * 15000)) ]
+                [ "$(cleaner log_bytes "$node")" -le 300000 ]
+                cmp <(all_of slow --read-from "$node") <(seq -f %0100.0f 150)
+        done
+}
+
 @test "a missing pack is reported, and is not taken for deleted messages" {
         cluster_start 1 "${small[@]}"
         fill

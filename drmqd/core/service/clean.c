@@ -33,11 +33,12 @@ static bool has_new_compaction(const struct shard *s, const struct state *metada
         return false;
 }
 
-/* Topics that were deleted before feature level 6 have not woken the cleaner. Returns true if the shard has
- * yet to log the entry that does. */
+/* Padding, and topics that were deleted before feature level 6, may not have woken the cleaner. Returns true
+ * if the shard has yet to log the entry that does. */
 static bool enable_cleaner(struct shard *s, const struct state *metadata) {
         if (s->state->policies.is_enabled || !shard_is_writable(s) ||
-            metadata->topic_partitions.n_nodes + 1 >= metadata->next_partition_id)
+            (metadata->topic_partitions.n_nodes + 1 >= metadata->next_partition_id &&
+             !cleaner_finds_padding(s->cleaner, /* min_bytes= */ 0)))
                 return false;
 
         cleaner_log_entry(s->cleaner);

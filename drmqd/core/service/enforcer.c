@@ -18,6 +18,8 @@
 #define SCHEDULED_PER_ROUND_MAX 4096u
 #define SYNCED_PER_ROUND_MAX 4096u
 #define DUE_PER_ROUND_MAX 256u
+/* So much padding enables the cleaner, which from then on reads every segment once. */
+#define PADDING_BYTES_ENABLING (UINT64_C(4) << 20)
 
 /* A partition that has live messages, and a rule that will delete them. */
 struct candidate {
@@ -43,6 +45,8 @@ struct enforcer {
 
         uint64_t n_synced_changes; /* shard 0's policies.n_changes, as far as it is logged here */
         bool must_sync_all;
+        uint64_t open_index; /* the first index of the open segment at the last check for padding */
+        bool must_enable_cleaner;
         bool limits_wait, limits_may_act; /* enforcer_defers_limits() */
 
         /* I3 */
@@ -214,7 +218,7 @@ static bool must_sync(const struct enforcer *e) {
 }
 
 static bool must_begin(const struct enforcer *e) {
-        return must_sync(e) || e->limits_wait ||
+        return must_sync(e) || e->limits_wait || e->must_enable_cleaner ||
                compactor_is_due(cleaner_compactor(e->shard->cleaner));
 }
 
@@ -392,7 +396,7 @@ static void on_barrier(struct shard_read *read, int error) {
                 return;
         }
         if (!has_level(e)) {
-                e->must_sync_all = false;
+                e->must_sync_all = e->must_enable_cleaner = false;
                 release_limits(e);
                 round_end(e, 0);
                 return;
@@ -401,6 +405,9 @@ static void on_barrier(struct shard_read *read, int error) {
         /* I1 */
         e->must_sync_all |= e->n_cluster_changes != metadata_of(e)->cluster.n_changes;
         sync_settings(e);
+        if (e->must_enable_cleaner && !e->shard->state->policies.is_enabled)
+                policy_write_enable(&e->ops);
+        e->must_enable_cleaner = false;
         if (e->ops.size > 0 || e->ops.failed) {
                 e->round_usec = 0;
                 round_log(e);
@@ -455,6 +462,20 @@ static void notice_changes(struct enforcer *e) {
         watch_clock(e);
 }
 
+/* Checks once for each segment. */
+static void notice_padding(struct enforcer *e) {
+        const struct shard *s = e->shard;
+        struct shard_log_segment open;
+
+        if (s->state->policies.is_enabled || !has_level(e))
+                return;
+        shard_log_segment(s->log, shard_log_n_segments(s->log) - 1, &open);
+        if (open.first_index == e->open_index)
+                return;
+        e->open_index = open.first_index;
+        e->must_enable_cleaner = cleaner_finds_padding(s->cleaner, PADDING_BYTES_ENABLING);
+}
+
 void enforcer_settle(struct enforcer *e) {
         usec_t due_usec;
 
@@ -469,6 +490,7 @@ void enforcer_settle(struct enforcer *e) {
         }
 
         notice_changes(e);
+        notice_padding(e);
         if (e->must_rescan || must_begin(e) || has_touched(e))
                 due_usec = e->round_usec;
         else if (e->timer_usec == USEC_INFINITY &&

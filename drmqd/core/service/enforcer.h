@@ -6,6 +6,8 @@
  * shard's log, and logs what they delete (state/policy.h). It also enforces log.max_age to the message,
  * which works on a quiet log; shard/retention.h handles the limits that go by whole files.
  *
+ * It also enables the cleaner if the log is mostly padding.
+ *
  * It works in rounds. A round waits until shard 0 is current here, logs the settings that differ, examines
  * the partitions that are due, and logs its decisions as one entry.
  *
@@ -25,7 +27,7 @@ struct enforcer;
 int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret);
 struct enforcer *enforcer_free(struct enforcer *e);
 
-/* Call it after every event. It takes constant time, and only sets a timer. */
+/* Call it after every event. It takes constant time, except once for each segment, and only sets a timer. */
 void enforcer_settle(struct enforcer *e);
 /* Implements shard_events.awaits_policies. */
 bool enforcer_defers_limits(struct enforcer *e);

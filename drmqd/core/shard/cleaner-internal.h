@@ -84,7 +84,9 @@ struct cleaner {
         struct store_rewrite *rewrite;
         bool has_checked_space;
         struct log_scan *scan;
-        usec_t probed_usec; /* deleted_usec and has_erasures when the probe began */
+        usec_t probed_usec;        /* deleted_usec and has_erasures when the probe began */
+        uint64_t probed_bytes;     /* the size of the segments that it reads */
+        uint64_t found_live_bytes; /* what packs would need of that */
         bool probes_erasures, found_dead, found_purged;
 };
 

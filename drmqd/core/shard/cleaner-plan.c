@@ -11,17 +11,36 @@
 #define SMALL_RUN 8u
 /* The writer keeps the rows of a new pack in memory. */
 #define ROWS_MAX (UINT64_C(1) << 18)
+/* Less padding than this is not worth a rewrite. */
+#define PADDING_BYTES_MIN (UINT64_C(128) << 10)
+
+/* A batch of one message and its row add 166 bytes to it. If up to a third of the files may be padding,
+ * messages of 100 bytes therefore take at most four times their size. */
+bool is_worth_packing(uint64_t disk_bytes, uint64_t packed_bytes) {
+        return disk_bytes >= packed_bytes + MAX(packed_bytes / 2, PADDING_BYTES_MIN);
+}
+
+/* Everything in a segment but its batches counts as padding, including headers and other entries. */
+bool pack_is_padded(const struct pack *p) {
+        uint64_t packed_bytes = pack_file_bytes(&p->info);
+
+        if (!p->info.has_segment || !p->usage.is_known)
+                return false;
+        for (size_t i = 0; i < p->n_extents; i++)
+                packed_bytes += p->extents[i].n_bytes;
+        return is_worth_packing(pack_disk_bytes(&p->info), packed_bytes);
+}
 
 uint64_t pack_live_bytes(const struct pack *p) {
         const uint64_t n_bytes = pack_disk_bytes(&p->info);
 
-        return p->usage.is_known && p->usage.live_rows < p->info.n_rows
+        return p->usage.is_known && (p->usage.live_rows < p->info.n_rows || p->usage.is_padded)
                        ? MIN(p->usage.live_bytes, n_bytes)
                        : n_bytes;
 }
 
-bool pack_is_half_dead(const struct pack *p) {
-        return 2 * pack_live_bytes(p) <= pack_disk_bytes(&p->info);
+bool pack_is_sparse(const struct pack *p) {
+        return p->usage.is_padded || 2 * pack_live_bytes(p) <= pack_disk_bytes(&p->info);
 }
 
 static bool may_rewrite(const struct pack *p) {
@@ -39,7 +58,7 @@ static usec_t due_usec(const struct pack *p, const struct clean_situation *x, bo
                 return USEC_INFINITY;
         if (p->usage.must_erase || p->health == PACK_REBUILT)
                 return 0;
-        if (!pack_is_half_dead(p))
+        if (!pack_is_sparse(p))
                 return USEC_INFINITY;
         if (is_wasteful || x->is_short || p->info.first_index <= x->request_index)
                 return 0;
@@ -95,7 +114,7 @@ void clean_plan(const struct store *s, const struct clean_situation *x, struct c
                 const uint64_t dead_bytes = pack_disk_bytes(&p->info) - pack_live_bytes(p);
 
                 plan.dead_bytes += dead_bytes;
-                waste_bytes += may_rewrite(p) && pack_is_half_dead(p) ? dead_bytes : 0;
+                waste_bytes += may_rewrite(p) && pack_is_sparse(p) ? dead_bytes : 0;
                 plan.has_purged |=
                         p->usage.must_erase || (!p->usage.is_known && p->health != PACK_UNREADABLE);
         }

@@ -8,6 +8,7 @@
  *  - A pack that is at least half dead is rewritten once it has stayed so for as long as it took to write.
  *    Retention by time would have deleted all of it by then, so uniform retention rewrites nothing. It does
  *    not wait if such packs waste several segments together, or if space is short.
+ *  - So is a former segment of which a third is padding, as in a quiet log, even if nothing in it is deleted.
  *  - A run of small packs is merged, so that the number of files follows the live bytes.
  */
 
@@ -31,7 +32,13 @@ struct clean_plan {
         usec_t due_usec;        /* when the next waiting pack is due; USEC_INFINITY: none waits */
 };
 
-/* The part of a pack's files that a rewrite would keep; all of them if nothing in it is deleted. */
+/* Whether files of @disk_bytes are worth copying if the copy would take @packed_bytes. */
+bool is_worth_packing(uint64_t disk_bytes, uint64_t packed_bytes);
+/* For pack.usage.is_padded. */
+bool pack_is_padded(const struct pack *p);
+/* The part of a pack's files that a rewrite would keep; all of them if it is not padded and nothing in it is
+ * deleted. */
 uint64_t pack_live_bytes(const struct pack *p);
-bool pack_is_half_dead(const struct pack *p);
+/* Whether it is half dead, or padded. */
+bool pack_is_sparse(const struct pack *p);
 void clean_plan(const struct store *s, const struct clean_situation *x, struct clean_plan *ret);

@@ -87,6 +87,36 @@ static uint64_t segment_end(const struct shard_log *log, uint64_t index) {
         return 0;
 }
 
+/* The written size of the segments that end after @index. */
+static uint64_t used_bytes_after(const struct shard_log *log, uint64_t index) {
+        uint64_t n_bytes = 0;
+
+        for (size_t i = 0; i < shard_log_n_segments(log); i++) {
+                struct shard_log_segment g;
+
+                shard_log_segment(log, i, &g);
+                n_bytes += g.last_index > index ? g.used_bytes : 0;
+        }
+        return n_bytes;
+}
+
+bool cleaner_finds_padding(const struct cleaner *c, uint64_t min_bytes) {
+        const struct state *state = c->shard->state;
+        const uint64_t n_bytes = used_bytes_after(c->shard->log, state->log_start_index);
+        uint64_t packed_bytes = 0;
+
+        MAP_FOREACH(&state->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                const uint64_t live_bytes = partition_live_bytes(state, p);
+
+                if (p->id != PARTITION_OUTCOMES && p->n_batches > 0)
+                        packed_bytes += live_bytes +
+                                        live_bytes / MAX(p->n_bytes / p->n_batches, UINT64_C(1)) *
+                                                PACK_ROW_BYTES;
+        }
+        return n_bytes >= packed_bytes + min_bytes && is_worth_packing(n_bytes, packed_bytes);
+}
+
 /* I4 */
 static uint64_t checkpointed_index(const struct cleaner *c) {
         const struct shard *s = c->shard;
@@ -302,7 +332,8 @@ static int survey_commit(struct cleaner_task *t, struct store *next) {
                 struct pack *p = next->packs[i - 1];
 
                 p->usage = c->usages[i - 1];
-                if (p->usage.dying_usec == 0 && pack_is_half_dead(p))
+                p->usage.is_padded = pack_is_padded(p);
+                if (p->usage.dying_usec == 0 && pack_is_sparse(p))
                         p->usage.dying_usec = now_usec(c);
                 if (p->usage.must_erase && c->erase_usec == 0)
                         c->erase_usec = now_usec(c);
@@ -432,7 +463,7 @@ static bool try_rewrite(struct cleaner *c) {
                                              .done = rewrite_done });
 }
 
-/* ---- Probe: are there deleted messages in the Raft log? ---- */
+/* ---- Probe: are there deleted messages in the Raft log, or is it padded? ---- */
 
 static int
 probe_begin(struct cleaner_task *t, struct store *next, _unused_ const struct store_rules *rules) {
@@ -456,8 +487,12 @@ static void probe_slice(struct cleaner *c, const struct entry_slice *slice) {
                 .expires_at_ms = slice->expires_at_ms,
         };
 
-        if (slice->partition_id == PARTITION_OUTCOMES || store_rules_keep(&c->rules, &row))
+        if (slice->partition_id == PARTITION_OUTCOMES)
                 return;
+        if (store_rules_keep(&c->rules, &row)) {
+                c->found_live_bytes += (uint64_t) slice->batch_bytes + PACK_ROW_BYTES;
+                return;
+        }
 
         c->found_dead = true;
         c->found_purged |= !rule || row.base_offset < rule->purge_offset;
@@ -496,7 +531,9 @@ static void probe_done(struct cleaner_task *t, int error) {
                 return;
         }
 
-        if (c->found_dead)
+        /* Unless it is asked, the cleaner leaves padding until its segment can be adopted anyway. */
+        if (c->found_dead || (c->status.is_cleaning && c->probes_erasures &&
+                              is_worth_packing(c->probed_bytes, c->found_live_bytes)))
                 c->flush_index = c->rules_index;
         if (c->found_purged) {
                 c->erase_index = c->rules_index;
@@ -525,6 +562,9 @@ static bool try_probe(struct cleaner *c) {
         c->probed_index = c->shard->state->index;
         c->probed_usec = c->deleted_usec;
         c->probes_erasures = c->has_erasures;
+        c->probed_bytes =
+                used_bytes_after(c->shard->log, shard_log_store(c->shard->log)->last_index);
+        c->found_live_bytes = 0;
         c->deleted_usec = 0;
         c->has_erasures = c->found_dead = c->found_purged = false;
         return start(c,

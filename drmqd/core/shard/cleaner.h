@@ -2,8 +2,9 @@
 #pragma once
 
 /*
- * The cleaner frees the bytes of deleted messages. Every replica runs its own, and acts only on decisions
- * that its shard has logged (state/policy.h). It sleeps until the shard has logged the first of them.
+ * The cleaner frees the bytes of deleted messages, and the padding of a quiet log. Every replica runs its own,
+ * and acts only on decisions that its shard has logged (state/policy.h). It sleeps until the shard has logged
+ * the first of them. The leader logs one that changes nothing if cleaner_finds_padding().
  *
  *     adopt     move closed segments below the older checkpoint from the Raft log to the store
  *     survey    count what is live in each pack, and remove the packs in which nothing is
@@ -88,6 +89,9 @@ void cleaner_check(struct cleaner *c);
 void cleaner_on_applied(struct cleaner *c);
 /* Frees now what is worth freeing, without the usual delays: drmqctl clean. */
 void cleaner_request(struct cleaner *c);
+/* Whether cleaning a shard that has no store yet would free at least @min_bytes of padding. It is an estimate,
+ * and takes time in proportion to the number of partitions and segments. */
+bool cleaner_finds_padding(const struct cleaner *c, uint64_t min_bytes);
 /* On the leader: logs an entry that enables policies in the shard, and changes nothing else. */
 void cleaner_log_entry(struct cleaner *c);
 /* Moves all applied entries to the store soon, whether or not they are deleted. */

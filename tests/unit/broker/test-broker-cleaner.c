@@ -52,7 +52,8 @@ static void end(struct node *n) {
 }
 
 /* A value consists of one letter. */
-static void produce(struct node *n, uint64_t partition_id, char letter, unsigned n_batches) {
+static void produce_sized(
+        struct node *n, uint64_t partition_id, char letter, unsigned n_batches, size_t n_bytes) {
         char value[VALUE_BYTES];
 
         memset(value, letter, sizeof(value));
@@ -61,11 +62,15 @@ static void produce(struct node *n, uint64_t partition_id, char letter, unsigned
                 struct slice batch;
 
                 builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
-                ASSERT_OK(builder_append(&b, NULL, 0, value, sizeof(value), NULL, 0, 1));
+                ASSERT_OK(builder_append(&b, NULL, 0, value, n_bytes, NULL, 0, 1));
                 ASSERT_OK(builder_seal(&b, &SEAL_INIT, &batch));
                 builder_done(&b);
                 ASSERT_EQ(broker_client_try(&n->c, partition_id, batch, NULL), DRMQ_ERROR_NONE);
         }
+}
+
+static void produce(struct node *n, uint64_t partition_id, char letter, unsigned n_batches) {
+        produce_sized(n, partition_id, letter, n_batches, VALUE_BYTES);
 }
 
 static void call(struct node *n, enum frame_type type, const void *message) {
@@ -356,6 +361,53 @@ TEST(uniform_retention_copies_no_batch) {
         shard_log_stats(shard_of(&n)->log, &log);
         ASSERT_GT(status_of(&n).freed_bytes, 3 * SEGMENT_BYTES_MIN);
         ASSERT_LT(status_of(&n).written_bytes, log.bytes_since_open / 20);
+        end(&n);
+}
+
+TEST(padding_is_freed_without_a_request, .timeout_sec = 60) {
+        static const struct {
+                unsigned feature_level; /* 0: the highest */
+                bool has_policy;
+        } cases[] = { { 0, false }, { 0, true }, { FEATURE_LEVEL_POLICIES - 1, false } };
+        const uint64_t n_messages = 2500, n_bytes = 100;
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                struct shard_log_stats log;
+                struct node n;
+
+                broker_fixture_init(&n.f, 1);
+                sim_disk_set_large_sectors(n.f.disk, /* destroys= */ true);
+                n.f.config.segment_bytes = n.f.config.checkpoint_bytes = SEGMENT_BYTES_MIN;
+                n.f.config.clean_within_usec = WITHIN_USEC;
+                if (cases[i].feature_level > 0)
+                        n.f.config.feature_level = cases[i].feature_level;
+                start(&n);
+                n.kept = broker_client_topic(&n.c, "kept", 1);
+                if (cases[i].has_policy)
+                        set_retention(&n, "kept", RETENTION_FOREVER);
+                produce_sized(&n, n.kept, 'K', n_messages, n_bytes);
+                broker_fixture_run(&n.f, 30 * USEC_PER_SEC);
+
+                shard_log_stats(shard_of(&n)->log, &log);
+                ASSERT_EQ(shard_of(&n)->state->policies.is_enabled, cases[i].feature_level == 0);
+                if (cases[i].feature_level == 0) {
+                        ASSERT_GT(store_of(&n)->last_index, n_messages / 2);
+                        ASSERT_LE(log.store_bytes, 4 * n_bytes * store_of(&n)->last_index);
+                } else
+                        ASSERT_EQ(store_of(&n)->sequence, 0);
+                ASSERT_EQ(count(&n, n.kept, 0, 'K'), n_messages);
+                end(&n);
+        }
+}
+
+TEST(a_dense_log_does_not_start_the_cleaner) {
+        struct node n;
+
+        begin(&n, 1);
+        for (unsigned i = 0; i < 100; i++)
+                (void) broker_client_produce(&n.c, n.kept, 1, 100000);
+        broker_fixture_run(&n.f, WITHIN_USEC);
+        ASSERT_FALSE(shard_of(&n)->state->policies.is_enabled);
         end(&n);
 }
 
