@@ -624,6 +624,12 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         case GROUP_OP_EXTRAS:
                 describe_extras(b, line, n_line);
                 break;
+        case GROUP_OP_CLOCK:
+                (void) snprintf(line,
+                                n_line,
+                                "the log is %" PRIu64 " ms ahead of the clock",
+                                byte_reader_uleb(b));
+                break;
         case GROUP_OP_INDEX_DELAYS:
                 (void) snprintf(line, n_line, "enable the delay index");
                 break;

@@ -68,6 +68,8 @@
 #define FEATURE_LEVEL_KAFKA_GROUPS 8u
 /* A produce entry can commit an offset, for the dead letter of an ordered group. */
 #define FEATURE_LEVEL_REJECT 8u
+/* Timers follow a wall clock that was set back (state/timer-clock.h). */
+#define FEATURE_LEVEL_TIMER_CLOCK 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -27,6 +27,8 @@ int lease_new(struct member *m,
               struct lease *like);
 /* It waits, where it says. Takes. */
 void waiting_link(struct group *g, struct waiting *w);
+/* Undoes waiting_link(). */
+void waiting_unlink(struct group *g, struct waiting *w);
 /* Removes @first..@last, which must lie within @w, and may free @w. Returns 0 or -ENOMEM. */
 int waiting_cut(struct group *g, struct waiting *w, uint64_t first, uint64_t last);
 /* Returns the run in @state with the earliest due time, then the lowest offset, or NULL. */

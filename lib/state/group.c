@@ -7,6 +7,7 @@
 #include "base/parse.h"
 #include "state/position-metadata.h"
 #include "state/state.h"
+#include "state/timer-clock.h"
 
 struct name_key {
         uint64_t partition_id;
@@ -372,7 +373,7 @@ void waiting_link(struct group *g, struct waiting *w) {
                 list_append(&g->groups->dying, &g->dying);
 }
 
-static void waiting_unlink(struct group *g, struct waiting *w) {
+void waiting_unlink(struct group *g, struct waiting *w) {
         map_remove(&g->waiting, &w->by_offset);
         map_remove(&g->waiting_by_state[w->state], &w->in_state);
         g->n_waiting[w->state] -= w->n_held;
@@ -903,7 +904,7 @@ static int apply_leave(struct state *s, struct byte_reader *b) {
         if (!m)
                 return groups_tell(&s->groups, GROUP_UNKNOWN);
 
-        r = group_leave(g, m, how, s->time_ms);
+        r = group_leave(g, m, how, timer_clock_ms(s));
         if (r < 0)
                 return r;
         group_touch(&s->groups, g);
@@ -940,7 +941,7 @@ static int apply_settle(struct state *s, struct byte_reader *b) {
 
         g = groups_find_id(&s->groups, q.group_id);
         if (g) {
-                r = group_settle(g, q, s->time_ms, &result);
+                r = group_settle(g, q, timer_clock_ms(s), &result);
                 if (r < 0)
                         return r;
                 group_touch(&s->groups, g);
@@ -1011,7 +1012,8 @@ static int apply_hold(struct state *s, struct byte_reader *b) {
         if (!l || (l->until_ms == 0 && l->member->id != member))
                 return groups_tell(&s->groups, GROUP_STALE);
 
-        r = lease_hold(l, offset, MIN(s->time_ms, (int64_t) OFFSET_MAX) + (int64_t) lease_ms);
+        r = lease_hold(
+                l, offset, MIN(timer_clock_ms(s), (int64_t) OFFSET_MAX) + (int64_t) lease_ms);
         return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
 }
 
@@ -1078,7 +1080,7 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
         if (pending && offsets_next(pending, g->next_offset) <= first + n_more)
                 return groups_tell(&s->groups, GROUP_STALE); /* I2 of delays.h */
 
-        r = group_pass(g, first + n_more, (int64_t) due_ms, s->time_ms);
+        r = group_pass(g, first + n_more, (int64_t) due_ms, timer_clock_ms(s));
         if (r < 0)
                 return r;
         group_touch(&s->groups, g);
@@ -1111,8 +1113,8 @@ static int apply_tick(struct state *s) {
         MAP_FOREACH(&s->groups.by_id, n) {
                 struct group *g = CONTAINER_OF(n, struct group, by_id);
 
-                if (group_due_ms(g) <= s->time_ms) {
-                        group_make_ready(g, s->time_ms);
+                if (group_due_ms(g) <= timer_clock_ms(s)) {
+                        group_make_ready(g, timer_clock_ms(s));
                         group_touch(&s->groups, g);
                 }
                 due_ms = MIN(due_ms, group_due_ms(g));
@@ -1213,6 +1215,8 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return position_metadata_apply(s, b);
         case GROUP_OP_EXTRAS:
                 return position_extras_apply(s, b);
+        case GROUP_OP_CLOCK:
+                return timer_clock_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:

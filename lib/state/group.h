@@ -19,7 +19,7 @@
  * A held lease has one message and a deadline of its own, which is logged. It belongs to a departed member, so
  * it needs no connection, and anybody who has its token can settle or extend it.
  *
- * Time is the entries' append time. Deadlines of leases, who is connected, and what of a lease was sent
+ * Time is that of state/timer-clock.h. Deadlines of leases, who is connected, and what of a lease was sent
  * are the leader's own notes: they stand here beside what they are about, and are in no checkpoint.
  *
  *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, waiting,
@@ -89,6 +89,7 @@ enum group_op {
         GROUP_OP_INDEX_DELAYS = 10,
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
         GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
+        GROUP_OP_CLOCK = 16,    /* state/timer-clock.h */
 };
 
 enum group_leave {
@@ -255,6 +256,7 @@ struct groups {
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
         struct delays delays;
+        int64_t lead_ms;     /* of the append time over the timer clock */
         uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
         uint64_t n_failed, n_failing; /* the sum of group.n_failed, and the groups that have any */
         struct failures failures;     /* the leader's notes */

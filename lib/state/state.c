@@ -23,6 +23,7 @@
 #include "state/position-metadata.h"
 #include "state/balancing.h"
 #include "state/sections.h"
+#include "state/timer-clock.h"
 
 #define STATE_VERSION 7u
 #define STATE_VERSION_WITHOUT_SECTIONS 6u
@@ -520,7 +521,8 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
         partition->n_bytes += slice->batch_bytes;
         partition->last_append_ms = e->append_time_ms;
         groups_on_messages(&s->groups, partition);
-        if (s->groups.delays.is_enabled && slice->not_before_ms > MAX(s->time_ms, INT64_C(0)) &&
+        if (s->groups.delays.is_enabled &&
+            slice->not_before_ms > MAX(timer_clock_ms(s), INT64_C(0)) &&
             delays_add(&s->groups.delays,
                        partition,
                        slice->base_offset,
@@ -726,7 +728,7 @@ int state_apply(struct state *s, const struct entry *e) {
         s->index = e->index;
         s->term = e->term;
         state_spare_producers(s, e->append_time_ms);
-        s->time_ms = MAX(s->time_ms, e->append_time_ms);
+        timer_clock_advance(s, e->append_time_ms);
         groups_begin(&s->groups);
 
         switch (e->kind) {
@@ -756,7 +758,7 @@ int state_apply(struct state *s, const struct entry *e) {
         keys_expire(&s->keys, s->time_ms);
         LIST_FOREACH(&s->groups.touched, g, struct group, touched)
                 policies_touch(s, g->partition);
-        return groups_assign(&s->groups, s->time_ms);
+        return groups_assign(&s->groups, timer_clock_ms(s));
 }
 
 /* Bytes */

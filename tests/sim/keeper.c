@@ -35,6 +35,7 @@ static char *const topic_names[] = { (char *) "kept-age",
 struct note {
         uint64_t tag; /* 0: no acknowledged message is known to have this offset */
         int64_t append_ms;
+        usec_t sent_usec;
         bool is_acked; /* an acknowledgement was sent, whatever became of it */
         bool is_gone;
 };
@@ -56,7 +57,8 @@ struct sim_keeper {
         struct io_timer timer;
         struct call call;
         bool is_created, has_audit;
-        int64_t calm_ms; /* 0: there are still faults */
+        int64_t calm_ms;  /* 0: there are still faults */
+        usec_t sent_usec; /* of the last produce request */
         struct kept_lane lanes[N_LANES];
 
         /* Of the call in progress. */
@@ -121,7 +123,9 @@ static void on_gone(struct sim_keeper *k, uint64_t first, uint64_t end) {
 
                 if (l == k->lanes + LANE_AGE)
                         is_allowed = n->tag == 0 ||
-                                     n->append_ms + RETENTION_MS <= k->all->latest_append_ms;
+                                     n->append_ms + RETENTION_MS <= k->all->latest_append_ms ||
+                                     n->sent_usec + RETENTION_MS * USEC_PER_MSEC <=
+                                             sim_world_now(k->all->world);
                 else
                         is_allowed = offset < l->asked_below &&
                                      (l == k->lanes + LANE_PURGE || n->is_acked);
@@ -282,6 +286,7 @@ static void produce(struct sim_keeper *k) {
         uint8_t value[8];
 
         le64_store(value, ++k->tag);
+        k->sent_usec = sim_world_now(k->all->world);
         k->n_records = (unsigned) random_between(&k->random, 1, 3);
         slice_done(&k->batch);
         builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
@@ -313,6 +318,7 @@ static void on_produced(struct sim_keeper *k) {
         k->lane->end = MAX(k->lane->end, offset + k->n_records);
         for (const uint64_t end = MIN(offset + k->n_records, OFFSETS_MAX); offset < end; offset++) {
                 k->lane->notes[offset].tag = k->tag;
+                k->lane->notes[offset].sent_usec = k->sent_usec;
                 k->lane->notes[offset].append_ms = (int64_t) le64_get(result->append_time_ms);
         }
 }

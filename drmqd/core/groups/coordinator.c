@@ -13,6 +13,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "state/timer-clock.h"
 
 /* An entry is proposed before it grows past this. */
 #define OPERATIONS_BYTES (UINT32_C(1) << 20)
@@ -24,6 +25,8 @@
 #define PUT_OFF_USEC (1 * USEC_PER_SEC)
 /* What had no room in the log is said again after this. */
 #define AGAIN_USEC USEC_PER_SEC
+/* The timer clock is corrected if it differs from the wall clock by more than this. */
+#define TIMER_ERROR_MS_MAX INT64_C(250)
 #define HELD_MS_MIN INT64_C(1000)
 #define SEATS_CHECKED_MIN 16u
 
@@ -450,7 +453,7 @@ static usec_t lease_usec(struct coordinator *c, const struct lease *l) {
 
         /* The lower bound lets acknowledgements reach a new leader before it ends a held lease. */
         if (l->until_ms > 0)
-                return (usec_t) MIN(MAX(l->until_ms - shard_append_time_ms(c->shard), HELD_MS_MIN),
+                return (usec_t) MIN(MAX(l->until_ms - shard_timer_ms(c->shard), HELD_MS_MIN),
                                     (int64_t) GROUP_LEASE_MS_MAX) *
                        USEC_PER_MSEC;
         return MAX(lease_ms, seat ? seat->lease_ms : 0) * USEC_PER_MSEC;
@@ -616,13 +619,30 @@ static void coordinator_on_deadline(struct io_timer *t, void *userdata) {
 
 /* ---- Time ---- */
 
+static bool timer_clock_is_off(const struct broker *b, struct shard *s) {
+        const int64_t error_ms = shard_timer_ms(s) - shard_now_ms(s);
+
+        return (error_ms > TIMER_ERROR_MS_MAX || error_ms < -TIMER_ERROR_MS_MAX) &&
+               s->number != SHARD_METADATA &&
+               broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_TIMER_CLOCK;
+}
+
+int64_t coordinator_now_ms(const struct broker *b, struct shard *s) {
+        return timer_clock_is_off(b, s) ? shard_now_ms(s) : shard_timer_ms(s);
+}
+
 static void coordinator_on_due(struct io_timer *t, void *userdata) {
         struct coordinator *c = userdata;
 
         (void) t;
         if (!c->is_leading || c->shard->is_stopping)
                 return;
-        if (groups_due_ms(&c->shard->state->groups) <= shard_append_time_ms(c->shard))
+        if (timer_clock_is_off(c->broker, c->shard))
+                timer_clock_write(
+                        coordinator_write(c),
+                        (uint64_t) MAX(shard_append_time_ms(c->shard) - shard_now_ms(c->shard),
+                                       INT64_C(0)));
+        else if (groups_due_ms(&c->shard->state->groups) <= shard_timer_ms(c->shard))
                 group_write_tick(coordinator_write(c));
         else
                 coordinator_on_applied(c);
@@ -630,8 +650,10 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
 }
 
 static void coordinator_watch_due(struct coordinator *c) {
-        const int64_t due_ms = groups_due_ms(&c->shard->state->groups);
-        const int64_t now_ms = shard_append_time_ms(c->shard);
+        const int64_t now_ms = shard_timer_ms(c->shard);
+        const int64_t due_ms = timer_clock_is_off(c->broker, c->shard)
+                                       ? now_ms
+                                       : groups_due_ms(&c->shard->state->groups);
         /* The wall clock may be set meanwhile. */
         const int64_t wait_ms =
                 MIN(due_ms - MIN(now_ms, due_ms), (int64_t) (USEC_PER_MINUTE / USEC_PER_MSEC));

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "drmqd/core/conn/request.h"
+#include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
 
 /* Returns a group of the partition with at least an average share of the failed messages, or NULL. Other
@@ -27,7 +28,7 @@ bool delay_limits_reject(const struct broker *b,
         const uint64_t n_failed = s->state->groups.n_failed;
         const struct group *g;
 
-        if (n_delayed >= b->delayed_max && not_before_ms > shard_append_time_ms(s)) {
+        if (n_delayed >= b->delayed_max && not_before_ms > coordinator_now_ms(b, s)) {
                 if (r)
                         request_fail(r,
                                      DRMQ_ERROR_BUSY,

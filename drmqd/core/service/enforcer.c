@@ -169,14 +169,17 @@ static int schedule(struct enforcer *e, const struct partition *p, int64_t now_m
                 if (!c)
                         return -ENOMEM;
                 c->notes.partition_id = p->id;
+                /* The time of creation is that of shard 0, which may be ahead of this shard's. */
                 c->notes.oldest_ms = p->n_batches == 1 ? p->last_append_ms
-                                     : tp ? MIN(tp->topic->created_ms, p->last_append_ms)
-                                          : 0;
+                                     : tp && tp->topic->created_ms <= now_ms
+                                             ? MIN(tp->topic->created_ms, p->last_append_ms)
+                                             : 0;
                 (void) map_insert(&e->candidates, &p->id, &c->by_id, NULL);
         }
 
         due_ms = is_due ? now_ms
-                        : MAX(MAX(c->notes.oldest_ms + (int64_t) age_ms + 1, c->notes.search_ms),
+                        : MAX(MAX(shard_age_due_ms(e->shard, c->notes.oldest_ms, (int64_t) age_ms),
+                                  c->notes.search_ms),
                               now_ms + doubt_left_ms(e, age_ms));
         heap_remove(&e->due, &c->by_due);
         return heap_push(&e->due, &c->by_due, (uint64_t) MAX(due_ms, INT64_C(0)));
@@ -324,6 +327,7 @@ static void take_due(struct enforcer *e, int64_t now_ms) {
                         .notes = &c->notes,
                         .now_ms = now_ms,
                         .age_ms = doubt_left_ms(e, age_ms) == 0 ? age_ms : 0,
+                        .cutoff_ms = shard_age_cutoff_ms(e->shard, (int64_t) age_ms),
                         .end_offset = p->next_offset,
                 };
         }
@@ -347,10 +351,12 @@ static int reschedule(struct enforcer *e, const struct trim_task *t) {
         if (t->has_more)
                 e->round_usec = 0;
         if (retention_ms(e, p) > 0)
-                due_ms = MIN(due_ms,
-                             MAX(MAX(c->notes.oldest_ms + (int64_t) retention_ms(e, p) + 1,
-                                     c->notes.search_ms),
-                                 t->now_ms + doubt_left_ms(e, retention_ms(e, p))));
+                due_ms = MIN(
+                        due_ms,
+                        MAX(MAX(shard_age_due_ms(
+                                        e->shard, c->notes.oldest_ms, (int64_t) retention_ms(e, p)),
+                                c->notes.search_ms),
+                            t->now_ms + doubt_left_ms(e, retention_ms(e, p))));
         return due_ms == INT64_MAX ? 0 : heap_push(&e->due, &c->by_due, (uint64_t) due_ms);
 }
 

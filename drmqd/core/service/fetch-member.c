@@ -333,7 +333,7 @@ bool fetch_member_item_check(struct fetch *f,
                 item->n_resets = g->n_resets;
                 item->delivery = l->delivery;
                 item->n_failures = l->n_failures;
-                item->time_ms = shard_append_time_ms(*ret_shard);
+                item->time_ms = coordinator_now_ms(f->broker, *ret_shard);
                 item->wall_ms = expiry_ms(*ret_shard);
                 item->skips_empty = (*ret_shard)->state->policies.is_enabled;
                 *ret_limit = item->looks_ahead ? g->partition->next_offset : item->last + 1;

@@ -555,14 +555,14 @@ static void explain(struct shard *s,
                 explain_lease(l, now, answer);
                 answer->last_offset = MIN(l->last, offsets_next(&g->done, offset) - 1);
         } else if (w) {
-                explain_waiting(w, shard_append_time_ms(s), answer);
+                explain_waiting(w, shard_timer_ms(s), answer);
                 answer->last_offset = MIN(w->last, offsets_next(&g->done, offset) - 1);
         } else {
                 struct waiting indexed = { .due_ms = delays_due_ms(
                                                    &g->groups->delays, g->partition->id, offset) };
 
                 indexed.state = indexed.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
-                explain_waiting(&indexed, shard_append_time_ms(s), answer);
+                explain_waiting(&indexed, shard_timer_ms(s), answer);
         }
 }
 

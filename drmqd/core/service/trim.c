@@ -88,7 +88,7 @@ static enum step
 step_age(struct trim *t, struct trim_task *task, const struct partition *p, struct byte_writer *w) {
         struct trim_notes *notes = task->notes;
         const int64_t cutoff_ms =
-                task->now_ms - (int64_t) task->age_ms / (BUG(RETAIN_HALF) ? 2 : 1);
+                task->cutoff_ms + (BUG(RETAIN_HALF) ? (int64_t) task->age_ms / 2 : 0);
 
         if (task->age_ms == 0 || notes->oldest_ms >= cutoff_ms || task->now_ms < notes->search_ms)
                 return STEP_SIZE;

@@ -11,7 +11,8 @@
 
 struct trim;
 
-/* What the leader remembers about a partition between decisions. Times are wall-clock times. */
+/* What the leader remembers about a partition between decisions. oldest_ms is an append time, and
+ * other times are wall-clock times. */
 struct trim_notes {
         uint64_t partition_id;
         int64_t oldest_ms;    /* no live message was appended earlier */
@@ -24,6 +25,7 @@ struct trim_task {
         struct trim_notes *notes;
         int64_t now_ms;
         uint64_t age_ms;     /* delete what is older; 0: nothing */
+        int64_t cutoff_ms;   /* append times below this are older than age_ms */
         uint64_t end_offset; /* the partition's next offset, before any other shard was asked */
 
         /* Results. */

@@ -112,6 +112,25 @@ void clock_hear(struct clock *c, uint64_t node_id, int64_t wall_ms) {
         tell(c, now);
 }
 
+void clock_watch(struct clock *c, usec_t now, int64_t wall_ms) {
+        const int64_t before_ms = c->epoch_ms, own_ms = epoch_ms(now, wall_ms);
+        char by[FORMAT_MAX];
+
+        c->epoch_ms = c->is_alone ? own_ms : 0;
+        if (before_ms == 0 || !c->is_alone || is_near(own_ms, before_ms))
+                return;
+
+        trace(c->tracer,
+              LOG_WARNING,
+              DRMQ_MESSAGE_CLOCK_OFF,
+              /* fields= */ NULL,
+              "The clock of this node jumped %s by %s",
+              own_ms > before_ms ? "forward" : "back",
+              format_duration(by,
+                              (usec_t) (MAX(own_ms, before_ms) - MIN(own_ms, before_ms) + 500) /
+                                      1000 * USEC_PER_SEC));
+}
+
 int64_t clock_now_ms(const struct clock *c) {
         int64_t wall_ms, own_ms, median_ms;
         usec_t now;

@@ -36,8 +36,9 @@ struct clock {
         const struct tracer *tracer;
         struct clock_node nodes[CLOCK_NODES_MAX];
         unsigned n_nodes;
-        bool is_alone; /* there are no others */
-        bool is_off;   /* ours is too far from the others': it has been told */
+        int64_t epoch_ms; /* ours, at the last clock_watch(); 0: unknown */
+        bool is_alone;    /* there are no others */
+        bool is_off;      /* ours is too far from the others': it has been told */
 };
 
 /* @io, @tracer: borrow. There are others until clock_set_alone() says that there are none. */
@@ -45,6 +46,8 @@ void clock_init(struct clock *c, struct io *io, const struct tracer *tracer);
 void clock_set_alone(struct clock *c, bool is_alone);
 /* The clock of a node showed @wall_ms just now; 0: it did not say. */
 void clock_hear(struct clock *c, uint64_t node_id, int64_t wall_ms);
+/* Logs a jump of the clock, if there is no other node to compare with. It showed @wall_ms at @now. */
+void clock_watch(struct clock *c, usec_t now, int64_t wall_ms);
 
 /* ms since 1970. */
 int64_t clock_now_ms(const struct clock *c);

@@ -415,30 +415,6 @@ uint64_t shard_last_flying(const struct shard *s) {
         return last ? last->ticket : 0;
 }
 
-int64_t shard_now_ms(const struct shard *s) {
-        return s->clock ? clock_now_ms(s->clock) : io_wall_ms(s->io);
-}
-
-int64_t shard_append_time_ms(struct shard *s) {
-        const struct proposal *last = list_last(&s->unappended, struct proposal, link);
-        const int64_t wall_ms = shard_now_ms(s), log_ms = shard_log_last_time_ms(s->log);
-        const int64_t last_ms = last ? MAX(log_ms, last->entry.append_time_ms) : log_ms;
-        const usec_t now = io_now(s->io);
-        int64_t time_ms;
-
-        if (wall_ms >= last_ms) {
-                s->ahead_usec = 0;
-                return wall_ms;
-        }
-
-        time_ms = s->ahead_ms + (int64_t) (usec_sub(now, s->ahead_usec) / (2 * USEC_PER_MSEC));
-        if (s->ahead_usec != 0 && time_ms >= last_ms)
-                return time_ms;
-        s->ahead_usec = now;
-        s->ahead_ms = last_ms;
-        return last_ms;
-}
-
 static uint64_t shard_take(struct shard *s,
                            struct proposal *p,
                            int64_t time_ms,

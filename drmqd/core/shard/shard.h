@@ -153,7 +153,7 @@ struct shard_config {
          * older build is its node's alone. False: nobody is known; it waits to be told. */
         bool is_alone_by_default;
         const struct shard_transport *transport; /* borrows; NULL: there is nobody else */
-        const struct clock *clock; /* borrows; NULL: the wall clock, whatever others say */
+        struct clock *clock; /* borrows; NULL: the wall clock, whatever others say */
         const struct tracer *tracer;
         struct recovered *recovered; /* see struct shard_log_config; takes, in any case */
 };
@@ -186,7 +186,7 @@ struct shard {
         uint64_t checkpoint_bytes;
         uint64_t tail_bytes;
         const struct shard_transport *transport;
-        const struct clock *clock;
+        struct clock *clock;
         const struct tracer *tracer;
         const struct shard_events *events;
         void *userdata;
@@ -211,8 +211,9 @@ struct shard {
          * long as others have them. */
         bool heals;
 
-        usec_t ahead_usec; /* since when the log's time is ahead of the wall clock; 0: it is not */
+        usec_t ahead_usec; /* when the log's time was last found ahead of the wall clock; 0: never */
         int64_t ahead_ms;  /* what it was then */
+        uint64_t ahead_term; /* led_term at that time */
 
         uint64_t next_ticket;
         uint64_t applied_ticket;
@@ -423,6 +424,12 @@ int64_t shard_now_ms(const struct shard *s);
  * the speed until it is not: so time never goes back, nor stands still for what waits for it. */
 uint64_t shard_next_ticket(const struct shard *s);
 int64_t shard_append_time_ms(struct shard *s);
+/* The time of delays, back-offs and held leases for the next proposal (state/timer-clock.h). */
+int64_t shard_timer_ms(struct shard *s);
+/* For the leader. Entries whose append time is below the result are more than @age_ms old. */
+int64_t shard_age_cutoff_ms(struct shard *s, int64_t age_ms);
+/* The inverse: the wall-clock time at which an entry with @append_ms is more than @age_ms old. */
+int64_t shard_age_due_ms(struct shard *s, int64_t append_ms, int64_t age_ms);
 
 /**
  * shard_propose() - order something

@@ -194,3 +194,17 @@ serves_store() { # NODE
                 jq -se 'map(.value) == ["bad"]' letters.json
         done
 }
+
+@test "a directory whose log is ahead of the clock is read, and its delayed message waits" {
+        mkdir "$(drmqd_dir ahead)"
+        tar -C "$(drmqd_dir ahead)" -xzf "$golden/clock/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir ahead)/data" --shard 1 | grep 'ms ahead of the clock'
+        drmqctl log verify "$(drmqd_dir ahead)/data"
+        start_drmqd_as ahead
+        socket=unix:$(drmqd_dir ahead)/socket
+        drmq-send -b "$socket" timed last
+        run drmq-recv -b "$socket" timed -g workers -n 4
+        stop_drmqd ahead
+        [ "${lines[*]}" = "before ahead after last" ]
+        grep 'The log of shard 1 is .* ahead of the clock' "$(drmqd_dir ahead)/log"
+}

@@ -1148,6 +1148,77 @@ TEST(what_is_fresh_by_the_clock_has_not_expired_whatever_the_log_says) {
         done(&f, &c);
 }
 
+/* Returns how long the next delivery takes, in ms. */
+static usec_t time_to_next(struct broker_client *c, uint64_t id, uint64_t group, struct got *ret) {
+        const usec_t begin_usec = sim_world_now(c->fixture->world);
+
+        for (unsigned i = 0; i < 100; i++) {
+                *ret = fetch(c, id, group, 9, 10000);
+                if (ret->n > 0)
+                        break;
+        }
+        return (sim_world_now(c->fixture->world) - begin_usec) / USEC_PER_MSEC;
+}
+
+TEST(timers_are_on_time_after_the_clock_was_ahead) {
+        const int64_t ahead_ms = INT64_C(2) * 86400 * 1000;
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+        struct got got;
+
+        begin(&f, &c, 22);
+        id = broker_client_topic(&c, "t", 1);
+        ASSERT_EQ(join(&c, "g", id, 9, 16, &group), DRMQ_ERROR_NONE);
+        sim_process_shift_wall(f.process, ahead_ms);
+        (void) broker_client_produce(&c, id, 1, 10);
+        got = fetch(&c, id, group, 9, 0);
+        got.lease.delay_ms = le32_of(30000);
+        ASSERT_EQ(settle(&c, SETTLE_NACK, got.lease, 0, 0), DRMQ_ERROR_NONE);
+        sim_process_shift_wall(f.process, -ahead_ms);
+
+        /* This batch is logged before the correction. The back-off keeps its remaining time. */
+        produce_at(&c, id, sim_world_wall_ms(f.world) + 100000, 0);
+        ASSERT_EQ((time_to_next(&c, id, group, &got) + 500) / 1000, 30);
+        got.lease.delay_ms = le32_of(40000);
+        ASSERT_EQ(settle(&c, SETTLE_NACK, got.lease, 0, 0), DRMQ_ERROR_NONE);
+        ASSERT_EQ((time_to_next(&c, id, group, &got) + 500) / 1000, 40);
+        ASSERT_EQ(settle(&c, SETTLE_ACK, got.lease, 0, 0), DRMQ_ERROR_NONE);
+        ASSERT_EQ((time_to_next(&c, id, group, &got) + 500) / 1000, 30);
+        ASSERT_EQ(le32_get(got.lease.delivery), 1);
+        ASSERT_EQ(settle(&c, SETTLE_ACK, got.lease, 1, 2), DRMQ_ERROR_NONE);
+
+        /* The lead is in the checkpoint, and the time without a broker counts. */
+        produce_at(&c, id, sim_world_wall_ms(f.world) + 100000, 0);
+        ASSERT_EQ(broker_find_shard(f.broker, 1)->state->groups.delays.n_pending, 2);
+        broker_client_end(&c);
+        broker_fixture_stop(&f);
+        broker_fixture_run(&f, 60 * USEC_PER_SEC);
+        broker_fixture_start(&f);
+        broker_client_connect(&c, &f);
+        ASSERT_EQ(broker_find_shard(f.broker, 1)->state->groups.delays.n_pending, 2);
+        ASSERT_EQ(join(&c, "g", id, 9, 16, &group), DRMQ_ERROR_NONE);
+        ASSERT_EQ((time_to_next(&c, id, group, &got) + 2000) / 4000, 10);
+        done(&f, &c);
+}
+
+TEST(the_lead_of_the_log_is_not_logged_below_its_feature_level) {
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id;
+
+        broker_fixture_init(&f, 22);
+        f.config.feature_level = FEATURE_LEVEL_TIMER_CLOCK - 1;
+        broker_fixture_start(&f);
+        broker_client_connect(&c, &f);
+        id = broker_client_topic(&c, "t", 1);
+        sim_process_shift_wall(f.process, -3600000);
+        (void) broker_client_produce(&c, id, 1, 10);
+        broker_fixture_run(&f, USEC_PER_SEC);
+        ASSERT_EQ(broker_find_shard(f.broker, 1)->state->groups.lead_ms, 0);
+        done(&f, &c);
+}
+
 /* Who leads next has another clock, and defers what was sent. */
 TEST(what_was_sent_keeps_its_number_though_it_is_not_due_any_more) {
         const int64_t hour_ms = 3600 * 1000;

@@ -91,6 +91,48 @@ TEST(a_clock_that_jumps_and_comes_back_deletes_nothing) {
         done(&x);
 }
 
+TEST(retention_is_on_time_after_the_clock_was_ahead) {
+        struct fixture x;
+        uint64_t id;
+
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        set(&x, "a", POLICY_RETENTION_MS, HOUR_MS);
+        sim_process_shift_wall(x.f.process, 2 * HOUR_MS);
+        (void) broker_client_produce(&x.c, id, 1, 10);
+        sim_process_shift_wall(x.f.process, -2 * HOUR_MS);
+
+        /* One message every half hour, until after the clock has caught up with the log. */
+        for (uint64_t i = 0; i < 12; i++) {
+                (void) broker_client_produce(&x.c, id, 1, 10);
+                broker_fixture_run(&x.f, 2 * USEC_PER_MINUTE);
+                ASSERT_EQ(state_partition(data(&x), id)->first_offset, i < 2 ? 0 : i);
+                broker_fixture_run(&x.f, 27 * USEC_PER_MINUTE);
+                ASSERT_EQ(state_partition(data(&x), id)->first_offset, i < 2 ? 0 : i);
+                broker_fixture_run(&x.f, USEC_PER_MINUTE);
+        }
+        done(&x);
+}
+
+TEST(a_clock_that_was_behind_deletes_nothing_early) {
+        struct fixture x;
+        uint64_t id;
+
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        set(&x, "a", POLICY_RETENTION_MS, HOUR_MS);
+        (void) broker_client_produce(&x.c, id, 1, 10);
+        sim_process_shift_wall(x.f.process, -100 * HOUR_MS);
+        (void) broker_client_produce(&x.c, id, 1, 10);
+        broker_fixture_run(&x.f, 15 * USEC_PER_MINUTE);
+        sim_process_shift_wall(x.f.process, 100 * HOUR_MS);
+        broker_fixture_run(&x.f, 44 * USEC_PER_MINUTE);
+        ASSERT_EQ(state_partition(data(&x), id)->first_offset, 0);
+        broker_fixture_run(&x.f, 3 * USEC_PER_MINUTE);
+        ASSERT_EQ(state_partition(data(&x), id)->first_offset, 2);
+        done(&x);
+}
+
 TEST(an_expired_batch_is_served_as_an_empty_one) {
         Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         struct slice batch = broker_batch(-1, -1, -1, 4, 100);

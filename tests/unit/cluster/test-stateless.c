@@ -322,3 +322,34 @@ TEST(a_held_lease_keeps_its_deadline_across_restarts, .timeout_sec = 60) {
                   0);
         cluster_fixture_done(&f);
 }
+
+TEST(held_leases_end_on_time_after_the_clocks_were_ahead, .timeout_sec = 60) {
+        const int64_t ahead_ms = INT64_C(3600) * 1000;
+        struct receipt before, after, again;
+        struct cluster_fixture f;
+        struct positions p;
+        usec_t begun_usec;
+
+        begin(&f);
+        for (unsigned i = 0; i < f.n_servers; i++)
+                sim_server_shift_wall(f.servers + i, ahead_ms);
+        cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+        ASSERT_EQ(send_to(&f, "t", "k", 'a', 2, &p), 0);
+        begun_usec = sim_world_now(f.world);
+        ASSERT_EQ(receive(&f, 20000, 0, &before), 1);
+        for (unsigned i = 0; i < f.n_servers; i++)
+                sim_server_shift_wall(f.servers + i, -ahead_ms);
+        cluster_fixture_run(&f, 5 * USEC_PER_SEC);
+        ASSERT_EQ(receive(&f, 30000, 0, &after), 1);
+
+        ASSERT_EQ(receive(&f, 100000, 60 * USEC_PER_SEC, &again), 2);
+        ASSERT_EQ(again.run.first_offset, before.run.first_offset);
+        ASSERT_GE(sim_world_now(f.world) - begun_usec, 20 * USEC_PER_SEC);
+        /* The 5 s in which the shard was idle, and did not notice the change, do not count for it. */
+        ASSERT_LT(sim_world_now(f.world) - begun_usec, 27 * USEC_PER_SEC);
+        ASSERT_EQ(receive(&f, 100000, 60 * USEC_PER_SEC, &again), 2);
+        ASSERT_EQ(again.run.first_offset, after.run.first_offset);
+        ASSERT_GE(sim_world_now(f.world) - begun_usec, 35 * USEC_PER_SEC);
+        ASSERT_LT(sim_world_now(f.world) - begun_usec, 38 * USEC_PER_SEC);
+        cluster_fixture_done(&f);
+}

@@ -234,3 +234,25 @@ TEST(there_is_room_for_those_who_came_in_place_of_others) {
         ASSERT_EQ(ahead(&a), -YEAR_MS);
         alone_done(&a);
 }
+
+static void count_record(void *userdata, _unused_ const struct log_record *record) {
+        ++*(unsigned *) userdata;
+}
+
+TEST(a_single_node_logs_each_jump_of_its_clock_once) {
+        static const int64_t shifts[] = { 0, 2000, YEAR_MS, 0, -YEAR_MS, 0 };
+        static const unsigned expected[] = { 0, 0, 1, 1, 2, 2 };
+        unsigned n_records = 0;
+        const struct tracer tracer = { .emit = count_record, .userdata = &n_records };
+        struct alone a;
+
+        alone_init(&a);
+        clock_init(&a.clock, a.io, &tracer);
+        clock_set_alone(&a.clock, true);
+        for (size_t i = 0; i < ELEMENTSOF(shifts); i++) {
+                sim_process_shift_wall(a.process, shifts[i]);
+                clock_watch(&a.clock, io_now(a.io), io_wall_ms(a.io));
+                ASSERT_EQ(n_records, expected[i]);
+        }
+        alone_done(&a);
+}
