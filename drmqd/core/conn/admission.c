@@ -73,7 +73,7 @@ int admission_accept(struct broker *b, struct io_stream *stream, struct conn **r
                 return 0;
         }
         if (b->n_candidates == CANDIDATES_MAX) {
-                struct conn *oldest = list_first(&b->candidates, struct conn, candidate);
+                struct conn *oldest = list_entry(b->candidates.next, struct conn, candidate);
 
                 conn_close(oldest, CONN_END_LIMIT);
                 conn_free(oldest);

@@ -45,7 +45,7 @@ static void remember(struct broker *b, const struct kafka_sequence *s, enum kafk
                 list_init(&all->by_age);
         }
         if (all->by_producer.n_nodes >= REJECTIONS_MAX)
-                forget(all, list_first(&all->by_age, struct rejection, by_age));
+                forget(all, list_entry(all->by_age.next, struct rejection, by_age));
         r = new0(struct rejection, 1);
         if (!r)
                 return;
