@@ -130,7 +130,7 @@ def fill_connections(*addresses):
         try:
             for _ in range(100):
                 held.append(Connection(address))
-                held[-1].ask("list")
+                held[-1].ask("heartbeat", group="none", member="none")
             raise AssertionError("no limit")
         except (struct.error, ConnectionError):
             pass
