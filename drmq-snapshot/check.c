@@ -105,7 +105,10 @@ int inspect_run(char **args, _unused_ size_t n_args, void *userdata) {
         return show_manifest(archive_reader_manifest(reader), t->form);
 }
 
-int show_verified(const char *file, const struct manifest *m, enum output_form form) {
+int show_verified(const char *file,
+                  const struct manifest *m,
+                  const struct missing_shards *missing,
+                  enum output_form form) {
         static const struct output_column columns[] = {
                 { "Archive", "archive", OUTPUT_TEXT },
                 { "Whole", "is_whole", OUTPUT_YES_NO, "Intact" },
@@ -113,6 +116,7 @@ int show_verified(const char *file, const struct manifest *m, enum output_form f
                 { "Created", "created", OUTPUT_TIME },
                 { "Files", "files", OUTPUT_NUMBER },
                 { "Size", "bytes", OUTPUT_BYTES },
+                { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         int r;
@@ -126,27 +130,51 @@ int show_verified(const char *file, const struct manifest *m, enum output_form f
         output_time(o, m->created_ms);
         output_number(o, m->n_files);
         output_number(o, m->n_bytes);
+        missing_shards_output(missing, o);
         r = output_print(o, form, STDOUT_FILENO);
         return r < 0 ? log_error_errno(r, "Cannot write to stdout: %m") : 0;
 }
 
-int verify_archive(const char *file, const struct tool *t, struct archive_reader **ret) {
-        _cleanup_(segments_done) struct segments segments = {};
+static bool has_shard(const void *manifest, uint64_t number) {
+        return manifest_find_shard(manifest, number);
+}
+
+int verify_archive(const char *file,
+                   const struct tool *t,
+                   struct archive_reader **ret,
+                   struct missing_shards *ret_missing) {
+        _cleanup_(metadata_done) struct metadata metadata = {};
+        _cleanup_(segments_done) struct segments segments = { .metadata = &metadata };
         struct progress progress;
         int r;
 
         progress_init(&progress, t->progress ? PROGRESS_ALWAYS : PROGRESS_NEVER, "files", 0);
         r = archive_in_read(file, &segments_events, &segments, &progress, ret);
-        return r < 0 ? r : segments_end(&segments);
+        if (r >= 0)
+                r = segments_end(&segments);
+        if (r < 0)
+                return r;
+
+        missing_shards_find(
+                metadata_finish(&metadata), has_shard, archive_reader_manifest(*ret), ret_missing);
+        return 0;
 }
 
 int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
         const struct tool *t = userdata;
+        struct missing_shards missing;
         int r;
 
-        r = verify_archive(args[0], t, &reader);
+        r = verify_archive(args[0], t, &reader, &missing);
         if (r < 0)
                 return r;
-        return show_verified(args[0], archive_reader_manifest(reader), t->form);
+        if (!missing.is_known)
+                log_warning(
+                        "Cannot tell whether the archive has all shards: its list of shards cannot be read");
+        for (size_t i = 0; i < missing.n; i++)
+                log_warning("The archive lacks shard %" PRIu64
+                            "; a full restore also needs an archive of a node that has it",
+                            missing.numbers[i]);
+        return show_verified(args[0], archive_reader_manifest(reader), &missing, t->form);
 }

@@ -20,6 +20,7 @@
 #include "base/format.h"
 #include "base/fs.h"
 #include "base/logging.h"
+#include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"
 #include "drmq-snapshot/segments.h"
 #include "drmq-snapshot/tool.h"
@@ -30,6 +31,7 @@
 #include "log/recovery.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
+#include "state/shortfall.h"
 
 /* Files stay open until all are written, and are synced then: what reaches the disk meanwhile does so
  * without waiting for it, and one commit of the file system takes most of them. Past this, or as
@@ -38,11 +40,14 @@
 #define OTHER_FILES 32u
 /* Writing to the disk begins after so many bytes. */
 #define FLUSH_BYTES (UINT64_C(8) << 20)
+/* Archives that were created this far apart are reported to differ in age. */
+#define AGE_GAP_MS 1000
 
 /* A shard as it is in the staging directory. */
 struct restored_shard {
         struct manifest_shard shard;
-        size_t archive; /* the argument that it came from */
+        size_t archive;     /* the argument that it came from */
+        int64_t created_ms; /* of that archive */
         uint64_t n_files, n_bytes;
 };
 
@@ -58,6 +63,8 @@ struct restore {
         struct restored_shard *shards; /* ascending */
         size_t n_shards, n_shards_allocated;
         struct segments segments;
+        struct metadata metadata; /* from the archive that shard 0 came from */
+        struct missing_shards missing;
         int fd; /* of the file that is being written; negative if the file is only checked */
         uint64_t pos;
         uint64_t flushed_pos;
@@ -74,6 +81,7 @@ static void restore_done(struct restore *d) {
         mem_free(d->unsynced);
         mem_free(d->shards);
         segments_done(&d->segments);
+        metadata_done(&d->metadata);
         staging_free(d->staging);
         io_posix_free(d->io);
 }
@@ -118,7 +126,13 @@ static int take_shard(struct restore *d, const struct manifest_shard *s) {
                      to > d->shards && to[-1].shard.shard > s->shard;
                      to--)
                         to[0] = to[-1];
-        *to = (struct restored_shard){ .shard = *s, .archive = d->archive };
+        *to = (struct restored_shard){ .shard = *s,
+                                       .archive = d->archive,
+                                       .created_ms = d->contents->created_ms };
+        if (s->shard == 0) {
+                metadata_done(&d->metadata);
+                d->segments.metadata = &d->metadata;
+        }
         return r < 0 ? r : io_mkdir(d->io, path);
 }
 
@@ -323,6 +337,7 @@ static int show(const struct restore *d,
                 { "From cluster", "origin_cluster_id", OUTPUT_TEXT },
                 { "Files", "files", OUTPUT_NUMBER },
                 { "Size", "bytes", OUTPUT_BYTES },
+                { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         uint64_t n_files = 0, n_bytes = 0;
@@ -344,6 +359,7 @@ static int show(const struct restore *d,
         output_text(o, format_id128(text, m->cluster_id));
         output_number(o, n_files);
         output_number(o, n_bytes);
+        missing_shards_output(&d->missing, o);
         r = output_print(o, form, STDOUT_FILENO);
         return r < 0 ? log_error_errno(r, "Cannot write to stdout: %m") : 0;
 }
@@ -368,6 +384,46 @@ unpack(struct restore *d, const char *file, const struct tool *t, struct archive
                 r = segments_end(&d->segments);
         segments_done(&d->segments);
         return r < 0 ? r : sync_oldest(d, 0);
+}
+
+static bool has_shard(const void *restore, uint64_t number) {
+        return find_shard(restore, number);
+}
+
+static void warn_of_ages(const struct restore *d, char **files) {
+        const struct restored_shard *oldest = d->shards, *newest = d->shards;
+        char gap[FORMAT_MAX];
+        int64_t gap_ms;
+
+        for (const struct restored_shard *s = d->shards; s < d->shards + d->n_shards; s++) {
+                if (s->created_ms < oldest->created_ms)
+                        oldest = s;
+                if (s->created_ms > newest->created_ms)
+                        newest = s;
+        }
+        gap_ms = d->n_shards > 0 ? newest->created_ms - oldest->created_ms : 0;
+        if (gap_ms < AGE_GAP_MS)
+                return;
+        log_warning("The archives differ in age: %s is %s older than %s, so shard %" PRIu64
+                    " may lack messages and committed offsets of that period",
+                    files[oldest->archive],
+                    format_duration(gap, (usec_t) gap_ms / 1000 * USEC_PER_SEC),
+                    files[newest->archive],
+                    oldest->shard.shard);
+}
+
+static void check_metadata(struct restore *d) {
+        const struct state *state = metadata_finish(&d->metadata);
+        const size_t n_topics = state ? shortfall_count_replicated_topics(state) : 0;
+
+        missing_shards_find(state, has_shard, d, &d->missing);
+        for (size_t i = 0; i < d->missing.n; i++)
+                log_warning("No archive has shard %" PRIu64 ", so it was restored empty",
+                            d->missing.numbers[i]);
+        if (n_topics > 0)
+                log_warning(
+                        "%zu topic(s) require more than one replica, so the restored cluster is degraded until enough nodes have joined it",
+                        n_topics);
 }
 
 static int restore(struct restore *d, char **files, size_t n_files, const struct tool *t) {
@@ -405,6 +461,8 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                 return log_error_errno(r, "%s is not empty: nothing was restored", d->dir);
         if (r < 0)
                 return log_error_errno(r, "Cannot finish %s: %m", d->partial);
+        warn_of_ages(d, files);
+        check_metadata(d);
         if (d->n_anew > 0)
                 log_warning(
                         "%" PRIu64
@@ -415,7 +473,8 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                         m->node_id,
                         n_files > 1 ? " or the other archives' nodes"
                                     : ", where the snapshot was taken");
-        return show(d, m, &id, t->form);
+        r = show(d, m, &id, t->form);
+        return r >= 0 && (d->missing.n > 0 || d->n_anew > 0) ? EXIT_PARTLY : r;
 }
 
 int restore_run(char **args, size_t n_args, void *userdata) {

@@ -27,6 +27,7 @@
 #include "base/logging.h"
 #include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"
+#include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/tool.h"
 
 #define UNVERIFIED_NAME "unverified.tar.zst"
@@ -175,11 +176,12 @@ static int delete_oldest(int dir_fd,
 static int accept_archive(const struct tool *t, int dir_fd, const char *dir) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
         _cleanup_(mem_freep) char *path = NULL;
+        struct missing_shards missing;
         char name[BACKUP_NAME_MAX];
         int r;
 
         drop_cache(t->to);
-        r = verify_archive(t->to, t, &reader);
+        r = verify_archive(t->to, t, &reader, &missing);
         if (r < 0)
                 return r;
 
@@ -193,7 +195,7 @@ static int accept_archive(const struct tool *t, int dir_fd, const char *dir) {
                 return log_error_errno(-errno, "Cannot sync %s: %m", dir);
 
         r = delete_oldest(dir_fd, dir, name, archive_reader_manifest(reader), t->n_keep);
-        return r < 0 ? r : show_verified(path, archive_reader_manifest(reader), t->form);
+        return r < 0 ? r : show_verified(path, archive_reader_manifest(reader), &missing, t->form);
 }
 
 int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {

@@ -17,6 +17,10 @@ static const struct manifest_file *file_of(const struct segments *s) {
         return s->contents->files + s->file_i;
 }
 
+static bool feeds_metadata(const struct segments *s) {
+        return s->metadata && file_of(s)->shard == 0;
+}
+
 static int damaged(const struct segments *s, const char *what) {
         return log_error_errno(
                 -EBADMSG, "%s is corrupt at byte %" PRIu64 ": %s", file_of(s)->path, s->pos, what);
@@ -65,8 +69,8 @@ static int on_file(void *userdata, size_t i) {
         s->body_crc = 0;
         if (f->kind >= MANIFEST_PACK)
                 return packs_begin_file(&s->packs, s->contents, f);
-        s->keeps_body = f->kind == MANIFEST_CHECKPOINT && shard->first_index > 1 &&
-                        f->index == shard->checkpoint_index;
+        s->keeps_body = f->kind == MANIFEST_CHECKPOINT && f->index == shard->checkpoint_index &&
+                        (shard->first_index > 1 || feeds_metadata(s));
         if (f->kind != MANIFEST_SEGMENT)
                 return 0;
 
@@ -152,6 +156,9 @@ static int take_entries(struct segments *s, const struct group_header *g, const 
                                                file_of(s)->path,
                                                s->pos + at,
                                                s->last_index + 1);
+                if (feeds_metadata(s) &&
+                    e.index > manifest_find_shard(s->contents, 0)->checkpoint_index)
+                        metadata_add_entry(s->metadata, &e);
                 s->last_index = e.index;
                 s->last_term = e.term;
                 s->n_entries++;
@@ -329,7 +336,11 @@ static int end_checkpoint(struct segments *s) {
         if (le64_load(p + 48) != f->n_bytes - CHECKPOINT_HEADER_BYTES ||
             le32_load(p + 12) != s->body_crc)
                 return damaged(s, "the checksum does not match");
-        return s->keeps_body ? check_start(s) : 0;
+        if (!s->keeps_body)
+                return 0;
+        if (feeds_metadata(s))
+                metadata_set_checkpoint(s->metadata, s->data, s->n_data);
+        return manifest_find_shard(s->contents, f->shard)->first_index > 1 ? check_start(s) : 0;
 }
 
 static int on_data(void *userdata, _unused_ size_t i, const void *p, size_t n) {

@@ -10,6 +10,7 @@
  * Takes the files as they come out of archive_in_read(); what it finds it logs.
  */
 
+#include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/packs.h"
 #include "log/entry.h"
 #include "log/segment.h"
@@ -17,6 +18,7 @@
 
 struct segments {
         const struct manifest *contents;
+        struct metadata *metadata; /* receives shard 0; may be NULL */
         /* The file at hand. */
         size_t file_i;
         uint64_t pos; /* of data[0] in it */

@@ -33,9 +33,16 @@ int rotate_run(char **args, size_t n_args, void *userdata);
  * frees *@ret, also after an error. */
 struct archive_reader;
 struct manifest;
+struct missing_shards;
 int create_archive(const struct tool *t, bool is_quiet);
-int verify_archive(const char *file, const struct tool *t, struct archive_reader **ret);
-int show_verified(const char *file, const struct manifest *m, enum output_form form);
+int verify_archive(const char *file,
+                   const struct tool *t,
+                   struct archive_reader **ret,
+                   struct missing_shards *ret_missing);
+int show_verified(const char *file,
+                  const struct manifest *m,
+                  const struct missing_shards *missing,
+                  enum output_form form);
 
 /* For the signal handler: what is under way ends soon. */
 void create_interrupt(void);

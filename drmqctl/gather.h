@@ -35,6 +35,8 @@ struct gathering {
         size_t n_nodes;
         struct gathered_shard *shards;
         size_t n_shards;
+        char **shortfalls; /* as drmq_shortfalls() words them */
+        size_t n_shortfalls;
         bool has_silent;    /* one that is up did not answer: the others have less time */
         bool is_first_only; /* there is no quorum, by the first node: the others were not asked */
         drmq_client **clients; /* of nodes, one each at most: hold what shards points to */

@@ -9,6 +9,7 @@
 #include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/survey.h"
 
 /* One fact about a group and a topic: a subscription, an owned partition or a committed offset. The
  * strings are copies, because each call on the client ends the previous result. */
@@ -17,7 +18,9 @@ struct fact {
         char *member;       /* NULL: a committed offset */
         uint32_t partition; /* DRMQ_PARTITION_ANY: a subscription */
         bool is_revoked;
+        bool is_unknown;             /* the lag cannot be determined */
         uint64_t offset, end_offset; /* of an owned partition: its first and its next offset */
+        uint64_t lag;                /* of an owned partition: 0 if it has a committed offset */
 };
 
 struct facts {
@@ -88,67 +91,102 @@ static const struct fact *committed(const struct facts *fs, const struct fact *f
                        : NULL;
 }
 
-static uint64_t lag(const struct fact *f) {
-        return f->end_offset > f->offset ? f->end_offset - f->offset : 0;
+/* Adds the committed offsets. @unavailable receives one fact for each topic that the survey does not know. */
+static int
+add_survey(struct facts *fs, struct facts *unavailable, const struct drmq_groups_survey *s) {
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < s->n_positions; i++)
+                r = facts_add(fs,
+                              s->positions[i].group,
+                              s->positions[i].topic,
+                              NULL,
+                              (struct fact){ .partition = s->positions[i].partition,
+                                             .offset = s->positions[i].offset,
+                                             .end_offset = s->positions[i].end_offset,
+                                             .lag = s->lags[i] });
+        for (size_t i = 0; r >= 0 && i < s->n_unavailable_topics; i++)
+                r = facts_add(unavailable, "", s->unavailable_topics[i], NULL, (struct fact){});
+        return r;
 }
 
-/* Adds the committed offsets, sorts, and finds the bounds of owned partitions that have no offset. */
-static int facts_complete(const struct view *v, struct facts *fs, const char *group) {
-        const struct drmq_group_position *ps;
-        const struct drmq_topic_info *t = NULL;
+static int topic_compare(const void *topic, const void *fact) {
+        return strcmp(topic, ((const struct fact *) fact)->topic);
+}
+
+/* Sorts the facts, and finds the lag of owned partitions that have no committed offset. */
+static int facts_complete(const struct view *v, struct facts *fs, const struct facts *unavailable) {
+        const struct drmq_topic_usage *u = NULL;
         size_t n;
         int r;
 
-        r = drmq_group_positions(v->client, group, &ps, &n);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot list committed offsets");
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                r = facts_add(fs,
-                              ps[i].group,
-                              ps[i].topic,
-                              NULL,
-                              (struct fact){ .partition = ps[i].partition,
-                                             .offset = ps[i].offset,
-                                             .end_offset = ps[i].end_offset });
-        if (r < 0 || fs->n == 0)
-                return r;
+        if (fs->n == 0)
+                return 0;
         qsort(fs->all, fs->n, sizeof(struct fact), fact_compare);
 
         for (struct fact *f = fs->all; f < fs->all + fs->n; f++) {
-                if (f->partition == DRMQ_PARTITION_ANY || committed(fs, f))
+                f->is_unknown = unavailable->n > 0 && bsearch(f->topic,
+                                                              unavailable->all,
+                                                              unavailable->n,
+                                                              sizeof(*f),
+                                                              topic_compare);
+                if (f->is_unknown || f->partition == DRMQ_PARTITION_ANY || committed(fs, f))
                         continue;
-                r = t && streq(t->name, f->topic) ? 0
-                                                  : drmq_topic_describe(v->client, f->topic, &t);
+                r = u && streq(u->topic->name, f->topic)
+                            ? 0
+                            : drmq_topics_usage(v->client, f->topic, &u, &n);
                 if (r < 0 && r != -ENOENT)
                         return connect_error(v->client, r, "Cannot describe %s", f->topic);
                 if (r < 0)
-                        t = NULL;
-                else if (f->partition < t->n_partitions) {
-                        f->offset = t->partitions[f->partition].first_offset;
-                        f->end_offset = t->partitions[f->partition].next_offset;
+                        u = NULL;
+                else if (f->partition < u->topic->n_partitions) {
+                        f->offset = u->topic->partitions[f->partition].first_offset;
+                        f->end_offset = u->topic->partitions[f->partition].next_offset;
+                        f->lag = u->partitions[f->partition].n_messages;
                 }
         }
         return 0;
 }
 
-int offset_groups_list(const struct view *v, struct output *o) {
-        _cleanup_(facts_done) struct facts fs = {};
+/* Return: 0; 1 if shard 0, which knows the members, is unavailable; negative errno, logged. */
+static int add_all_members(const struct view *v, struct facts *fs) {
         const struct drmq_ordered_member *ms;
         size_t n;
         int r;
 
+        (void) drmq_client_set_timeout(v->client, MIN(v->timeout_usec, SURVEY_WAIT_USEC));
         r = drmq_ordered_members(v->client, /* group= */ NULL, &ms, &n);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot list ordered groups");
-        r = add_members(&fs, ms, n);
         if (r >= 0)
-                r = facts_complete(v, &fs, /* group= */ NULL);
+                r = add_members(fs, ms, n);
+        else if (error_is_unavailable(r)) {
+                log_warning(
+                        "The list is incomplete: shard 0 has no leader or does not respond, so the members of ordered groups are unknown");
+                r = 1;
+        } else
+                r = connect_error(v->client, r, "Cannot list ordered groups");
+        (void) drmq_client_set_timeout(v->client, v->timeout_usec);
+        return r;
+}
+
+int offset_groups_list(const struct view *v,
+                       const struct drmq_groups_survey *survey,
+                       struct output *o) {
+        _cleanup_(facts_done) struct facts fs = {}, unavailable = {};
+        bool lacks_members;
+        int r;
+
+        r = add_survey(&fs, &unavailable, survey);
+        if (r >= 0)
+                r = add_all_members(v, &fs);
+        lacks_members = r > 0;
+        if (r >= 0)
+                r = facts_complete(v, &fs, &unavailable);
 
         for (size_t i = 0, next = 0; r >= 0 && i < fs.n; i = next) {
                 uint64_t n_left = 0, n_members = 0;
 
                 for (; next < fs.n && is_same_topic(fs.all + i, fs.all + next); next++) {
-                        n_left += lag(fs.all + next);
+                        n_left += fs.all[next].lag;
                         n_members += fs.all[next].partition == DRMQ_PARTITION_ANY;
                 }
                 output_text(o, fs.all[i].group);
@@ -156,13 +194,15 @@ int offset_groups_list(const struct view *v, struct output *o) {
                 output_text(o, n_members > 0 ? "ordered" : "single");
                 if (n_members > 0)
                         output_number(o, n_members);
+                else if (lacks_members)
+                        output_unknown(o);
                 else
                         output_none(o);
-                output_number(o, n_left);
+                output_number_if_known(o, !fs.all[i].is_unknown, n_left);
                 for (unsigned k = 0; k < 5; k++) /* the other columns are about leases */
                         output_none(o);
         }
-        return r;
+        return r < 0 ? r : lacks_members;
 }
 
 static struct output *member_rows(const struct drmq_ordered_member *ms, size_t n) {
@@ -222,7 +262,7 @@ static struct output *partition_rows(const struct facts *fs) {
                         continue;
                 output_text(o, f->topic);
                 output_number(o, f->partition);
-                output_number(o, lag(position ?: f));
+                output_number(o, (position ?: f)->lag);
                 if (position)
                         output_number(o, position->offset);
                 else
@@ -245,7 +285,8 @@ int ordered_group_describe(const struct view *v, const char *group) {
                 { "Members", "member_list", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *o = NULL, *members = NULL;
-        _cleanup_(facts_done) struct facts fs = {};
+        _cleanup_(facts_done) struct facts fs = {}, unavailable = {};
+        const struct drmq_groups_survey *survey;
         const struct drmq_ordered_member *ms;
         uint64_t generation, n_left = 0;
         size_t n = 0;
@@ -259,15 +300,21 @@ int ordered_group_describe(const struct view *v, const char *group) {
         generation = ms->generation;
         members = member_rows(ms, n);
         r = add_members(&fs, ms, n);
+        if (r < 0)
+                return r;
+        r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list committed offsets");
+        r = add_survey(&fs, &unavailable, survey);
         if (r >= 0)
-                r = facts_complete(v, &fs, group);
+                r = facts_complete(v, &fs, &unavailable);
         if (r < 0)
                 return r;
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
                 return log_oom();
 
         for (size_t i = 0; i < fs.n; i++)
-                n_left += lag(fs.all + i);
+                n_left += fs.all[i].lag;
         output_text(o, group);
         output_text(o, "ordered");
         output_number(o, generation);

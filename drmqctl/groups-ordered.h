@@ -6,8 +6,11 @@
 
 #include "drmqctl/view.h"
 
-/* Adds their rows to the table of "groups list". */
-int offset_groups_list(const struct view *v, struct output *o);
+/* Adds their rows to the table of "groups list". Returns 0, or 1 if the members are unknown. It makes
+ * calls on the client, which end @survey. */
+int offset_groups_list(const struct view *v,
+                       const struct drmq_groups_survey *survey,
+                       struct output *o);
 /* Describes an ordered group. Returns 1, or 0 if the group has no members. */
 int ordered_group_describe(const struct view *v, const char *group);
 /* Returns EXIT_FAILED if an ordered group has a member that reads @topic, or any member if @topic is

@@ -11,6 +11,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/lease.h"
+#include "cli/survey.h"
 #include "cli/where.h"
 #include "drmqctl/groups-ordered.h"
 #include "dlq/letters.h"
@@ -49,16 +50,13 @@ static void sum_add(struct sum *s, const struct drmq_group_info *g) {
                 s->why_dying = g->why_dying;
 }
 
-static int list_shared(const struct view *v, struct output *o) {
-        const struct drmq_group_info *infos;
-        size_t n, next;
-        int r;
-
-        r = drmq_groups(v->client, /* group= */ NULL, /* with_members= */ false, &infos, &n);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot list groups");
+static void list_shared(const struct drmq_groups_survey *survey, struct output *o) {
+        const struct drmq_group_info *infos = survey->queues;
+        const size_t n = survey->n_queues;
+        size_t next;
 
         for (size_t i = 0; i < n; i = next) {
+                const bool is_known = survey_knows_topic(survey, infos[i].topic);
                 struct sum s = { 0 };
 
                 for (next = i; next < n && streq(infos[next].group, infos[i].group) &&
@@ -69,18 +67,13 @@ static int list_shared(const struct view *v, struct output *o) {
                 output_text(o, infos[i].topic);
                 output_text(o, "shared");
                 output_number(o, s.n_members);
-                output_number(o, s.n_left);
-                output_number(o, s.n_leased);
-                output_number(o, s.n_delayed);
-                output_number(o, s.n_redelivered);
-                output_number(o, s.n_dead);
+                output_number_if_known(o, is_known, s.n_left);
+                output_number_if_known(o, is_known, s.n_leased);
+                output_number_if_known(o, is_known, s.n_delayed);
+                output_number_if_known(o, is_known, s.n_redelivered);
+                output_number_if_known(o, is_known, s.n_dead);
                 output_number(o, s.why_paused != NULL);
         }
-        return 0;
-}
-
-static uint64_t position_lag(const struct drmq_group_position *p) {
-        return p->end_offset > p->offset ? p->end_offset - p->offset : 0;
 }
 
 int groups_list(char **args, size_t n_args, void *userdata) {
@@ -97,7 +90,9 @@ int groups_list(char **args, size_t n_args, void *userdata) {
                 { "PAUSED", "paused", OUTPUT_YES_NO },
         };
         _cleanup_(output_freep) struct output *o = NULL;
+        const struct drmq_groups_survey *survey;
         const struct view *v = userdata;
+        bool is_partial;
         int r;
 
         (void) args;
@@ -106,10 +101,23 @@ int groups_list(char **args, size_t n_args, void *userdata) {
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
                 return log_oom();
-        r = list_shared(v, o);
-        if (r >= 0)
-                r = offset_groups_list(v, o);
-        return r < 0 ? r : view_show(v, o);
+        r = drmq_groups_survey(v->client, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list groups");
+        is_partial = survey->n_unavailable_shards > 0;
+        for (size_t i = 0; i < survey->n_unavailable_shards; i++)
+                log_warning(
+                        "The list is incomplete: shard %" PRIu64
+                        " has no leader or does not respond, so the groups of its topics are missing or have unknown figures",
+                        survey->unavailable_shards[i]);
+
+        list_shared(survey, o);
+        r = offset_groups_list(v, survey, o);
+        if (r < 0)
+                return r;
+        is_partial = is_partial || r > 0;
+        r = view_show(v, o);
+        return r >= 0 && is_partial ? EXIT_PARTLY : r;
 }
 
 /* When a message was sent. Return: 1; 0 it cannot be read; a negative errno. */
@@ -251,25 +259,26 @@ find_positions(const struct view *v, const char *group, struct output **ret, uin
                 { "LAG", "lag", OUTPUT_NUMBER },        { "COMMITTED", "position", OUTPUT_NUMBER },
                 { "END", "end_offset", OUTPUT_NUMBER },
         };
-        const struct drmq_group_position *infos;
+        const struct drmq_groups_survey *survey;
         struct output *o;
-        size_t n;
         int r;
 
-        r = drmq_group_positions(v->client, group, &infos, &n);
+        r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", group);
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
 
         *ret_n_left = 0;
-        for (size_t i = 0; i < n; i++) {
-                output_text(o, infos[i].topic);
-                output_number(o, infos[i].partition);
-                output_number(o, position_lag(&infos[i]));
-                output_number(o, infos[i].offset);
-                output_number(o, infos[i].end_offset);
-                *ret_n_left += position_lag(&infos[i]);
+        for (size_t i = 0; i < survey->n_positions; i++) {
+                const struct drmq_group_position *p = survey->positions + i;
+
+                output_text(o, p->topic);
+                output_number(o, p->partition);
+                output_number(o, survey->lags[i]);
+                output_number(o, p->offset);
+                output_number(o, p->end_offset);
+                *ret_n_left += survey->lags[i];
         }
         *ret = o;
         return 0;

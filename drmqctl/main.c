@@ -962,6 +962,7 @@ static int run(void) {
             (streq(arg_verb->name, "node recover") && !arg_view.has_shard))
                 return arg_verb->run(arg_args, arg_n_args, &arg_view);
 
+        arg_view.timeout_usec = arg_timeout_usec;
         r = connect_new(arg_brokers, arg_timeout_usec, &client);
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;

@@ -343,6 +343,8 @@ void members_find(const struct gathering *g, uint64_t but, struct findings *f) {
         }
         for (size_t i = 0; i < g->n_shards; i++)
                 judge_shard(f, g, g->shards + i);
+        for (size_t i = 0; i < g->n_shortfalls; i++)
+                findings_add(f, CLUSTER_DEGRADED, "%s", g->shortfalls[i]);
 }
 
 enum cluster_health

@@ -168,6 +168,23 @@ int node_add(char **args, size_t n_args, void *userdata) {
                        "any existing node");
 }
 
+/* Return: 0; negative errno, logged. */
+static int warn_of_shortfalls(const struct view *v, uint64_t node) {
+        const struct drmq_shortfall *all;
+        size_t n;
+        int r;
+
+        r = drmq_shortfalls(v->client, node, &all, &n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot remove node %" PRIu64, node);
+        for (size_t i = 0; i < n; i++)
+                log_warning("Without node %" PRIu64 ", %s", node, all[i].text);
+        if (n > 0)
+                log_warning(
+                        "The cluster will be degraded until a suitable node is added or those topics are deleted; 'drmqctl topics describe' shows the shards of a topic");
+        return 0;
+}
+
 int node_remove(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         uint64_t node;
@@ -176,6 +193,8 @@ int node_remove(char **args, size_t n_args, void *userdata) {
         (void) n_args;
 
         r = parse_node(args[0], &node);
+        if (r == 0)
+                r = warn_of_shortfalls(v, node);
         if (r != 0)
                 return r;
         r = view_confirm(v, "Permanently remove node %s from the cluster?", args[0]);

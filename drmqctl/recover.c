@@ -338,6 +338,10 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                            format_id128(text, id.cluster_id),
                            id.node_id);
                 log_warn_of_review(recover_review(rec), recover_n_others(rec) > 0);
+                if (recover_n_replicated_topics(rec) > 0)
+                        log_warning(
+                                "%zu topic(s) require more than one replica, so the cluster is degraded until enough nodes have joined it",
+                                recover_n_replicated_topics(rec));
                 r = EXIT_DONE;
         }
 

@@ -654,27 +654,35 @@ static void put_row(struct output *o,
 }
 
 static int put_positions(struct shell *s, const char *topic, struct output *o) {
-        _cleanup_(mem_freep) uint64_t *ends = NULL;
-        const struct drmq_topic_info *t;
+        _cleanup_(mem_freep) uint64_t *ends = NULL, *n_live = NULL;
+        const struct drmq_topic_usage *u;
         size_t n;
         int r;
 
-        r = drmq_topic_describe(s->client, topic, &t);
+        r = drmq_topics_usage(s->client, topic, &u, &n);
         if (r < 0)
                 return connect_error(s->client, r, "Cannot describe %s", topic);
-        n = t->n_partitions;
+        n = u->topic->n_partitions;
         ends = new (uint64_t, n + 1);
-        if (!ends)
+        n_live = new (uint64_t, n + 1);
+        if (!ends || !n_live)
                 return log_oom();
-        for (size_t i = 0; i < n; i++)
-                ends[i] = t->partitions[i].next_offset;
+        for (size_t i = 0; i < n; i++) {
+                ends[i] = u->topic->partitions[i].next_offset;
+                n_live[i] = u->partitions[i].n_messages;
+        }
 
         for (uint32_t i = 0; i < n; i++) {
                 uint64_t next;
 
                 r = drmq_consumer_position(s->consumer, topic, i, &next);
                 if (r >= 0)
-                        put_row(o, topic, i, next, ends[i], ends[i] > next ? ends[i] - next : 0);
+                        put_row(o,
+                                topic,
+                                i,
+                                next,
+                                ends[i],
+                                MIN(ends[i] - MIN(next, ends[i]), n_live[i]));
         }
         return 0;
 }

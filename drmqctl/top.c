@@ -16,6 +16,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
+#include "cli/survey.h"
 #include "cli/writer.h"
 #include "drmqctl/gather.h"
 #include "drmqctl/members.h"
@@ -57,6 +58,7 @@ struct group_sum {
         double acked;         /* a second */
         double activity;      /* METER_HANDLED per second */
         bool is_paused;
+        bool is_known; /* all shards of the topic have responded */
 };
 
 struct group_sums {
@@ -74,7 +76,8 @@ struct top {
         struct source *sources;
         size_t n_sources, n_sources_allocated;
         struct meters groups;
-        bool has_quorum, by_name;
+        usec_t timeout_usec; /* of the view's client */
+        bool has_quorum, has_all_groups, by_name;
         char state[STATE_MAX];
         char trouble[STATE_MAX]; /* what was logged last */
         char footer[FOOTER_MAX];
@@ -177,7 +180,7 @@ static int look_at_traffic(struct top *t) {
         int r;
 
         r = read_node(t, t->view->client);
-        for (size_t i = 0; i < t->n_sources && r >= 0 && t->has_quorum; i++) {
+        for (size_t i = 0; i < t->n_sources && r >= 0; i++) {
                 struct source *s = &t->sources[i];
 
                 if (s->is_fresh || !s->is_listed || !s->is_up || !s->address[0])
@@ -369,16 +372,9 @@ group_sum_get(struct group_sums *sums, const char *group, const char *topic, boo
 }
 
 /* Return: 0; negative errno, logged. */
-static int sum_shared(const struct top *t, struct group_sums *sums) {
-        const struct drmq_group_info *infos;
-        size_t n;
-        int r;
-
-        r = drmq_groups(t->view->client, /* group= */ NULL, /* with_members= */ false, &infos, &n);
-        if (r < 0)
-                return connect_error(t->view->client, r, "Cannot list groups");
-        for (size_t i = 0; i < n; i++) {
-                const struct drmq_group_info *g = &infos[i];
+static int sum_shared(const struct drmq_groups_survey *survey, struct group_sums *sums) {
+        for (size_t i = 0; i < survey->n_queues; i++) {
+                const struct drmq_group_info *g = &survey->queues[i];
                 struct group_sum *s =
                         group_sum_get(sums, g->group, g->topic, /* is_single= */ false);
 
@@ -392,26 +388,21 @@ static int sum_shared(const struct top *t, struct group_sums *sums) {
                 s->n_redelivered += g->n_redelivered;
                 s->n_dead += g->n_dead;
                 s->is_paused |= g->is_paused;
+                s->is_known = survey_knows_topic(survey, g->topic);
         }
         return 0;
 }
 
-static int sum_single(const struct top *t, struct group_sums *sums) {
-        const struct drmq_group_position *infos;
-        size_t n;
-        int r;
-
-        r = drmq_group_positions(t->view->client, /* group= */ NULL, &infos, &n);
-        if (r < 0)
-                return connect_error(t->view->client, r, "Cannot list committed offsets");
-        for (size_t i = 0; i < n; i++) {
-                const struct drmq_group_position *p = &infos[i];
+static int sum_single(const struct drmq_groups_survey *survey, struct group_sums *sums) {
+        for (size_t i = 0; i < survey->n_positions; i++) {
+                const struct drmq_group_position *p = &survey->positions[i];
                 struct group_sum *s =
                         group_sum_get(sums, p->group, p->topic, /* is_single= */ true);
 
                 if (!s)
                         return log_oom();
-                s->n_left += p->end_offset - MIN(p->offset, p->end_offset);
+                s->is_known = survey_knows_topic(survey, p->topic);
+                s->n_left += survey->lags[i];
                 s->n_committed += p->offset;
         }
         return 0;
@@ -425,6 +416,8 @@ static int meter_groups(struct top *t, struct group_sums *sums) {
                 struct group_sum *s = &sums->all[i];
                 const struct meter *m;
 
+                if (!s->is_known)
+                        continue;
                 /* A group can read a topic in both ways. */
                 (void) snprintf(
                         name, sizeof(name), "%s%c%s", s->group, s->is_single ? ':' : '/', s->topic);
@@ -472,18 +465,18 @@ static struct output *group_rows(const struct top *t, const struct group_sum *su
                 output_text(o, s->is_single ? "single" : "shared");
                 if (s->is_single) {
                         output_none(o);
-                        output_number(o, s->n_left);
+                        output_number_if_known(o, s->is_known, s->n_left);
                         for (unsigned k = 0; k < 6; k++) /* the rest is of who shares */
                                 output_none(o);
                         continue;
                 }
                 output_number(o, s->n_members);
-                output_number(o, s->n_left);
-                output_number(o, s->n_leased);
-                output_number(o, s->n_delayed);
-                put_rate(o, s->acked, t->groups.passed_usec > 0);
-                output_number(o, s->n_redelivered);
-                output_number(o, s->n_dead);
+                output_number_if_known(o, s->is_known, s->n_left);
+                output_number_if_known(o, s->is_known, s->n_leased);
+                output_number_if_known(o, s->is_known, s->n_delayed);
+                put_rate(o, s->acked, s->is_known && t->groups.passed_usec > 0);
+                output_number_if_known(o, s->is_known, s->n_redelivered);
+                output_number_if_known(o, s->is_known, s->n_dead);
                 output_number(o, s->is_paused);
         }
         return o;
@@ -491,13 +484,23 @@ static struct output *group_rows(const struct top *t, const struct group_sum *su
 
 /* Return: 0; negative errno, logged. */
 static int look_at_groups(struct top *t, struct group_sums *sums) {
-        int r = 0;
+        const struct drmq_groups_survey *survey;
+        drmq_client *c = t->view->client;
+        int r;
 
-        if (t->has_quorum) {
-                r = sum_shared(t, sums);
+        if (!t->has_quorum)
+                (void) drmq_client_set_timeout(c, OTHER_USEC);
+        r = drmq_groups_survey(c, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
+        t->has_all_groups = r >= 0 && survey->n_unavailable_shards == 0;
+        if (r >= 0) {
+                r = sum_shared(survey, sums);
                 if (r >= 0)
-                        r = sum_single(t, sums);
-        }
+                        r = sum_single(survey, sums);
+        } else if (!t->has_quorum && error_is_unavailable(r))
+                r = 0;
+        else
+                r = connect_error(c, r, "Cannot list groups");
+        (void) drmq_client_set_timeout(c, t->timeout_usec);
         if (r < 0)
                 return r;
         if (meter_groups(t, sums) < 0)
@@ -569,9 +572,13 @@ format_footer(char dest[static FOOTER_MAX], const struct room *wanted, const str
 /* @n_lines: of the screen that it is for; 0: all is wanted. Return: 0; negative errno, logged. */
 static int look(struct top *t, size_t n_lines, struct output **ret) {
         static const struct output_column columns[] = {
-                { "Time", "time", OUTPUT_TIME },     { "State", "state", OUTPUT_TEXT },
-                { "Nodes", "nodes", OUTPUT_LIST },   { "Replicas", "replicas", OUTPUT_LIST },
-                { "Topics", "topics", OUTPUT_LIST }, { "Groups", "groups", OUTPUT_LIST },
+                { "Time", "time", OUTPUT_TIME },
+                { "State", "state", OUTPUT_TEXT },
+                { NULL, "groups_complete", OUTPUT_YES_NO },
+                { "Nodes", "nodes", OUTPUT_LIST },
+                { "Replicas", "replicas", OUTPUT_LIST },
+                { "Topics", "topics", OUTPUT_LIST },
+                { "Groups", "groups", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *replicas = NULL;
         _cleanup_(mem_freep) struct topic_traffic *topics = NULL;
@@ -605,12 +612,17 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
                 wanted.n_nodes += t->sources[i].is_listed;
         room = n_lines > 0 ? share_lines(&wanted, n_lines) : wanted;
         format_footer(t->footer, &wanted, &room);
+        if (!t->has_all_groups)
+                (void) snprintf(t->footer,
+                                FOOTER_MAX,
+                                "The groups of shards without a leader are unknown   q: quit");
         output_cut(replicas, room.n_replicas);
 
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
                 return log_oom();
         output_time(o, time_ms);
         output_text(o, t->state);
+        output_number(o, t->has_all_groups);
         output_list(o, node_rows(t, room.n_nodes));
         output_list(o, TAKE_PTR(replicas));
         output_list(o, topic_rows(t, topics, room.n_topics));
@@ -665,6 +677,7 @@ static int show_live(struct top *t, usec_t interval_usec) {
         if (r < 0)
                 return r;
         writer_init_memory(&last);
+        t->timeout_usec = ANSWER_USEC;
         (void) drmq_client_set_timeout(t->view->client, ANSWER_USEC);
         for (;;) {
                 usec_t began = now_monotonic_usec(), next = usec_add(began, interval_usec);
@@ -731,7 +744,7 @@ static void on_log(const struct log_record *record, void *userdata) {
 
 int top_show(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
-        struct top t = { .view = v };
+        struct top t = { .view = v, .timeout_usec = v->timeout_usec };
         usec_t interval_usec = v->interval_usec > 0 ? v->interval_usec : USEC_PER_SEC;
         int r;
 

@@ -69,13 +69,8 @@ int topics_list(char **args, size_t n_args, void *userdata) {
                 output_text(o, topics[i].topic->name);
                 output_number(o, topics[i].topic->n_partitions);
                 output_time(o, topics[i].topic->created_ms);
-                if (topics[i].is_complete) {
-                        output_number(o, topics[i].n_messages);
-                        output_number(o, topics[i].n_bytes);
-                } else {
-                        output_none(o);
-                        output_none(o);
-                }
+                output_number_if_known(o, topics[i].is_complete, topics[i].n_messages);
+                output_number_if_known(o, topics[i].is_complete, topics[i].n_bytes);
                 topic_settings_output(o, topics[i].settings);
         }
         return show_usage(v, o, topics, n);
@@ -199,10 +194,10 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
                 n_bytes += u->topic->partitions[i].n_bytes;
         output_text(o, u->topic->name);
         output_time(o, u->topic->created_ms);
-        output_number(o, u->n_messages);
-        output_number(o, n_bytes);
-        output_number(o, u->n_messages);
-        output_number(o, u->n_bytes);
+        output_number_if_known(o, u->is_complete, u->n_messages);
+        output_number_if_known(o, u->is_complete, n_bytes);
+        output_number_if_known(o, u->is_complete, u->n_messages);
+        output_number_if_known(o, u->is_complete, u->n_bytes);
         topic_settings_output(o, u->settings);
         output_pin(o, u);
         output_list(o, partition_rows(u, sets));

@@ -1056,6 +1056,17 @@ int drmq_shards(drmq_client *c,
                 const struct drmq_shard_view **ret,
                 size_t *ret_n,
                 uint64_t *ret_node_id);
+/* Something that the topics of a shard asked for and do not get, such as their number of replicas. */
+struct drmq_shortfall {
+        uint64_t shard;
+        const char *text; /* "shard 2 has 2 of the 3 replicas that its topics require" */
+};
+/* Lists the shortfalls that the responding node knows. If @without_node_id is not 0, it lists those that the
+ * shards of that node would have after its removal. */
+int drmq_shortfalls(drmq_client *c,
+                    uint64_t without_node_id,
+                    const struct drmq_shortfall **ret,
+                    size_t *ret_n);
 
 /* These are done once they are logged; the cluster carries them out in the background, and
  * drmq_nodes() and drmq_shards() show how far it is. -EPERM: not allowed, drmq_client_error() says
@@ -1178,7 +1189,7 @@ struct drmq_group_info {
         uint64_t first_offset; /* all below is done with */
         uint64_t next_offset;  /* nothing from here on was given to anybody */
         uint64_t end_offset;   /* of the partition */
-        uint64_t n_left;       /* messages that are not done with; the next ones are among them */
+        uint64_t n_left;       /* unfinished messages that still exist */
         uint64_t n_leased;     /* members have them */
         uint64_t n_waiting;    /* given back: again at once */
         uint64_t n_delayed;    /* again later: after a failure, or sent with a delay */
@@ -1220,6 +1231,23 @@ int drmq_group_positions(drmq_client *c,
                          const char *group,
                          const struct drmq_group_position **ret,
                          size_t *ret_n);
+struct drmq_groups_survey {
+        const struct drmq_group_info *queues; /* as from drmq_groups(), without members */
+        size_t n_queues;
+        const struct drmq_group_position *positions; /* as from drmq_group_positions() */
+        const uint64_t *lags; /* for each position, the messages after it that still exist */
+        size_t n_positions;
+        const uint64_t *unavailable_shards; /* did not respond; ascending */
+        size_t n_unavailable_shards;
+        const char *const *unavailable_topics; /* have a partition on such a shard; ascending */
+        size_t n_unavailable_topics;
+};
+/* Lists the progress of @group, or of all groups if it is NULL. A shard that does not respond within
+ * @wait_usec is left out, unless none responds. If @wait_usec is 0, every shard must respond. */
+int drmq_groups_survey(drmq_client *c,
+                       const char *group,
+                       uint64_t wait_usec,
+                       const struct drmq_groups_survey **ret);
 /* What follows is of all of a group's topics where @topic is NULL. -ENOENT there is no such group, or it
  * does not read that topic. */
 /* Members keep what they have, and get nothing more, until it is off again. -EBUSY the group reads alone

@@ -94,6 +94,27 @@ groups:
             Run "drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
             node.
 
+      - alert: DrmqTopicsLackReplicas
+        expr: max by (cluster) (drmq_shards_short_of_replicas{job="drmq"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Topics of cluster {{ $labels.cluster }} have fewer replicas than they asked for.
+          description: >-
+            They tolerate fewer failures. Run "drmqctl status" for the shards, and add a data node.
+
+      - alert: DrmqTopicsLackRacks
+        expr: max by (cluster) (drmq_shards_short_of_racks{job="drmq"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Rack-aware topics of cluster {{ $labels.cluster }} are in too few racks.
+          description: >-
+            The loss of one rack may stop them. Run "drmqctl status" for the shards and "drmqctl nodes" for the racks. Add a
+            data node in another rack, and check that balancing is not paused.
+
       - alert: DrmqFrequentElections
         expr: max by (cluster, shard) (delta(drmq_raft_term{job="drmq"}[15m])) > 5
         labels: {severity: warning}
@@ -168,6 +189,16 @@ groups:
           description: >-
             Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
             If no replica has the messages, restore a backup or purge them.
+
+      - alert: DrmqPurgeOverdue
+        expr: drmq_cleaner_overdue{job="drmq"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Shard {{ $labels.shard }} on {{ $labels.instance }} has kept purged messages for longer than log.clean_within.
+          description: >-
+            Look for cleaner errors in the journal, free disk space or raise log.clean_rate, and run "drmqctl clean --wait".
 
       - alert: DrmqCheckpointsFailing
         expr: increase(drmq_checkpoint_failures_total{job="drmq"}[30m]) > 0

@@ -15,8 +15,9 @@ static bool is_missing(const struct drmq_cluster_node *node) {
         return !node->is_up && !streq(node->state, "removed");
 }
 
-static const char *condition(json_t *shards, const struct drmq_cluster_info *cluster) {
-        bool is_degraded = false;
+static const char *
+condition(json_t *shards, json_t *shortfalls, const struct drmq_cluster_info *cluster) {
+        bool is_degraded = json_array_size(shortfalls) > 0;
 
         for (size_t i = 0; i < json_array_size(shards); i++) {
                 json_t *s = json_array_get(shards, i);
@@ -24,7 +25,8 @@ static const char *condition(json_t *shards, const struct drmq_cluster_info *clu
                 if (json_is_null(json_object_get(s, "leader")))
                         return "unavailable";
                 if (json_array_size(json_object_get(s, "in_sync")) <
-                    json_array_size(json_object_get(s, "replicas")))
+                            json_array_size(json_object_get(s, "replicas")) ||
+                    json_array_size(json_object_get(s, "impaired")) > 0)
                         is_degraded = true;
         }
         for (size_t i = 0; i < cluster->n_nodes; i++)
@@ -32,14 +34,34 @@ static const char *condition(json_t *shards, const struct drmq_cluster_info *clu
         return is_degraded ? "degraded" : "healthy";
 }
 
+static int add_shortfalls(drmq_client *c, json_t *list) {
+        const struct drmq_shortfall *all;
+        size_t n;
+        int r;
+
+        r = drmq_shortfalls(c, /* without_node_id= */ 0, &all, &n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (json_array_append_new(list,
+                                          json_pack("{sI ss}",
+                                                    "shard",
+                                                    (json_int_t) all[i].shard,
+                                                    "text",
+                                                    all[i].text)) < 0)
+                        r = -ENOMEM;
+        return r;
+}
+
 static int get_status(struct http_request *q, drmq_client *c) {
         const struct drmq_cluster_info *cluster;
         json_auto_t *shards = NULL;
+        json_auto_t *shortfalls = json_array();
         char id[FORMAT_MAX];
         json_t *nodes;
         int r;
 
         r = replicas_load(q, c, &shards);
+        if (r >= 0)
+                r = add_shortfalls(c, shortfalls);
         if (r >= 0)
                 r = drmq_nodes(c, &cluster);
         if (r < 0)
@@ -63,9 +85,9 @@ static int get_status(struct http_request *q, drmq_client *c) {
                                                        n->version));
         return http_reply_json(q,
                                200,
-                               json_pack("{ss ss sI si so sO}",
+                               json_pack("{ss ss sI si so sO sO}",
                                          "status",
-                                         condition(shards, cluster),
+                                         condition(shards, shortfalls, cluster),
                                          "cluster_id",
                                          format_id128(id, cluster->cluster_id),
                                          "reported_by",
@@ -75,7 +97,9 @@ static int get_status(struct http_request *q, drmq_client *c) {
                                          "nodes",
                                          nodes,
                                          "shards",
-                                         shards));
+                                         shards,
+                                         "shortfalls",
+                                         shortfalls));
 }
 
 /* Asks one node only, so that a load balancer may call it often. */

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/parse.h"
+#include "cli/survey.h"
 
 #include "drmq-gateway/server/areas.h"
 
@@ -45,10 +46,6 @@ static uint64_t get(const json_t *object, const char *key) {
 
 static void add(json_t *object, const char *key, uint64_t value, int *r) {
         set(object, key, number(get(object, key) + value), r);
-}
-
-static uint64_t lag_of(const struct drmq_group_position *p) {
-        return p->end_offset - MIN(p->offset, p->end_offset);
 }
 
 static int reply(struct http_request *q, json_t *json, int r) {
@@ -100,37 +97,43 @@ static json_t *partition_json(const char *topic, uint32_t partition, const char 
 }
 
 /* Adds to the lag of @json, and to its partitions if it lists them. */
-static void add_position(json_t *json, const struct drmq_group_position *position, int *r) {
+static void
+add_position(json_t *json, const struct drmq_group_position *position, uint64_t lag, int *r) {
         json_t *list = json_object_get(json, "partitions"), *p;
 
-        add(json, "lag", lag_of(position), r);
+        add(json, "lag", lag, r);
         if (!list)
                 return;
         p = partition_json(position->topic, position->partition, "offsets");
         set(p, "offset", number(position->offset), r);
         set(p, "end_offset", number(position->end_offset), r);
-        set(p, "lag", number(lag_of(position)), r);
+        set(p, "lag", number(lag), r);
         append(list, p, r);
 }
 
 static int add_uncommitted(drmq_client *c, const char *topic, const json_t *numbers, json_t *json) {
-        const struct drmq_topic_info *t;
+        const struct drmq_topic_usage *u;
         struct number_key key;
+        size_t n;
         int r;
 
         if (json_object_size(numbers) == 0)
                 return 0;
-        r = drmq_topic_describe(c, topic, &t);
-        for (size_t i = 0; r >= 0 && i < t->n_partitions; i++)
-                if (json_object_get(numbers, key_of(&key, t->partitions[i].number)))
+        r = drmq_topics_usage(c, topic, &u, &n);
+        for (size_t i = 0; r >= 0 && i < u->topic->n_partitions; i++) {
+                const struct drmq_partition_info *p = u->topic->partitions + i;
+
+                if (json_object_get(numbers, key_of(&key, p->number)))
                         add_position(json,
                                      &(struct drmq_group_position){
                                              .topic = topic,
-                                             .partition = t->partitions[i].number,
-                                             .offset = t->partitions[i].first_offset,
-                                             .end_offset = t->partitions[i].next_offset,
+                                             .partition = p->number,
+                                             .offset = p->first_offset,
+                                             .end_offset = p->next_offset,
                                      },
+                                     u->partitions[i].n_messages,
                                      &r);
+        }
         return r == -ENOENT ? 0 : r;
 }
 
@@ -161,14 +164,11 @@ static json_t *row_of(json_t *rows, const char *group, const char *topic, const 
         return json_object_set_new(rows, key, row) < 0 ? NULL : row;
 }
 
-static int sum_queues(drmq_client *c, json_t *rows) {
-        const struct drmq_group_info *infos;
-        size_t n;
-        int r;
+static int sum_queues(const struct drmq_groups_survey *s, json_t *rows) {
+        int r = 0;
 
-        r = drmq_groups(c, NULL, /* with_members= */ false, &infos, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                const struct drmq_group_info *g = infos + i;
+        for (size_t i = 0; r >= 0 && i < s->n_queues; i++) {
+                const struct drmq_group_info *g = s->queues + i;
                 json_t *row = row_of(rows, g->group, g->topic, "queue");
 
                 add(row, "lag", g->n_left, &r);
@@ -182,6 +182,22 @@ static int sum_queues(drmq_client *c, json_t *rows) {
         return r;
 }
 
+static int sum_offsets(const struct drmq_groups_survey *s, json_t *rows, json_t *committed) {
+        struct number_key key;
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < s->n_positions; i++) {
+                const struct drmq_group_position *p = s->positions + i;
+
+                add_position(row_of(rows, p->group, p->topic, "offsets"), p, s->lags[i], &r);
+                set(child(child(committed, p->group, &r), p->topic, &r),
+                    key_of(&key, p->partition),
+                    json_true(),
+                    &r);
+        }
+        return r;
+}
+
 static int sum_ordered(drmq_client *c, json_t *rows, json_t *uncommitted) {
         const struct drmq_ordered_member *members;
         size_t n;
@@ -189,61 +205,93 @@ static int sum_ordered(drmq_client *c, json_t *rows, json_t *uncommitted) {
 
         r = drmq_ordered_members(c, NULL, &members, &n);
         for (size_t i = 0; r >= 0 && i < n; i++) {
-                for (size_t k = 0; k < members[i].n_topics; k++)
-                        add(row_of(rows, members[i].group, members[i].topics[k], "ordered"),
-                            "members",
-                            1,
-                            &r);
+                for (size_t k = 0; k < members[i].n_topics; k++) {
+                        json_t *row =
+                                row_of(rows, members[i].group, members[i].topics[k], "ordered");
+
+                        add(row, "members", 1, &r);
+                        if (!json_object_get(row, "leased"))
+                                set(row, "kind", json_string("ordered"), &r);
+                }
                 note_assigned(uncommitted, members + i, &r);
         }
         return r;
 }
 
-static int sum_offsets(drmq_client *c, json_t *rows, json_t *uncommitted) {
-        const struct drmq_group_position *positions;
-        size_t n;
+/* The state of a list while it is built. The last three are objects whose values do not matter. */
+struct listing {
+        json_t *rows, *unavailable_shards;
+        json_t *unavailable_topics, *committed, *uncommitted;
+};
+
+static void listing_done(struct listing *l) {
+        json_decref(l->rows);
+        json_decref(l->unavailable_shards);
+        json_decref(l->unavailable_topics);
+        json_decref(l->committed);
+        json_decref(l->uncommitted);
+}
+
+static int sum_survey(drmq_client *c, struct listing *l) {
+        const struct drmq_groups_survey *s;
         int r;
 
-        r = drmq_group_positions(c, NULL, &positions, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                add_position(row_of(rows, positions[i].group, positions[i].topic, "offsets"),
-                             positions + i,
-                             &r);
-                note_committed(uncommitted, positions + i);
+        r = drmq_groups_survey(c, NULL, SURVEY_WAIT_USEC, &s);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < s->n_unavailable_shards; i++)
+                append(l->unavailable_shards, number(s->unavailable_shards[i]), &r);
+        for (size_t i = 0; i < s->n_unavailable_topics; i++)
+                set(l->unavailable_topics, s->unavailable_topics[i], json_true(), &r);
+        if (r >= 0)
+                r = sum_queues(s, l->rows);
+        return r < 0 ? r : sum_offsets(s, l->rows, l->committed);
+}
+
+static int complete_row(drmq_client *c, const struct listing *l, json_t *row) {
+        static const char *const sums[] = { "lag", "leased", "acknowledged", "dead" };
+        const char *group = json_string_value(json_object_get(row, "group"));
+        const char *topic = json_string_value(json_object_get(row, "topic"));
+        json_t *numbers = json_object_get(json_object_get(l->uncommitted, group), topic), *value;
+        const char *key;
+        int r = 0;
+
+        if (json_object_get(l->unavailable_topics, topic)) {
+                for (size_t i = 0; i < ELEMENTSOF(sums); i++)
+                        if (json_object_get(row, sums[i]))
+                                set(row, sums[i], json_null(), &r);
+                return r;
         }
-        return r;
+        json_object_foreach(json_object_get(json_object_get(l->committed, group), topic),
+                            key,
+                            value) json_object_del(numbers, key);
+        return add_uncommitted(c, topic, numbers, row);
 }
 
 static int list_groups(struct http_request *q, drmq_client *c) {
-        json_auto_t *uncommitted = json_object();
-        json_t *rows, *list, *row;
+        _cleanup_(listing_done) struct listing l = {
+                json_object(), json_array(), json_object(), json_object(), json_object(),
+        };
+        json_t *list, *row;
         const char *key;
         int r;
 
         r = http_query_allow(q, "");
         if (r < 0)
                 return r;
-        rows = json_object();
         list = json_array();
-        r = sum_queues(c, rows);
+        r = sum_survey(c, &l);
         if (r >= 0)
-                r = sum_ordered(c, rows, uncommitted);
-        if (r >= 0)
-                r = sum_offsets(c, rows, uncommitted);
-        json_object_foreach(rows, key, row) {
-                const char *group = json_string_value(json_object_get(row, "group"));
-                const char *topic = json_string_value(json_object_get(row, "topic"));
-
+                r = sum_ordered(c, l.rows, l.uncommitted);
+        json_object_foreach(l.rows, key, row) {
                 if (r >= 0)
-                        r = add_uncommitted(
-                                c,
-                                topic,
-                                json_object_get(json_object_get(uncommitted, group), topic),
-                                row);
+                        r = complete_row(c, &l, row);
                 append(list, json_incref(row), &r);
         }
-        json_decref(rows);
-        return reply(q, json_pack("{so}", "groups", list), r);
+        return reply(
+                q,
+                json_pack("{sosO}", "groups", list, "unavailable_shards", l.unavailable_shards),
+                r);
 }
 
 /* ---- One group ---- */
@@ -383,16 +431,15 @@ static int describe_ordered(drmq_client *c, const char *group, json_t *json, jso
 }
 
 static int describe_offsets(drmq_client *c, const char *group, json_t *json, json_t *uncommitted) {
-        const struct drmq_group_position *positions;
+        const struct drmq_groups_survey *s;
         const char *topic;
         json_t *numbers;
-        size_t n;
         int r;
 
-        r = drmq_group_positions(c, group, &positions, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                add_position(json, positions + i, &r);
-                note_committed(uncommitted, positions + i);
+        r = drmq_groups_survey(c, group, /* wait_usec= */ 0, &s);
+        for (size_t i = 0; r >= 0 && i < s->n_positions; i++) {
+                add_position(json, s->positions + i, s->lags[i], &r);
+                note_committed(uncommitted, s->positions + i);
         }
         json_object_foreach(json_object_get(uncommitted, group), topic, numbers) {
                 if (r >= 0)

@@ -21,12 +21,14 @@ static void append_id(json_t *list, uint64_t id) {
 
 static json_t *shard_to_json(const struct drmq_shard_view *s) {
         json_t *replicas = json_array(), *in_sync = json_array(), *learners = json_array(),
-               *target = json_array();
+               *target = json_array(), *impaired = json_array();
 
         for (const struct drmq_member_info *m = s->members; m < s->members + s->n_members; m++) {
                 append_id(member_is_replica(m) ? replicas : learners, m->node_id);
                 if (member_is_in_sync(m))
                         append_id(in_sync, m->node_id);
+                if (m->is_damaged || m->is_short_of_space)
+                        append_id(impaired, m->node_id);
         }
         /* Shard 0 has no target: it is on every node, and its record lists only the first nodes. */
         for (size_t i = 0; s->shard != 0 && i < s->n_nodes; i++)
@@ -36,7 +38,7 @@ static json_t *shard_to_json(const struct drmq_shard_view *s) {
                 (void) json_array_extend(replicas, target);
         if (json_array_size(target) == 0)
                 (void) json_array_extend(target, replicas);
-        return json_pack("{sI sI so so so so so}",
+        return json_pack("{sI sI so so so so so so}",
                          "shard",
                          (json_int_t) s->shard,
                          "term",
@@ -50,7 +52,9 @@ static json_t *shard_to_json(const struct drmq_shard_view *s) {
                          "learners",
                          learners,
                          "target",
-                         target);
+                         target,
+                         "impaired",
+                         impaired);
 }
 
 /* Whether the node leads a shard, or holds one whose leader is not known yet. */

@@ -69,6 +69,20 @@ static void check_replicas(struct problems *p, const json_t *shard) {
         }
 }
 
+/* Most shortfalls are reported by every node. @seen collects them. */
+static void check_shortfalls(struct problems *p, const json_t *node, json_t *seen) {
+        const json_t *list = json_object_get(json_object_get(node, "details"), "shortfalls");
+
+        for (size_t i = 0; i < json_array_size(list); i++) {
+                const char *text = json_string_value(json_array_get(list, i));
+
+                if (!text || json_object_get(seen, text))
+                        continue;
+                (void) json_object_set_new(seen, text, json_true());
+                add(p, "%s", text);
+        }
+}
+
 static json_t *sentence(struct problems *p) {
         p->text[0][0] = (char) toupper((unsigned char) p->text[0][0]);
         switch (p->n) {
@@ -90,6 +104,7 @@ json_t *live_health(const json_t *cluster) {
         const json_t *nodes = json_object_get(cluster, "nodes"),
                      *shards = json_object_get(cluster, "shards"), *element;
         size_t i, n_leaderless = 0;
+        json_auto_t *seen = json_object();
         struct problems p = {};
         json_int_t leaderless = 0;
 
@@ -103,6 +118,7 @@ json_t *live_health(const json_t *cluster) {
                 add(&p, "%zu of %zu shards have no leader", n_leaderless, json_array_size(shards));
         json_array_foreach(nodes, i, element) check_node(&p, element);
         json_array_foreach(shards, i, element) check_replicas(&p, element);
+        json_array_foreach(nodes, i, element) check_shortfalls(&p, element, seen);
 
         if (p.n > 0)
                 return json_pack("{ssso}",

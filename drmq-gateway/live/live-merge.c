@@ -271,6 +271,23 @@ static json_t *percentiles(const struct live_meter *m, enum live_latency which) 
                          live_meter_quantile(m, which, 0.99));
 }
 
+/* Only the leader of a shard reports its groups, so the sum is known only if every leader has reported. */
+static json_t *group_lag(const struct live_reports *reports, const struct live_meter *sum) {
+        const json_t *shards = json_object_get(best_informed(reports)->view, "shards");
+
+        for (size_t i = 0; i < json_array_size(shards); i++) {
+                const json_int_t id = live_number(json_array_get(shards, i), "id");
+                const struct live_report *report;
+                json_int_t leader;
+
+                (void) best_view(reports, id, &leader);
+                report = leader != 0 ? report_of(reports, leader) : NULL;
+                if (id != 0 && (!report || !report->has_rates))
+                        return json_null();
+        }
+        return json_integer((json_int_t) MIN(sum->group_lag, 9e18));
+}
+
 json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms) {
         _cleanup_(live_meter_done) struct live_meter sum = {};
         json_t *nodes = json_array(), *point;
@@ -290,10 +307,10 @@ json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms) {
                 return NULL;
         }
         /* clang-format off */
-        point = json_pack("{sI sI sI so so so}",
+        point = json_pack("{sI sI so so so so}",
                           "time_ms", (json_int_t) time_ms,
                           "log_bytes", log_bytes,
-                          "group_lag", (json_int_t) MIN(sum.group_lag, 9e18),
+                          "group_lag", group_lag(reports, &sum),
                           "produce_ms", percentiles(&sum, LIVE_PRODUCE),
                           "fetch_ms", percentiles(&sum, LIVE_FETCH),
                           "sync_ms", percentiles(&sum, LIVE_SYNC));

@@ -255,6 +255,21 @@ static int read_status(struct live_probe *p, struct live_report *report) {
         return check_node(p, info->node_id, report);
 }
 
+static int read_shortfalls(struct live_probe *p, struct live_report *report) {
+        const struct drmq_shortfall *all;
+        json_t *list;
+        size_t n;
+        int r;
+
+        r = drmq_shortfalls(p->client, /* without_node_id= */ 0, &all, &n);
+        if (r < 0)
+                return r;
+        list = json_array();
+        for (size_t i = 0; i < n; i++)
+                (void) json_array_append_new(list, json_string(all[i].text));
+        return json_object_set_new(report->status, "shortfalls", list) < 0 ? -ENOMEM : 0;
+}
+
 static int read_rates(struct live_probe *p, struct live_report *report) {
         struct live_meter totals = {};
         const char *text;
@@ -291,6 +306,8 @@ static int read_report(struct live_probe *p, struct live_report *report) {
                 r = read_rates(p, report);
                 if (r >= 0)
                         r = read_status(p, report);
+                if (r >= 0)
+                        r = read_shortfalls(p, report);
         }
         time_usec = now_monotonic_usec();
         if (r >= 0)

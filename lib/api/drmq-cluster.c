@@ -225,6 +225,54 @@ static int on_shards(int r, const ProtobufCMessage *answer, void *userdata) {
         return 0;
 }
 
+struct shortfalls {
+        drmq_client *client;
+        struct drmq_shortfall *all;
+        size_t n;
+};
+
+static int on_shortfalls(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__ShardsResponse *m = (const void *) answer;
+        struct shortfalls *s = userdata;
+
+        if (r < 0)
+                return r;
+
+        s->all = client_keep(s->client, (m->n_shortfall + 1) * sizeof(*s->all));
+        if (!s->all)
+                return client_no_memory(s->client);
+        for (s->n = 0; s->n < m->n_shortfall; s->n++) {
+                s->all[s->n].shard = m->shortfall[s->n]->shard;
+                s->all[s->n].text = client_keep_string(s->client, m->shortfall[s->n]->text);
+                if (!s->all[s->n].text)
+                        return client_no_memory(s->client);
+        }
+        return 0;
+}
+
+_public_ int drmq_shortfalls(drmq_client *c,
+                             uint64_t without_node_id,
+                             const struct drmq_shortfall **ret,
+                             size_t *ret_n) {
+        Drmq__Proto__ShardsRequest m = DRMQ__PROTO__SHARDS_REQUEST__INIT;
+        struct shortfalls s = { .client = c };
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(ret && ret_n, -EINVAL);
+
+        client_forget(c);
+        m.without_node_id = without_node_id;
+        r = client_call(
+                c, FRAME_SHARDS, &m, &drmq__proto__shards_response__descriptor, on_shortfalls, &s);
+        if (r < 0)
+                return r;
+
+        *ret = s.all;
+        *ret_n = s.n;
+        return 0;
+}
+
 _public_ int drmq_shards(drmq_client *c,
                          const struct drmq_shard_view **ret,
                          size_t *ret_n,

@@ -185,7 +185,7 @@ static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
                 .first_offset = m->first_offset,
                 .next_offset = m->next_offset,
                 .end_offset = m->end_offset,
-                .n_left = m->end_offset - m->first_offset - m->n_done,
+                .n_left = m->end_offset - m->first_offset - m->n_done - m->n_gone,
                 .n_leased = m->n_leased,
                 .n_waiting = m->n_waiting,
                 .n_delayed = m->n_delayed,
@@ -484,6 +484,7 @@ int groups_of_sharer(drmq_client *c,
 struct position {
         struct drmq_group_position info;
         const struct place *place;
+        uint64_t lag;
 };
 
 struct positions {
@@ -525,6 +526,7 @@ static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
                 };
                 if (!info->group)
                         return client_no_memory(ps->client);
+                ps->all[ps->n].lag = p->end_offset - MIN(p->offset + p->n_gone, p->end_offset);
                 ps->all[ps->n++].place = place;
         }
         mem_free(ps->next_group);
@@ -612,6 +614,134 @@ _public_ int drmq_group_positions(drmq_client *c,
         *ret = infos;
         *ret_n = ps.n;
         return 0;
+}
+
+/* ---- Both kinds, from the shards that respond ---- */
+
+/* After one shard has failed to respond, each of the others gets at most this long. */
+#define SURVEY_SHORT_WAIT_USEC USEC_PER_SEC
+
+struct survey {
+        struct places places;
+        struct groups queues;
+        struct positions positions;
+        uint64_t *unavailable; /* kept by the client */
+        size_t n_unavailable;
+};
+
+static void survey_done(struct survey *s) {
+        places_done(&s->places);
+        mem_free(s->queues.infos);
+        mem_free(s->positions.all);
+        mem_free(s->positions.next_group);
+}
+
+static int survey_ask(drmq_client *c, struct survey *s, const char *group, usec_t wait_usec) {
+        const usec_t timeout_usec = c->timeout_usec;
+        int r = 0;
+
+        s->unavailable = client_keep(c, (s->places.n_shards + 1) * sizeof(uint64_t));
+        if (!s->unavailable)
+                return client_no_memory(c);
+
+        for (size_t i = 0; r >= 0 && i < s->places.n_shards; i++) {
+                const size_t n_queues = s->queues.n, n_positions = s->positions.n;
+                const bool is_needed = wait_usec == 0 || s->n_unavailable + 1 == s->places.n_shards;
+                const uint64_t shard = s->places.shards[i];
+
+                c->timeout_usec = is_needed ? timeout_usec : MIN(timeout_usec, wait_usec);
+                if (!group || group_name_is_valid(group))
+                        r = ask_shard(&s->queues, shard, group, /* with_members= */ false);
+                if (r >= 0)
+                        r = ask_shard_positions(&s->positions, shard, group);
+                if (is_needed || (r != -EAGAIN && r != -ETIMEDOUT && r != -ENOTCONN))
+                        continue;
+
+                s->queues.n = n_queues;
+                s->positions.n = n_positions;
+                s->unavailable[s->n_unavailable++] = shard;
+                wait_usec = MIN(wait_usec, SURVEY_SHORT_WAIT_USEC);
+                r = 0;
+        }
+        c->timeout_usec = timeout_usec;
+        return r;
+}
+
+static int name_compare(const void *a, const void *b) {
+        return strcmp(*(const char *const *) a, *(const char *const *) b);
+}
+
+/* @topics has room for one name per place. Returns the number of names. */
+static size_t survey_find_topics(const struct survey *s, const char **topics) {
+        size_t n = 0, n_unique = 0;
+
+        for (const struct place *p = s->places.by_id; p < s->places.by_id + s->places.n; p++)
+                if (bsearch(&p->shard,
+                            s->unavailable,
+                            s->n_unavailable,
+                            sizeof(uint64_t),
+                            number_compare))
+                        topics[n++] = p->topic;
+        qsort((void *) topics, n, sizeof(*topics), name_compare);
+        for (size_t i = 0; i < n; i++)
+                if (n_unique == 0 || !streq(topics[i], topics[n_unique - 1]))
+                        topics[n_unique++] = topics[i];
+        return n_unique;
+}
+
+static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_groups_survey **ret) {
+        const size_t n_queues = s->queues.n, n_positions = s->positions.n;
+        struct drmq_groups_survey *result = client_keep(c, sizeof(*result));
+        struct drmq_group_info *queues = client_keep(c, (n_queues + 1) * sizeof(*queues));
+        struct drmq_group_position *positions =
+                client_keep(c, (n_positions + 1) * sizeof(*positions));
+        uint64_t *lags = client_keep(c, (n_positions + 1) * sizeof(*lags));
+        const char **topics = (const char **) client_keep(c, (s->places.n + 1) * sizeof(*topics));
+
+        if (!result || !queues || !positions || !lags || !topics)
+                return client_no_memory(c);
+
+        for (size_t i = 0; i < n_queues; i++)
+                queues[i] = s->queues.infos[i];
+        qsort(queues, n_queues, sizeof(*queues), info_compare);
+        if (n_positions > 0)
+                qsort(s->positions.all, n_positions, sizeof(struct position), position_compare);
+        for (size_t i = 0; i < n_positions; i++) {
+                positions[i] = s->positions.all[i].info;
+                lags[i] = s->positions.all[i].lag;
+        }
+        *result = (struct drmq_groups_survey){
+                .queues = queues,
+                .n_queues = n_queues,
+                .positions = positions,
+                .lags = lags,
+                .n_positions = n_positions,
+                .unavailable_shards = s->unavailable,
+                .n_unavailable_shards = s->n_unavailable,
+                .unavailable_topics = topics,
+                .n_unavailable_topics = survey_find_topics(s, topics),
+        };
+        *ret = result;
+        return 0;
+}
+
+_public_ int drmq_groups_survey(drmq_client *c,
+                                const char *group,
+                                uint64_t wait_usec,
+                                const struct drmq_groups_survey **ret) {
+        _cleanup_(survey_done) struct survey s = {
+                .queues = { .client = c, .places = &s.places },
+                .positions = { .client = c, .places = &s.places },
+        };
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(ret, -EINVAL);
+
+        r = places_gather(c, &s.places);
+        if (r >= 0)
+                r = survey_ask(c, &s, group, wait_usec);
+        return r < 0 ? r : survey_keep(c, &s, ret);
 }
 
 /* ---- Changes ---- */

@@ -7,6 +7,7 @@
 #include "cli/writer.h"
 
 struct cell {
+        bool is_unknown; /* implies that it is not set */
         bool is_set;
         char *text;          /* OUTPUT_TEXT */
         int64_t number;      /* the bits of a uint64_t, or milliseconds */

@@ -34,7 +34,7 @@ cell_text(const struct cell *c, enum output_kind kind, bool is_for_people, char 
         uint64_t v = (uint64_t) c->number;
 
         if (!c->is_set)
-                return "-";
+                return c->is_unknown && is_for_people ? "unknown" : "-";
 
         switch (kind) {
         case OUTPUT_TEXT:

@@ -134,6 +134,23 @@ void output_none(struct output *o) {
         (void) add(o); /* the error stays */
 }
 
+void output_unknown(struct output *o) {
+        struct cell *c;
+
+        assert(o);
+
+        c = add(o);
+        if (c)
+                c->is_unknown = true;
+}
+
+void output_number_if_known(struct output *o, bool is_known, uint64_t v) {
+        if (is_known)
+                output_number(o, v);
+        else
+                output_unknown(o);
+}
+
 void output_list(struct output *o, struct output *list) {
         struct cell *c;
 

@@ -81,6 +81,9 @@ void output_numbers(struct output *o, const uint64_t *v, size_t n);
 void output_time(struct output *o, int64_t ms);
 /* No value: "-", null. */
 void output_none(struct output *o);
+/* A value that exists but cannot be determined: "unknown" in a table, otherwise like output_none(). */
+void output_unknown(struct output *o);
+void output_number_if_known(struct output *o, bool is_known, uint64_t v);
 /* Takes @list, an OUTPUT_ROWS; NULL (no memory for it) is an error that stays. */
 void output_list(struct output *o, struct output *list);
 

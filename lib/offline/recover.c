@@ -13,6 +13,7 @@
 #include "offline/accept-loss.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
+#include "state/shortfall.h"
 #include "state/state.h"
 
 #define ADDRESS_DEFAULT "127.0.0.1:9092"
@@ -263,6 +264,10 @@ unsigned recover_n_accepted(const struct recover *r) {
 
 enum review recover_review(const struct recover *r) {
         return r->review;
+}
+
+size_t recover_n_replicated_topics(const struct recover *r) {
+        return shortfall_count_replicated_topics(r->metadata);
 }
 
 size_t recover_n_others(const struct recover *r) {

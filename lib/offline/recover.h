@@ -66,6 +66,8 @@ const struct node_identity *recover_identity(const struct recover *r);
 unsigned recover_n_accepted(const struct recover *r);
 /* The mark that shard 0 has now. recover_run() may set it. */
 enum review recover_review(const struct recover *r);
+/* Returns the number of topics that require more than one replica. */
+size_t recover_n_replicated_topics(const struct recover *r);
 /* How many other nodes the cluster had. */
 size_t recover_n_others(const struct recover *r);
 /* Whether it is a cluster of this node alone, whole, to which nothing has to be done. */

@@ -255,6 +255,11 @@ int policies_on_batch(struct state *s, struct partition *p, const struct entry_s
         if (p->id == PARTITION_OUTCOMES)
                 return 0;
         policies_touch(s, p);
+        if (slice->expires_at_ms > 0)
+                expiring_add(&p->policy.expiring,
+                             (struct expiring_range){ .first = slice->base_offset,
+                                                      .end = p->next_offset,
+                                                      .at_ms = slice->expires_at_ms });
         if (!s->policies.is_enabled)
                 return 0;
 
@@ -274,6 +279,7 @@ void policies_on_partition_gone(struct state *s, struct partition *p) {
         list_remove(&p->policy.touched);
         mem_free(p->policy.dead);
         mem_free(p->policy.marks);
+        mem_free(p->policy.expiring.ranges);
 }
 
 /* Returns the index of the first dead range that ends after @offset. */

@@ -32,6 +32,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "state/backlog.h"
 #include "state/horizons.h"
 
 /* Topics have settings, and deletions per partition are logged. */
@@ -112,6 +113,7 @@ struct partition_policy {
         /* Not stored. */
         uint64_t exempt_bytes; /* its share of policies.exempt_bytes */
         struct list touched;   /* policies.touched */
+        struct expiring expiring;
 };
 
 /* Part of struct state. */

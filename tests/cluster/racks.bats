@@ -173,7 +173,7 @@ kafka_reader() { timeout 60 kcat -b "$DRMQ_BROKERS" -C -q -t "$1" -c 1 -X "clien
                 drmq-snapshot create -b "$(cluster_address "$node")" --to "$node.tar.zst" || [ $? -eq 7 ]
                 drmq-send plain "after $node"
         done
-        run -0 drmq-snapshot restore 1.tar.zst --data-dir part
+        run -7 drmq-snapshot restore 1.tar.zst --data-dir part
         [[ $output == *'restored empty'* ]]
         run -0 drmq-snapshot restore {1,2,3,4,5}.tar.zst --data-dir all
         [[ $output != *'restored empty'* ]]

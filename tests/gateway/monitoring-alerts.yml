@@ -148,6 +148,41 @@ tests:
                 Run "drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
                 node.
 
+  - name: DrmqTopicsLackReplicas
+    interval: 1m
+    input_series:
+      - {series: 'drmq_shards_short_of_replicas{job="drmq",cluster="bad",instance="bad:9092"}', values: 1x60}
+      - {series: 'drmq_shards_short_of_replicas{job="drmq",cluster="good",instance="good:9092"}', values: 1 0x60}
+    alert_rule_test:
+      - {alertname: DrmqTopicsLackReplicas, eval_time: 1m, exp_alerts: []}
+      - alertname: DrmqTopicsLackReplicas
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad"}
+            exp_annotations:
+              summary: >-
+                Topics of cluster bad have fewer replicas than they asked for.
+              description: >-
+                They tolerate fewer failures. Run "drmqctl status" for the shards, and add a data node.
+
+  - name: DrmqTopicsLackRacks
+    interval: 1m
+    input_series:
+      - {series: 'drmq_shards_short_of_racks{job="drmq",cluster="bad",instance="bad:9092"}', values: 1x60}
+      - {series: 'drmq_shards_short_of_racks{job="drmq",cluster="good",instance="good:9092"}', values: 1 0x60}
+    alert_rule_test:
+      - {alertname: DrmqTopicsLackRacks, eval_time: 1m, exp_alerts: []}
+      - alertname: DrmqTopicsLackRacks
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad"}
+            exp_annotations:
+              summary: >-
+                Rack-aware topics of cluster bad are in too few racks.
+              description: >-
+                The loss of one rack may stop them. Run "drmqctl status" for the shards and "drmqctl nodes" for the racks.
+                Add a data node in another rack, and check that balancing is not paused.
+
   - name: DrmqFrequentElections
     interval: 1m
     input_series:
@@ -274,6 +309,24 @@ tests:
               description: >-
                 Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
                 If no replica has the messages, restore a backup or purge them.
+
+  - name: DrmqPurgeOverdue
+    interval: 1m
+    input_series:
+      - {series: 'drmq_cleaner_overdue{job="drmq",cluster="bad",instance="bad:9092",shard="1"}', values: 1x60}
+      - {series: 'drmq_cleaner_overdue{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 1 0x60}
+    alert_rule_test:
+      - {alertname: DrmqPurgeOverdue, eval_time: 1m, exp_alerts: []}
+      - alertname: DrmqPurgeOverdue
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
+            exp_annotations:
+              summary: >-
+                Shard 1 on bad:9092 has kept purged messages for longer than log.clean_within.
+              description: >-
+                Look for cleaner errors in the journal, free disk space or raise log.clean_rate, and run "drmqctl clean
+                --wait".
 
   - name: DrmqCheckpointsFailing
     interval: 1m

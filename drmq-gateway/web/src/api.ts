@@ -161,11 +161,12 @@ export interface GroupRow {
   group: string;
   topic: string;
   kind: "queue" | "ordered" | "offsets";
-  lag: number;
+  /** The sums are null if a shard of the topic is unavailable. */
+  lag: number | null;
   members: number;
   paused: boolean;
-  leased?: number;
-  dead?: number;
+  leased?: number | null;
+  dead?: number | null;
 }
 
 /** Only a work queue has the optional fields. */
@@ -212,8 +213,9 @@ export interface Group {
 }
 
 export async function listGroups(signal: AbortSignal) {
-  const { groups } = await request<{ groups: GroupRow[] }>("GET", "consumer-groups", { signal });
-  return groups.sort((a, b) => (a.group < b.group ? -1 : a.group > b.group ? 1 : 0));
+  const list = await request<{ groups: GroupRow[]; unavailable_shards: number[] }>("GET", "consumer-groups", { signal });
+  list.groups.sort((a, b) => (a.group < b.group ? -1 : a.group > b.group ? 1 : 0));
+  return list;
 }
 
 export const getGroup = (group: string, signal: AbortSignal) => request<Group>("GET", groupPath(group), { signal });

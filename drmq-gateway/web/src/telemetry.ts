@@ -25,7 +25,8 @@ export interface Percentiles {
 export interface Point extends Rates {
   time_ms: number;
   log_bytes: number;
-  group_lag: number;
+  /** Null while a shard has no leader, or its leader does not respond. */
+  group_lag: number | null;
   produce_ms: Percentiles | null;
   fetch_ms: Percentiles | null;
   sync_ms: Percentiles | null;
@@ -42,6 +43,7 @@ export interface NodeDetails {
   log_bytes: number;
   short_of_space: boolean;
   damaged: boolean;
+  shortfalls: string[];
 }
 
 export interface ClusterNode {

@@ -10,6 +10,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "raft/membership.h"
+#include "state/shortfall.h"
 
 struct reason {
         char *dest;
@@ -207,6 +208,14 @@ find_lagging_member(const struct broker *b, const struct shard *s, const struct 
         return false;
 }
 
+static bool find_shortfall(const struct broker *b, const struct reason *why) {
+        struct shortfall_search search = { .metadata = broker_metadata_state(b) };
+        char text[SHORTFALL_TEXT_MAX];
+        struct shortfall s;
+
+        return shortfall_next(&search, &s) && explain(why, "%s", shortfall_format(&s, text));
+}
+
 /* A replica that is moving to or from this node hears no leader for a moment. */
 static bool is_in_transit(const struct broker *b, const struct shard *s) {
         const struct cluster_shard *c =
@@ -226,7 +235,7 @@ static bool find_degradation(const struct broker *b, const struct reason *why) {
                 if (find_missing_voter(&broker_metadata_state(b)->cluster, b->shards[i], why) ||
                     find_lagging_member(b, b->shards[i], why))
                         return true;
-        return false;
+        return find_shortfall(b, why);
 }
 
 enum broker_condition broker_condition(const struct broker *b, char *dest, size_t n_dest) {

@@ -2,7 +2,7 @@
 /*
  * What a node reports of consumer groups: of each group and topic, the sum of the partitions that this
  * node leads, so that the sum over all nodes is the whole. Those past METRICS_GROUPS_MAX are in one sample
- * without labels.
+ * without labels. A gauge is omitted if a shard without a quorum would make that sum too low.
  */
 #include "drmqd/core/report/report-groups.h"
 
@@ -11,6 +11,7 @@
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/shard/lag.h"
 
 enum group_value {
         VALUE_LAG,
@@ -59,6 +60,7 @@ struct series {
         struct map_node by_names;
         const char *group, *topic; /* the state's */
         uint64_t values[_GROUP_VALUE_MAX];
+        bool is_unknown;
 };
 
 struct series_key {
@@ -73,12 +75,46 @@ static int series_compare(const void *key, const struct map_node *n) {
         return r != 0 ? r : strcmp(k->topic, s->topic);
 }
 
-static void series_add(struct series *s, struct group *g) {
-        uint64_t n_done = g->next_offset > g->first_offset
-                                  ? offsets_count(&g->done, g->first_offset, g->next_offset - 1)
-                                  : 0;
+/* Without a replica of the shard, this node can tell only from the nodes that are up. */
+static bool lacks_quorum(const struct broker *b, uint64_t number) {
+        const struct shard *s = broker_find_shard(b, number);
+        const struct cluster_shard *c;
+        unsigned n_up = 0;
 
-        s->values[VALUE_LAG] += g->partition->next_offset - g->first_offset - n_done;
+        if (s)
+                return !s->raft || raft_leader(s->raft) == 0;
+        c = cluster_shard(&broker_metadata_state(b)->cluster, number);
+        if (!c || !cluster_shard_is_made(c))
+                return false;
+        for (unsigned i = 0; i < c->n_nodes; i++)
+                n_up += c->nodes[i] == b->shard_config.node_id ||
+                        peers_is_up(b->peers, c->nodes[i]);
+        return 2 * n_up <= c->n_nodes;
+}
+
+/* Marks the series whose topic has a partition without a quorum. The one without labels may be of any topic. */
+static void mark_unknown(const struct broker *b, const struct map *by_names, struct series *all) {
+        const struct state *metadata = broker_metadata_state(b);
+        bool is_lost[SHARD_NUMBER_MAX + 1] = {}, has_lost = false;
+
+        MAP_FOREACH(&metadata->cluster.shards, i) {
+                const uint64_t number = CONTAINER_OF(i, struct cluster_shard, by_number)->number;
+
+                is_lost[number] = number != SHARD_METADATA && lacks_quorum(b, number);
+                has_lost = has_lost || is_lost[number];
+        }
+        all[METRICS_GROUPS_MAX].is_unknown = has_lost;
+        for (size_t i = 0; has_lost && i < by_names->n_nodes; i++) {
+                const struct topic *t = state_topic(metadata, all[i].topic);
+
+                for (uint32_t k = 0; t && k < t->n_partitions && !all[i].is_unknown; k++)
+                        all[i].is_unknown = t->partitions[k]->shard <= SHARD_NUMBER_MAX &&
+                                            is_lost[t->partitions[k]->shard];
+        }
+}
+
+static void series_add(struct series *s, const struct shard *shard, struct group *g) {
+        s->values[VALUE_LAG] += shard_group_lag(shard, g);
         s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS], (uint64_t) g->members.n_nodes);
         s->values[VALUE_LEASES] += g->n_leased;
         s->values[VALUE_WAITING] += g->n_waiting[WAITING_READY] + group_n_due(g);
@@ -121,6 +157,7 @@ static void gather(const struct broker *b, struct map *by_names, struct series *
                                         series_of(by_names,
                                                   all,
                                                   (struct series_key){ g->name, tp->topic->name }),
+                                        s,
                                         g);
                 }
         }
@@ -132,9 +169,17 @@ static void report_total(
         exposition_number(e, NULL, 0, n);
 }
 
+static void
+report_gauge(struct exposition *e, const char *name, const char *help, bool is_known, uint64_t n) {
+        exposition_family(e, name, "gauge", help);
+        if (is_known)
+                exposition_number(e, NULL, 0, n);
+}
+
 /* The gauges are 0 except on the coordinator, so that the sum over all nodes is the whole. */
 static void report_ordered(struct exposition *e, const struct broker *b) {
         const struct ordered_counters *counters = ordered_counters(b->ordered);
+        const bool is_known = !lacks_quorum(b, SHARD_METADATA);
         uint64_t n_groups = 0, n_members = 0, n_partitions = 0, n_revoked = 0;
 
         if (b->n_shards > 0 && shard_is_writable(broker_metadata(b)))
@@ -149,18 +194,18 @@ static void report_ordered(struct exposition *e, const struct broker *b) {
                                 n_revoked +=
                                         CONTAINER_OF(i, struct ordered_member, by_name)->n_revoked;
                 }
-        report_total(
-                e, "drmq_ordered_groups", "gauge", "Ordered groups that have members.", n_groups);
-        report_total(e, "drmq_ordered_members", "gauge", "Members of ordered groups.", n_members);
-        report_total(e,
+        report_gauge(
+                e, "drmq_ordered_groups", "Ordered groups that have members.", is_known, n_groups);
+        report_gauge(e, "drmq_ordered_members", "Members of ordered groups.", is_known, n_members);
+        report_gauge(e,
                      "drmq_ordered_partitions",
-                     "gauge",
                      "Partitions that members of ordered groups own.",
+                     is_known,
                      n_partitions);
-        report_total(e,
+        report_gauge(e,
                      "drmq_ordered_revoked_partitions",
-                     "gauge",
                      "Partitions whose owner has yet to give them up.",
+                     is_known,
                      n_revoked);
         report_total(e,
                      "drmq_ordered_rebalances_total",
@@ -183,32 +228,36 @@ static void report_series(struct exposition *e,
                           const struct map *by_names,
                           const struct series *all,
                           enum group_value v) {
+        const bool is_gauge = streq(families[v].type, "gauge");
+
         MAP_FOREACH(by_names, n) {
                 const struct series *s = CONTAINER_OF(n, struct series, by_names);
 
+                if (is_gauge && s->is_unknown)
+                        continue;
                 exposition_number(
                         e,
                         (const struct label[]){ { "group", s->group }, { "topic", s->topic } },
                         2,
                         s->values[v]);
         }
-        exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
+        if (!is_gauge || !all[METRICS_GROUPS_MAX].is_unknown)
+                exposition_number(e, NULL, 0, all[METRICS_GROUPS_MAX].values[v]);
 }
 
 static void gather_positions(const struct broker *b,
-                             const struct state *s,
+                             const struct shard *s,
                              struct map *by_names,
                              struct series *all) {
-        MAP_FOREACH(&s->positions, n) {
+        MAP_FOREACH(&s->state->positions, n) {
                 const struct position *p = CONTAINER_OF(n, struct position, by_key);
                 const struct topic_partition *tp =
                         state_topic_partition(broker_metadata_state(b), p->partition_id);
-                const struct partition *partition = state_partition(s, p->partition_id);
-                const uint64_t end = partition ? partition->next_offset : 0;
+                const struct partition *partition = state_partition(s->state, p->partition_id);
 
                 if (tp)
                         series_of(by_names, all, (struct series_key){ p->group, tp->topic->name })
-                                ->values[VALUE_LAG] += end - MIN(end, p->offset);
+                                ->values[VALUE_LAG] += shard_offset_lag(s, partition, p->offset);
         }
 }
 
@@ -225,6 +274,7 @@ gather_members(const struct ordered_group *g, struct map *by_names, struct serie
 
 /* The groups that commit offsets. @all is reused. */
 static void report_offset_groups(struct exposition *e, const struct broker *b, struct series *all) {
+        const bool lacks_coordinator = lacks_quorum(b, SHARD_METADATA);
         struct map by_names;
 
         memset(all, 0, (METRICS_GROUPS_MAX + 1) * sizeof(*all));
@@ -237,8 +287,9 @@ static void report_offset_groups(struct exposition *e, const struct broker *b, s
                 MAP_FOREACH(&s->state->ordered.by_name, n)
                         gather_members(
                                 CONTAINER_OF(n, struct ordered_group, by_name), &by_names, all);
-                gather_positions(b, s->state, &by_names, all);
+                gather_positions(b, s, &by_names, all);
         }
+        mark_unknown(b, &by_names, all);
         exposition_family(e,
                           "drmq_offset_group_lag_messages",
                           "gauge",
@@ -250,6 +301,8 @@ static void report_offset_groups(struct exposition *e, const struct broker *b, s
                 "drmq_offset_group_members",
                 "gauge",
                 "Members of a Kafka group or an ordered group that subscribe to the topic.");
+        for (size_t i = 0; i <= METRICS_GROUPS_MAX; i++) /* members are state of shard 0 */
+                all[i].is_unknown = lacks_coordinator;
         report_series(e, &by_names, all, VALUE_MEMBERS);
 }
 
@@ -261,6 +314,7 @@ int report_groups(struct exposition *e, const struct broker *b) {
                 return -ENOMEM;
         map_init(&by_names, series_compare);
         gather(b, &by_names, all);
+        mark_unknown(b, &by_names, all);
         for (unsigned v = 0; v < _GROUP_VALUE_MAX; v++) {
                 exposition_family(e, families[v].name, families[v].type, families[v].help);
                 report_series(e, &by_names, all, (enum group_value) v);

@@ -21,6 +21,7 @@
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/report/shortfalls.h"
 #include "drmqd/core/shard/compactor.h"
 
 #define COUNTER "counter"
@@ -854,6 +855,7 @@ static int report_all(struct report *r) {
         report_raft(r);
         report_cluster(&r->e, r->broker);
         report_balancer(r->broker, &r->e);
+        report_shortfalls(&r->e, r->broker);
         report_logs(r);
         report_states(r);
         k = report_groups(&r->e, r->broker);

@@ -8,6 +8,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/report/shortfalls.h"
 
 /* A shard as it is answered, and what that points to. */
 struct shard_view {
@@ -168,8 +169,12 @@ void handle_shards(struct request *r) {
         _cleanup_(mem_freep) struct shard_view *views = new0(struct shard_view, n_max);
         _cleanup_(mem_freep) Drmq__Proto__ShardView **pointers =
                 new (Drmq__Proto__ShardView *, n_max);
-        int k = views && pointers ? 0 : -ENOMEM;
+        _cleanup_(message_freep) Drmq__Proto__ShardsRequest *q = NULL;
+        int k;
 
+        if (!request_unpack(r, &drmq__proto__shards_request__descriptor, (void **) &q))
+                return;
+        k = views && pointers ? shortfalls_fill(b, q->without_node_id, &answer) : -ENOMEM;
         for (uint64_t n = 0; k >= 0 && answer.n_shard < n_max && next_shard(b, n, &n); n++) {
                 k = fill_view(b, n, views + answer.n_shard);
                 pointers[answer.n_shard] = &views[answer.n_shard].m;
@@ -183,4 +188,5 @@ void handle_shards(struct request *r) {
                 request_answer(r, &answer, NULL, 0, NULL, 0);
         for (size_t i = 0; i < answer.n_shard; i++)
                 view_done(views + i);
+        shortfalls_free(&answer);
 }

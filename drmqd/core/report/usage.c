@@ -47,7 +47,10 @@ int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionS
 
         status->has_usage = true;
         if (p) {
-                status->n_live_messages = partition_live_messages(p);
+                status->n_live_messages =
+                        MIN(partition_live_messages(p),
+                            partition_count_live(
+                                    p, /* done= */ NULL, 0, UINT64_MAX, io_wall_ms(s->io)));
                 status->live_bytes = partition_live_bytes(s->state, p);
         }
         if (!with_readers)

@@ -14,6 +14,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
+#include "drmqd/core/shard/lag.h"
 
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */
@@ -77,6 +78,7 @@ static int listing_add_member(struct listing *l, const struct member *m) {
 
 static int listing_add_group(struct listing *l, struct group *g) {
         struct group_row *row;
+        uint64_t n_unfinished;
 
         if (!grow(l->rows, l->n_rows_allocated, l->n_rows + 1))
                 return -ENOMEM;
@@ -99,6 +101,8 @@ static int listing_add_group(struct listing *l, struct group *g) {
         row->status.end_offset = g->partition->next_offset;
         if (g->next_offset > g->first_offset)
                 row->status.n_done = offsets_count(&g->done, g->first_offset, g->next_offset - 1);
+        n_unfinished = row->status.end_offset - g->first_offset - row->status.n_done;
+        row->status.n_gone = n_unfinished - MIN(n_unfinished, shard_group_lag(l->shard, g));
         row->status.n_leased = g->n_leased;
         row->status.n_waiting = g->n_waiting[WAITING_READY] + group_n_due(g);
         row->status.n_delayed = g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
@@ -285,6 +289,9 @@ static int listing_gather_positions(struct listing *l,
                 rows->partition_id = p->partition_id;
                 rows->offset = p->offset;
                 rows->end_offset = partition ? partition->next_offset : p->offset;
+                if (rows->end_offset > p->offset)
+                        rows->n_gone = rows->end_offset - p->offset -
+                                       shard_offset_lag(l->shard, partition, p->offset);
                 l->pointers[answer->n_position++] = rows++;
         }
         return 0;

@@ -148,7 +148,7 @@ names_it_alone() { # ASKED DOWN
         expect 7
         says "Node $other has no replica of shard $shard"
         run_timeout drmq-snapshot restore "$BATS_TEST_TMPDIR/archive" --data-dir "$BATS_TEST_TMPDIR/restored"
-        expect 0
+        expect 7
         says "[0-9]+ partition.s. were restored empty because their shards had no replica on node $other"
         run_timeout drmqctl log salvage "$BATS_TEST_TMPDIR/restored" --to "$BATS_TEST_TMPDIR/salvaged"
         expect 0

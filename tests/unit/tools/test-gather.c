@@ -89,6 +89,15 @@ int drmq_shards(drmq_client *c,
         return 0;
 }
 
+int drmq_shortfalls(_unused_ drmq_client *c,
+                    _unused_ uint64_t without_node_id,
+                    const struct drmq_shortfall **ret,
+                    size_t *ret_n) {
+        *ret = NULL;
+        *ret_n = 0;
+        return 0;
+}
+
 /* Shards 0, 1, …, of which nobody has a replica yet. */
 static void begin(size_t with_nodes, size_t with_shards) {
         n_nodes = with_nodes;

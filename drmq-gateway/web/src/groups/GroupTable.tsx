@@ -17,7 +17,7 @@ function stateOf(row: GroupRow) {
 }
 
 export function GroupTable({ rows, empty, isTall }: { rows: GroupRow[]; empty: ReactNode; isTall?: boolean }) {
-  const highest = rows.reduce((most, row) => Math.max(most, row.lag), 0);
+  const highest = rows.reduce((most, row) => Math.max(most, row.lag ?? 0), 0);
 
   return (
     <Table
@@ -34,7 +34,7 @@ export function GroupTable({ rows, empty, isTall }: { rows: GroupRow[]; empty: R
         { title: "Members", sort: (row) => row.members, cell: (row) => count(row.kind === "offsets" ? null : row.members), isNumber: true },
         { title: "Leased", sort: (row) => row.leased ?? -1, cell: (row) => count(row.leased), isNumber: true },
         { title: "Dead", sort: (row) => row.dead ?? -1, cell: (row) => count(row.dead), isNumber: true },
-        { title: "Lag", sort: (row) => row.lag, cell: (row) => <Bar fraction={row.lag / highest} label={count(row.lag)} />, isNumber: true, width: "18%" },
+        { title: "Lag", sort: (row) => row.lag ?? -1, cell: (row) => (row.lag === null ? "unknown" : <Bar fraction={row.lag / highest} label={count(row.lag)} />), isNumber: true, width: "18%" },
       ]}
     />
   );

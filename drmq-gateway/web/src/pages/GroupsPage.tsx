@@ -8,15 +8,17 @@ import { PageHeader } from "../components/PageHeader";
 import { SearchField } from "../components/SearchField";
 import { plural } from "../format";
 import { GroupTable } from "../groups/GroupTable";
+import { PartialNotice } from "../groups/PartialNotice";
 import { usePoll } from "../hooks";
 
 export function GroupsPage() {
   const { data, error } = usePoll(listGroups, 2000);
   const [search, setSearch] = useState("");
-  const rows = useMemo(() => (data ?? []).filter((row) => `${row.group} ${row.topic}`.toLowerCase().includes(search.toLowerCase())), [data, search]);
+  const rows = useMemo(() => (data?.groups ?? []).filter((row) => `${row.group} ${row.topic}`.toLowerCase().includes(search.toLowerCase())), [data, search]);
 
   function empty() {
     if (!data) return <Empty icon="clock" title={error ? "The groups are not available" : "Loading"} />;
+    if (data.unavailable_shards.length > 0) return <Empty icon="clock" title="No group was found on the available shards" />;
     if (search) return <Empty icon="search" title="No group matches" />;
     return (
       <Empty icon="groups" title="No consumer groups yet" command="drmq-recv jobs -g workers">
@@ -31,6 +33,7 @@ export function GroupsPage() {
         <SearchField label="Filter groups" value={search} onChange={setSearch} />
       </PageHeader>
       <Notice>{error}</Notice>
+      <PartialNotice shards={data?.unavailable_shards} />
       <Card title="Consumer groups" hint={data && plural(new Set(rows.map((row) => row.group)).size, "group")}>
         <GroupTable rows={rows} empty={empty()} isTall />
       </Card>

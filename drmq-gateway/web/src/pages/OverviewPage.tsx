@@ -66,7 +66,13 @@ export function OverviewPage() {
             trend={trend((p) => p.produce_ms?.p99 ?? 0)}
             color={color(2)}
           />
-          <Stat label="Work queue backlog" value={compact(point?.group_lag)} detail="messages" trend={trend((p) => p.group_lag)} color={color(3)} />
+          <Stat
+            label="Work queue backlog"
+            value={point?.group_lag === null ? "unknown" : compact(point?.group_lag)}
+            detail={point?.group_lag === null ? "a shard is unavailable" : "messages"}
+            trend={points.slice(-30).flatMap((p) => p.group_lag ?? [])}
+            color={color(3)}
+          />
         </div>
         <div className="columns">
           <Card title="Throughput" actions={<Segments label="Unit of throughput" options={THROUGHPUTS} value={unit} onChange={setUnit} />}>

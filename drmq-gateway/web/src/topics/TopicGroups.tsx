@@ -4,6 +4,7 @@ import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Notice } from "../components/Notice";
 import { GroupTable } from "../groups/GroupTable";
+import { PartialNotice } from "../groups/PartialNotice";
 import { usePoll } from "../hooks";
 
 export function TopicGroups({ topic }: { topic: string }) {
@@ -12,9 +13,10 @@ export function TopicGroups({ topic }: { topic: string }) {
   return (
     <Card title="Consumer groups">
       <Notice>{error}</Notice>
+      <PartialNotice shards={data?.unavailable_shards} />
       <GroupTable
-        rows={data?.filter((row) => row.topic === topic) ?? []}
-        empty={data && <Empty icon="groups" title="No group reads this topic" command={`drmq-recv ${topic} -g workers`} />}
+        rows={data?.groups.filter((row) => row.topic === topic) ?? []}
+        empty={data?.unavailable_shards.length === 0 && <Empty icon="groups" title="No group reads this topic" command={`drmq-recv ${topic} -g workers`} />}
       />
     </Card>
   );

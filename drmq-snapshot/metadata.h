@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Rebuilds the state of shard 0 while an archive is read, to learn which shards its cluster had. An archive
+ * has a shard's segments before its checkpoints, so the entries after the newest checkpoint are kept in memory
+ * until the end. A failure here says nothing about the archive, and only leaves the state unknown.
+ */
+
+#include "log/entry.h"
+#include "snapshot/manifest.h"
+#include "state/state.h"
+
+/* Zero-initialize it. */
+struct metadata {
+        struct state *state;
+        struct entry *entries; /* each owns its body */
+        size_t n_entries, n_allocated, n_bytes;
+        bool has_failed;
+};
+
+void metadata_done(struct metadata *m);
+/* Takes an entry of shard 0 that follows its newest checkpoint. */
+void metadata_add_entry(struct metadata *m, const struct entry *e);
+/* Takes the newest checkpoint of shard 0, with its header. */
+void metadata_set_checkpoint(struct metadata *m, const uint8_t *file, size_t n_bytes);
+/* Applies the entries. Returns the state, which @m owns, or NULL if it is unknown. */
+const struct state *metadata_finish(struct metadata *m);
+
+/* The shards that a cluster had and that its archives lack. */
+struct missing_shards {
+        bool is_known;
+        uint64_t numbers[SHARD_NUMBER_MAX + 1];
+        size_t n;
+};
+
+/* @state may be NULL. @has_shard says whether the archives have a shard. */
+void missing_shards_find(const struct state *state,
+                         bool (*has_shard)(const void *userdata, uint64_t number),
+                         const void *userdata,
+                         struct missing_shards *ret);
+struct output;
+void missing_shards_output(const struct missing_shards *s, struct output *o);
