@@ -51,13 +51,13 @@ times_of() { drmq-recv "$1" -e --json | jq -c '[.deliver_at, .expires_at]'; }
         drmqctl topics create "$topic" --partitions 7
         seq 20 | jq -c '{key: ., value: 1}' >objects
         for rule in murmur2 crc32; do
-                for key in $(seq 20); do drmq-send "$topic" --partitioner $rule -k "$key" --offsets v; done | cut -f 2 >$rule
+                for key in $(seq 20); do drmq-send "$topic" --partitioner $rule -k "$key" --offsets v; done | cut -f 2 >"placed-$rule"
                 http POST "$produce?partitioner=$rule" --data-binary @objects
-                jq '.results[].partition' <<<"$body" | diff $rule -
+                jq '.results[].partition' <<<"$body" | diff "placed-$rule" -
                 http POST "$produce?partitioner=$rule" -H "Idempotency-Key: $rule" --data-binary @objects
-                jq '.results[].partition' <<<"$body" | diff $rule -
+                jq '.results[].partition' <<<"$body" | diff "placed-$rule" -
         done
-        [ "$(cat murmur2)" != "$(cat crc32)" ]
+        [ "$(cat placed-murmur2)" != "$(cat placed-crc32)" ]
 
         http POST "$produce" -H 'Idempotency-Key: crc32' --data-binary @objects
         problem 422 key
