@@ -352,7 +352,11 @@ static int ack_with_output(struct worker *w, struct job *j) {
                 return 0;
         }
         if (r == -EMSGSIZE) {
-                tell_failure(w, j, "printed more than the 8M limit for a message");
+                tell_failure(
+                        w,
+                        j,
+                        "printed more than the 8M limit for a message, or than topic %s accepts",
+                        m.topic);
                 return report_failure(w, j, /* reject= */ false);
         }
         return settled(w, j, r);

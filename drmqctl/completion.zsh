@@ -16,6 +16,12 @@ _arguments -C -s -S \
         '--retention=[topics create, alter\: keep messages for TIME, or forever]:time:(forever default)' \
         '--retention-bytes=[topics create, alter\: trim each partition to SIZE]:size:(default)' \
         '--cleanup=[topics create, alter\: delete (default), compact or acked]:policy:(delete compact acked)' \
+        '--min-compaction-lag=[topics create, alter\: compact no message younger than TIME]:time:(default)' \
+        '--max-compaction-lag=[topics create, alter\: start to compact after at most TIME]:time:(default)' \
+        '--max-message-bytes=[topics create, alter\: reject messages larger than SIZE]:size:(default)' \
+        '--timestamps=[topics create, alter\: create (default) or append time]:type:(create append default)' \
+        '--timestamp-before=[topics create, alter\: reject timestamps older than TIME]:time:(default)' \
+        '--timestamp-after=[topics create, alter\: reject timestamps over TIME ahead]:time:(default)' \
         '--tombstone-retention=[topics create, alter\: keep tombstones for TIME (default 1d)]:time:(default)' \
         '--before=[topics purge\: only messages before this offset or time]:where: ' \
         '--yes[do not ask for confirmation]' \

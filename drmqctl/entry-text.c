@@ -11,6 +11,7 @@
 #include "base/format.h"
 #include "base/parse.h"
 #include "batch/batch.h"
+#include "state/topic-configs.h"
 #include "state/group.h"
 
 char *partition_name(char *dest, size_t n_dest, const struct offline_node *node, uint64_t id) {
@@ -227,6 +228,13 @@ static void describe_settings(struct byte_reader *b, const char *name, char *lin
                         p.values[POLICY_RETENTION_BYTES],
                         p.values[POLICY_CLEANUP],
                         p.values[POLICY_TOMBSTONE_MS]);
+        for (enum policy_setting tag = POLICY_FIRST_EXTENDED; tag < _POLICY_SETTING_MAX; tag++)
+                if (p.values[tag] != 0)
+                        (void) snprintf(line + strlen(line),
+                                        n_line - strlen(line),
+                                        ", %s %" PRIu64,
+                                        policy_config_name(tag),
+                                        p.values[tag]);
 }
 
 static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
@@ -237,7 +245,7 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
         uint64_t n;
 
         if ((op >= POLICY_OP_PARTITION && op <= POLICY_OP_ACKED) || op == POLICY_OP_TOMBSTONES ||
-            op == POLICY_OP_REMOVED)
+            op == POLICY_OP_REMOVED || op == POLICY_OP_AGED)
                 partition_name(name, sizeof(name), t->node, byte_reader_uleb(b));
 
         switch (op) {
@@ -250,6 +258,19 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case POLICY_OP_PARTITION:
                 describe_settings(b, name, line, n_line);
+                break;
+        case POLICY_OP_CONFIGS:
+                topic = byte_reader_string(b, TOPIC_NAME_MAX);
+                mem_free(byte_reader_string(b, CONFIG_TEXT_MAX));
+                (void) snprintf(line, n_line, "Kafka configs of %s", topic ?: "?");
+                break;
+        case POLICY_OP_AGED:
+                (void) snprintf(line,
+                                n_line,
+                                "%s may be compacted below offset %" PRIu64,
+                                name,
+                                byte_reader_uleb(b));
+                (void) byte_reader_uleb(b);
                 break;
         case POLICY_OP_TRIM:
         case POLICY_OP_PURGE:

@@ -42,6 +42,12 @@ enum {
         ARG_RETENTION_BYTES,
         ARG_CLEANUP,
         ARG_TOMBSTONE_RETENTION,
+        ARG_MIN_COMPACTION_LAG,
+        ARG_MAX_COMPACTION_LAG,
+        ARG_MAX_MESSAGE_BYTES,
+        ARG_TIMESTAMPS,
+        ARG_TIMESTAMP_BEFORE,
+        ARG_TIMESTAMP_AFTER,
         ARG_BEFORE,
         ARG_WAIT,
         ARG_AUTO,
@@ -83,6 +89,36 @@ static const struct option_spec options[] = {
           "tombstone-retention",
           "TIME",
           "topics create, alter: keep tombstones for TIME (default 1d)",
+          true },
+        { ARG_MIN_COMPACTION_LAG,
+          "min-compaction-lag",
+          "TIME",
+          "topics create, alter: compact no message younger than TIME",
+          true },
+        { ARG_MAX_COMPACTION_LAG,
+          "max-compaction-lag",
+          "TIME",
+          "topics create, alter: start to compact after at most TIME",
+          true },
+        { ARG_MAX_MESSAGE_BYTES,
+          "max-message-bytes",
+          "SIZE",
+          "topics create, alter: reject messages larger than SIZE",
+          true },
+        { ARG_TIMESTAMPS,
+          "timestamps",
+          "TYPE",
+          "topics create, alter: create (default) or append time",
+          true },
+        { ARG_TIMESTAMP_BEFORE,
+          "timestamp-before",
+          "TIME",
+          "topics create, alter: reject timestamps older than TIME",
+          true },
+        { ARG_TIMESTAMP_AFTER,
+          "timestamp-after",
+          "TIME",
+          "topics create, alter: reject timestamps over TIME ahead",
           true },
         { ARG_BEFORE,
           "before",
@@ -189,12 +225,13 @@ static const struct option_spec options[] = {
         OPTIONS_COMMON,
 };
 
-static const int create_options[] = {
-        ARG_PARTITIONS, ARG_IF_NOT_EXISTS,       ARG_WITH,     ARG_RETENTION,  ARG_RETENTION_BYTES,
-        ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, ARG_REPLICAS, ARG_RACK_AWARE, 0
-};
-static const int alter_options[] = { ARG_PARTITIONS, ARG_RETENTION,           ARG_RETENTION_BYTES,
-                                     ARG_CLEANUP,    ARG_TOMBSTONE_RETENTION, 0 };
+#define SETTING_OPTIONS                                                                            \
+        ARG_RETENTION, ARG_RETENTION_BYTES, ARG_CLEANUP, ARG_TOMBSTONE_RETENTION,                  \
+                ARG_MIN_COMPACTION_LAG, ARG_MAX_COMPACTION_LAG, ARG_MAX_MESSAGE_BYTES,             \
+                ARG_TIMESTAMPS, ARG_TIMESTAMP_BEFORE, ARG_TIMESTAMP_AFTER
+static const int create_options[] = { ARG_PARTITIONS, ARG_IF_NOT_EXISTS, ARG_WITH, SETTING_OPTIONS,
+                                      ARG_REPLICAS,   ARG_RACK_AWARE,    0 };
+static const int alter_options[] = { ARG_PARTITIONS, SETTING_OPTIONS, 0 };
 static const int purge_options[] = { ARG_BEFORE, ARG_PARTITION, ARG_YES, 0 };
 static const int user_options[] = { ARG_ADMIN, ARG_MONITOR, ARG_NO_PASSWORD, ARG_IF_NOT_EXISTS, 0 };
 static const int passwd_options[] = { ARG_NO_PASSWORD, 0 };
@@ -854,6 +891,23 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_TOMBSTONE_RETENTION:
                 return topic_settings_parse(
                         &arg_view.settings, o, DRMQ_SETTING_TOMBSTONE_MS, value);
+        case ARG_MIN_COMPACTION_LAG:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_MIN_COMPACTION_LAG_MS, value);
+        case ARG_MAX_COMPACTION_LAG:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_MAX_COMPACTION_LAG_MS, value);
+        case ARG_MAX_MESSAGE_BYTES:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_MAX_MESSAGE_BYTES, value);
+        case ARG_TIMESTAMPS:
+                return topic_settings_parse(&arg_view.settings, o, DRMQ_SETTING_TIMESTAMPS, value);
+        case ARG_TIMESTAMP_BEFORE:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_TIMESTAMP_BEFORE_MS, value);
+        case ARG_TIMESTAMP_AFTER:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_TIMESTAMP_AFTER_MS, value);
         case ARG_BEFORE:
                 arg_view.before = value;
                 return 0;

@@ -8,6 +8,19 @@
 #include "state/policy.h"
 
 static const char *const cleanup_names[] = { "delete", "compact", "acked", NULL };
+static const char *const timestamps_names[] = { "create", "append", NULL };
+
+/* The settings that are shown only if they are set, in the order of their columns. */
+static const struct {
+        enum drmq_setting key;
+        const char *option;
+} limits[] = {
+        { DRMQ_SETTING_MIN_COMPACTION_LAG_MS, "min-compaction-lag" },
+        { DRMQ_SETTING_MAX_COMPACTION_LAG_MS, "max-compaction-lag" },
+        { DRMQ_SETTING_MAX_MESSAGE_BYTES, "max-message-bytes" },
+        { DRMQ_SETTING_TIMESTAMP_BEFORE_MS, "timestamp-before" },
+        { DRMQ_SETTING_TIMESTAMP_AFTER_MS, "timestamp-after" },
+};
 
 static int
 parse_age(const struct options *o, enum drmq_setting key, const char *value, uint64_t *ret) {
@@ -44,8 +57,13 @@ int topic_settings_parse(struct topic_settings *s,
                 r = 0;
         else if (key == DRMQ_SETTING_RETENTION_BYTES)
                 r = options_size(o, value, 1024, INT64_MAX, &v);
-        else if (key == DRMQ_SETTING_CLEANUP) {
-                r = options_choice(o, value, cleanup_names, &choice);
+        else if (key == DRMQ_SETTING_MAX_MESSAGE_BYTES)
+                r = options_size(o, value, 100, INT32_MAX, &v);
+        else if (key == DRMQ_SETTING_CLEANUP || key == DRMQ_SETTING_TIMESTAMPS) {
+                r = options_choice(o,
+                                   value,
+                                   key == DRMQ_SETTING_CLEANUP ? cleanup_names : timestamps_names,
+                                   &choice);
                 v = choice;
         } else
                 r = parse_age(o, key, value, &v);
@@ -67,11 +85,19 @@ const char *topic_settings_conflict(const struct topic_settings *s, bool is_new)
                 values[s->items[i].key] = s->items[i].value;
                 knows_cleanup |= s->items[i].key == DRMQ_SETTING_CLEANUP;
         }
-        if (values[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT)
-                return values[DRMQ_SETTING_RETENTION_BYTES] > 0
-                               ? "--retention-bytes cannot be used with --cleanup compact"
-                               : NULL;
-        return knows_cleanup && values[DRMQ_SETTING_TOMBSTONE_MS] > 0
+        if (values[DRMQ_SETTING_MIN_COMPACTION_LAG_MS] >
+            (values[DRMQ_SETTING_MAX_COMPACTION_LAG_MS] ?: UINT64_MAX))
+                return "--min-compaction-lag exceeds --max-compaction-lag";
+        if (values[DRMQ_SETTING_TIMESTAMPS] == DRMQ_TIMESTAMPS_APPEND &&
+            (values[DRMQ_SETTING_TIMESTAMP_BEFORE_MS] > 0 ||
+             values[DRMQ_SETTING_TIMESTAMP_AFTER_MS] > 0))
+                return "--timestamp-before and --timestamp-after cannot be used with --timestamps append";
+        if (!knows_cleanup || values[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT)
+                return NULL;
+        if (values[DRMQ_SETTING_MIN_COMPACTION_LAG_MS] > 0 ||
+            values[DRMQ_SETTING_MAX_COMPACTION_LAG_MS] > 0)
+                return "a compaction lag needs --cleanup compact";
+        return values[DRMQ_SETTING_TOMBSTONE_MS] > 0
                        ? "--tombstone-retention needs --cleanup compact"
                        : NULL;
 }
@@ -103,7 +129,8 @@ void topic_settings_output(struct output *o, const uint64_t settings[static DRMQ
                         ? 0
                         : settings[DRMQ_SETTING_TOMBSTONE_MS] ?: TOMBSTONE_RETENTION_MS_DEFAULT;
         const char *name = cleanup <= DRMQ_CLEANUP_ACKED ? cleanup_names[cleanup] : "unknown";
-        char text[4 * FORMAT_MAX + 80] = "", value[FORMAT_MAX];
+        const char *timestamps = timestamps_names[settings[DRMQ_SETTING_TIMESTAMPS] != 0];
+        char text[DRMQ_SETTINGS_MAX * (FORMAT_MAX + 24)] = "", value[FORMAT_MAX];
 
         if (cleanup != DRMQ_CLEANUP_DELETE)
                 append(text, sizeof(text), "cleanup", name);
@@ -113,6 +140,19 @@ void topic_settings_output(struct output *o, const uint64_t settings[static DRMQ
                 append(text, sizeof(text), "retention-bytes", format_bytes(value, n_bytes));
         if (tombstone_ms > 0)
                 append(text, sizeof(text), "tombstone-retention", format_ms(value, tombstone_ms));
+        if (settings[DRMQ_SETTING_TIMESTAMPS] != 0)
+                append(text, sizeof(text), "timestamps", timestamps);
+        for (size_t i = 0; i < ELEMENTSOF(limits); i++) {
+                const uint64_t n = settings[limits[i].key];
+
+                if (n > 0)
+                        append(text,
+                               sizeof(text),
+                               limits[i].option,
+                               limits[i].key == DRMQ_SETTING_MAX_MESSAGE_BYTES
+                                       ? format_bytes(value, n)
+                                       : format_ms(value, n));
+        }
 
         output_text(o, text[0] ? text : "default");
         output_text(o, name);
@@ -120,4 +160,7 @@ void topic_settings_output(struct output *o, const uint64_t settings[static DRMQ
         output_if_set(o, retention_ms == DRMQ_RETENTION_FOREVER ? 0 : retention_ms);
         output_if_set(o, n_bytes);
         output_if_set(o, tombstone_ms);
+        output_text(o, timestamps);
+        for (size_t i = 0; i < ELEMENTSOF(limits); i++)
+                output_if_set(o, settings[limits[i].key]);
 }

@@ -663,6 +663,16 @@ enum drmq_setting {
         DRMQ_SETTING_RETENTION_BYTES = 1, /* for each partition */
         DRMQ_SETTING_CLEANUP = 2,         /* enum drmq_cleanup */
         DRMQ_SETTING_TOMBSTONE_MS = 3,    /* of a compacted topic; 1 day if not set */
+        DRMQ_SETTING_MIN_COMPACTION_LAG_MS = 4,
+        DRMQ_SETTING_MAX_COMPACTION_LAG_MS = 5,
+        DRMQ_SETTING_MAX_MESSAGE_BYTES = 6,
+        DRMQ_SETTING_TIMESTAMPS = 7, /* enum drmq_timestamps */
+        DRMQ_SETTING_TIMESTAMP_BEFORE_MS = 8,
+        DRMQ_SETTING_TIMESTAMP_AFTER_MS = 9,
+};
+enum drmq_timestamps {
+        DRMQ_TIMESTAMPS_CREATE = 0,
+        DRMQ_TIMESTAMPS_APPEND = 1,
 };
 #define DRMQ_SETTINGS_MAX 16
 #define DRMQ_RETENTION_FOREVER ((uint64_t) INT64_MAX)

@@ -17,11 +17,19 @@ static const char *const setting_names[] = {
         [DRMQ_SETTING_RETENTION_BYTES] = "retention_bytes",
         [DRMQ_SETTING_CLEANUP] = "cleanup",
         [DRMQ_SETTING_TOMBSTONE_MS] = "tombstone_retention_ms",
+        [DRMQ_SETTING_MIN_COMPACTION_LAG_MS] = "min_compaction_lag_ms",
+        [DRMQ_SETTING_MAX_COMPACTION_LAG_MS] = "max_compaction_lag_ms",
+        [DRMQ_SETTING_MAX_MESSAGE_BYTES] = "max_message_bytes",
+        [DRMQ_SETTING_TIMESTAMPS] = "timestamps",
+        [DRMQ_SETTING_TIMESTAMP_BEFORE_MS] = "timestamp_before_ms",
+        [DRMQ_SETTING_TIMESTAMP_AFTER_MS] = "timestamp_after_ms",
 };
 
 static json_t *setting_json(enum drmq_setting key, uint64_t value) {
         if (key == DRMQ_SETTING_CLEANUP)
                 return json_string(value < ELEMENTSOF(cleanups) ? cleanups[value] : "unknown");
+        if (key == DRMQ_SETTING_TIMESTAMPS)
+                return json_string(value == DRMQ_TIMESTAMPS_APPEND ? "append" : "create");
         if (key == DRMQ_SETTING_RETENTION_MS && value == DRMQ_RETENTION_FOREVER)
                 return json_null();
         return value == 0 ? json_null() : json_integer((json_int_t) value);
@@ -121,6 +129,14 @@ parse_setting(struct http_request *q, enum drmq_setting key, const json_t *json,
         *ret = 0;
         if (json_is_null(json))
                 return 0;
+        if (key == DRMQ_SETTING_TIMESTAMPS) {
+                *ret = streq(word, "append") ? DRMQ_TIMESTAMPS_APPEND : DRMQ_TIMESTAMPS_CREATE;
+                return streq(word, "append") || streq(word, "create")
+                               ? 0
+                               : http_fail(q,
+                                           400,
+                                           "\"timestamps\" must be \"create\" or \"append\".");
+        }
         if (key != DRMQ_SETTING_CLEANUP)
                 return http_json_uint(q, setting_names[key], 1, INT64_MAX - 1, ret);
         for (; *ret < ELEMENTSOF(cleanups); ++*ret)

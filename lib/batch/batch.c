@@ -329,12 +329,20 @@ static void skip_plain_records(struct batch_iterator *it, int64_t *max_ms, bool 
         batch_iterator_move_to(it, &local);
 }
 
+static void set_max_timestamp(struct batch_view *v, int64_t ms) {
+        struct batch_header *h = (struct batch_header *) v->data;
+
+        v->max_timestamp_ms = ms;
+        h->max_timestamp_ms = be64_of((uint64_t) ms);
+        v->crc = crc32c(0, v->data + BATCH_CHECKED_FROM, v->size - BATCH_CHECKED_FROM);
+        h->crc = be32_of(v->crc);
+}
+
 int batch_verify_records(struct batch_view *v) {
         return batch_inspect_records(v, &(struct batch_contents){});
 }
 
 int batch_inspect_records(struct batch_view *v, struct batch_contents *contents) {
-        struct batch_header *h = (struct batch_header *) v->data;
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         int64_t max_ms = INT64_MIN;
         struct record record;
@@ -354,11 +362,14 @@ int batch_inspect_records(struct batch_view *v, struct batch_contents *contents)
         if (r < 0 || max_ms == v->max_timestamp_ms)
                 return r == -EBADMSG ? -EPROTO : r;
 
-        v->max_timestamp_ms = max_ms;
-        h->max_timestamp_ms = be64_of((uint64_t) max_ms);
-        v->crc = crc32c(0, v->data + BATCH_CHECKED_FROM, v->size - BATCH_CHECKED_FROM);
-        h->crc = be32_of(v->crc);
+        set_max_timestamp(v, max_ms);
         return 0;
+}
+
+void batch_set_append_time(struct batch_view *v, int64_t time_ms) {
+        v->attributes |= BATCH_APPEND_TIME;
+        ((struct batch_header *) v->data)->attributes = be16_of(v->attributes);
+        set_max_timestamp(v, time_ms);
 }
 
 void header_iterator_init(struct header_iterator *it, const struct record *record) {

@@ -98,6 +98,9 @@ static inline bool batch_lacks_max_timestamp(const struct batch_view *v) {
         return v->max_timestamp_ms < v->base_timestamp_ms;
 }
 
+/* Gives all records the timestamp @time_ms, in @v and in the batch's bytes. The records do not change. */
+void batch_set_append_time(struct batch_view *v, int64_t time_ms);
+
 /* Writes base offset (>= 0) and leader epoch into the batch at @p, a whole one. The crc stays
  * right. */
 void batch_assign(void *p, int64_t base_offset, int32_t leader_epoch);

@@ -13,3 +13,12 @@
 
 /* @n: 1 to FILLER_MESSAGES_MAX. */
 void filler_make(uint8_t p[static BATCH_HEADER_BYTES], uint64_t n);
+
+/* A filler with one record, for clients that cannot pass an empty batch. */
+#define FILLER_RECORD_BYTES (BATCH_HEADER_BYTES + 17u)
+
+/* Makes a control batch with a commit marker at @offset. It ends no transaction. */
+void filler_make_marker(uint8_t p[static FILLER_RECORD_BYTES], int64_t offset);
+/* Makes a batch that ends at @last, and whose only record is just before @first, where a client that has
+ * asked for @first skips it. */
+void filler_make_skipped(uint8_t p[static FILLER_RECORD_BYTES], int64_t first, int64_t last);

@@ -68,7 +68,7 @@ static void batch_on_answer(struct pending_batch *b,
 
         if (!text[0])
                 text = code == DRMQ_ERROR_TOO_LARGE
-                               ? "the batch is larger than the node's limit (limits.batch_size)"
+                               ? "a message is larger than the topic's max-message-bytes, or the batch is larger than the node's limit (limits.batch_size)"
                                : drmq_error_text(code);
 
         if (code == DRMQ_ERROR_OUT_OF_SEQUENCE && lane->producer_id >= 0) {

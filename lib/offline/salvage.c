@@ -23,6 +23,7 @@
 #include "offline/store-walk.h"
 #include "offline/walk.h"
 #include "state/state.h"
+#include "state/topic-configs.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
 #define ACCESS_BYTES ((size_t) 256 << 10)
@@ -538,11 +539,11 @@ static int append_access(struct salvage *s, struct writer_log *l, const struct s
 
 static int append_settings(struct writer_log *l, const struct topic *t) {
         struct byte_writer w = {};
+        struct topic_draft d;
 
-        if (policy_equal(&t->policy.policy, &(struct policy){}))
-                return 0;
-        policy_write_topic(&w, t->name, &t->policy.policy);
-        return append_admin(l, &w, t->created_ms);
+        topic_draft_init(&d, t);
+        topic_draft_write(&w, t->name, /* t= */ NULL, &d);
+        return w.size > 0 || w.failed ? append_admin(l, &w, t->created_ms) : 0;
 }
 
 /* A topic is created with its first run of ids, and extended with the others. */

@@ -57,7 +57,8 @@
         X(44, LOGIN_THROTTLED, EUSERS, true, "too many failed logins; try again later")            \
         X(45, UNKNOWN_USER, ENOENT, false, "there is no such user, rule or token")                 \
         X(46, USER_EXISTS, EEXIST, false, "a user with that name already exists")                  \
-        X(47, UNPLACEABLE, ENODEV, false, "too few nodes or racks for the replicas")
+        X(47, UNPLACEABLE, ENODEV, false, "too few nodes or racks for the replicas")               \
+        X(48, BAD_TIMESTAMP, EINVAL, false, "a timestamp is outside the topic's bounds")
 
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,

@@ -32,6 +32,14 @@ struct produce_result {
 };
 static_assert(sizeof(struct produce_result) == 32, "layout");
 
+/* A message that the settings of its topic reject, and with it its batch. */
+struct bad_record {
+        le32_t row;   /* of the batch in the request */
+        le32_t index; /* in the batch */
+        le32_t error;
+};
+static_assert(sizeof(struct bad_record) == 12, "layout");
+
 struct fetch_want {
         le64_t partition_id;
         le64_t offset;    /* first wanted */

@@ -70,6 +70,8 @@
 #define FEATURE_LEVEL_REJECT 8u
 /* Timers follow a wall clock that was set back (state/timer-clock.h). */
 #define FEATURE_LEVEL_TIMER_CLOCK 8u
+/* Topics have Kafka configs, limits for their messages, and compaction lags. */
+#define FEATURE_LEVEL_TOPIC_CONFIGS 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -7,11 +7,27 @@ bool partition_is_compacted(const struct partition *p) {
         return p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT;
 }
 
+uint64_t partition_min_lag_ms(const struct partition *p) {
+        return partition_is_compacted(p) ? p->policy.policy.values[POLICY_MIN_LAG_MS] : 0;
+}
+
+struct size_mark partition_compactable(const struct partition *p) {
+        return partition_min_lag_ms(p) > 0 ? p->policy.horizons.aged
+                                           : (struct size_mark){ p->next_offset, p->n_bytes };
+}
+
 /* ---- Operations ---- */
 
 static void write_op(struct byte_writer *w, enum policy_op op) {
         byte_writer_u8(w, ADMIN_POLICY);
         byte_writer_u8(w, (uint8_t) op);
+}
+
+void horizons_write_aged(struct byte_writer *w, uint64_t id, struct size_mark aged) {
+        write_op(w, POLICY_OP_AGED);
+        byte_writer_uleb(w, id);
+        byte_writer_uleb(w, aged.offset);
+        byte_writer_uleb(w, aged.n_bytes);
 }
 
 void horizons_write_compact(struct byte_writer *w) {
@@ -53,8 +69,8 @@ static void apply_compact(struct state *s) {
 
                 if (!partition_is_compacted(p))
                         continue;
-                h->offset = p->next_offset;
-                h->n_bytes = p->n_bytes;
+                h->offset = partition_compactable(p).offset;
+                h->n_bytes = partition_compactable(p).n_bytes;
                 if (h->mark_index == 0)
                         set_mark(h, h->offset, s->index);
         }
@@ -89,23 +105,43 @@ static void apply_partition_op(struct state *s, uint8_t op, struct byte_reader *
         }
 }
 
+static void apply_aged(struct state *s, struct byte_reader *b) {
+        struct partition *p = state_partition(s, byte_reader_uleb(b));
+        const uint64_t offset = byte_reader_uleb(b), n_bytes = byte_reader_uleb(b);
+        struct horizons *h = p ? &p->policy.horizons : NULL;
+
+        if (b->failed || !h || partition_min_lag_ms(p) == 0)
+                return;
+
+        h->aged.offset = MAX(h->aged.offset, MIN(offset, p->next_offset));
+        h->aged.n_bytes = MAX(h->aged.n_bytes, MIN(n_bytes, p->n_bytes));
+        h->young = (struct size_mark){ p->next_offset, p->n_bytes };
+        h->young_ms = p->last_append_ms;
+}
+
 int horizons_apply_op(struct state *s, uint8_t op, struct byte_reader *b) {
         s->policies.n_horizon_changes++;
         if (op == POLICY_OP_COMPACT)
                 apply_compact(s);
         else if (op == POLICY_OP_COMPACTED)
                 apply_compacted(s, byte_reader_uleb(b));
+        else if (op == POLICY_OP_AGED)
+                apply_aged(s, b);
         else
                 apply_partition_op(s, op, b);
         return byte_reader_result(b);
 }
 
-void horizons_on_policy(struct state *s, struct partition *p) {
+void horizons_on_policy(struct state *s, struct partition *p, uint64_t old_lag_ms) {
         struct horizons *h = &p->policy.horizons;
 
         s->policies.n_horizon_changes++;
         if (!partition_is_compacted(p))
                 set_mark(h, h->tombstone_offset, 0);
+        if (partition_min_lag_ms(p) > old_lag_ms) {
+                h->aged = h->young = (struct size_mark){ h->offset, h->n_bytes };
+                h->young_ms = 0;
+        }
 }
 
 /* ---- The end of the policies' checkpoint section ---- */
@@ -163,4 +199,29 @@ int horizons_decode(struct state *s, struct byte_reader *b) {
                 partition_recount(s, p);
         }
         return horizons_are_used(s) ? 0 : -EBADMSG;
+}
+
+void horizons_encode_lag(const struct partition *p, struct byte_writer *w) {
+        const struct horizons *h = &p->policy.horizons;
+
+        byte_writer_uleb(w, h->aged.offset);
+        byte_writer_uleb(w, h->aged.n_bytes);
+        byte_writer_uleb(w, h->young.offset);
+        byte_writer_uleb(w, h->young.n_bytes);
+        byte_writer_uleb(w, (uint64_t) h->young_ms);
+}
+
+int horizons_decode_lag(struct partition *p, struct byte_reader *b) {
+        struct horizons *h = &p->policy.horizons;
+
+        h->aged.offset = byte_reader_uleb(b);
+        h->aged.n_bytes = byte_reader_uleb(b);
+        h->young.offset = byte_reader_uleb(b);
+        h->young.n_bytes = byte_reader_uleb(b);
+        h->young_ms = (int64_t) byte_reader_uleb(b);
+        return h->offset <= h->aged.offset && h->aged.offset <= h->young.offset &&
+                               h->young.offset <= p->next_offset && h->n_bytes <= h->aged.n_bytes &&
+                               h->aged.n_bytes <= h->young.n_bytes && h->young.n_bytes <= p->n_bytes
+                       ? 0
+                       : -EBADMSG;
 }

@@ -33,7 +33,10 @@ int policy_decode(struct byte_reader *b, struct policy *ret) {
                 ret->values[tag] = value;
                 next_tag = tag + 1;
         }
-        return b->failed || ret->values[POLICY_CLEANUP] > CLEANUP_ACKED ? -EBADMSG : 0;
+        return b->failed || ret->values[POLICY_CLEANUP] > CLEANUP_ACKED ||
+                               ret->values[POLICY_TIMESTAMPS] > TIMESTAMPS_APPEND
+                       ? -EBADMSG
+                       : 0;
 }
 
 /* ---- Operations ---- */
@@ -96,8 +99,21 @@ bool policies_are_used(const struct state *s) {
         return s->policies.is_enabled;
 }
 
+/* The extended settings are in the section of state/topic-configs.h, so that an older program reports a
+ * newer format and not corruption. */
+static void encode_basic(const struct policy *p, struct byte_writer *w) {
+        struct policy basic = no_policy;
+
+        memcpy(basic.values, p->values, POLICY_FIRST_EXTENDED * sizeof(p->values[0]));
+        policy_encode(&basic, w);
+}
+
+static int decode_basic(struct byte_reader *b, struct policy *ret) {
+        return policy_decode(b, ret) < 0 || policy_is_extended(ret) ? -EBADMSG : 0;
+}
+
 static void encode_partition(const struct partition_policy *pp, struct byte_writer *w) {
-        policy_encode(&pp->policy, w);
+        encode_basic(&pp->policy, w);
         byte_writer_uleb(w, pp->purge_offset);
         byte_writer_uleb(w, pp->first_bytes);
         byte_writer_uleb(w, pp->n_dead);
@@ -119,7 +135,7 @@ void policies_encode(const struct state *s, struct byte_writer *w) {
                 byte_writer_uleb(w, (uint64_t) s->policies.expiry_times[i]);
 
         MAP_FOREACH(&s->topics, n)
-                policy_encode(&CONTAINER_OF(n, struct topic, by_name)->policy.policy, w);
+                encode_basic(&CONTAINER_OF(n, struct topic, by_name)->policy.policy, w);
         MAP_FOREACH(&s->partitions, n)
                 encode_partition(&CONTAINER_OF(n, struct partition, by_id)->policy, w);
         if (horizons_are_used(s))
@@ -191,7 +207,7 @@ static int decode_marks(struct partition *p, struct byte_reader *b) {
 static int decode_partition(struct state *s, struct partition *p, struct byte_reader *b) {
         int r;
 
-        r = policy_decode(b, &p->policy.policy);
+        r = decode_basic(b, &p->policy.policy);
         p->policy.purge_offset = byte_reader_uleb(b);
         p->policy.first_bytes = byte_reader_uleb(b);
         if (r >= 0)
@@ -215,7 +231,7 @@ int policies_decode(struct state *s, struct byte_reader *b) {
         for (struct map_node *n = map_first(&s->topics); r >= 0 && n; n = map_next(n)) {
                 struct policy policy;
 
-                r = policy_decode(b, &policy);
+                r = decode_basic(b, &policy);
                 if (r >= 0 && !policy_equal(&policy, &no_policy))
                         policies_set_topic(s, CONTAINER_OF(n, struct topic, by_name), &policy);
         }

@@ -6,6 +6,7 @@
 #include "base/parse.h"
 #include "state/dead-letter.h"
 #include "state/state.h"
+#include "state/topic-configs.h"
 
 #define MARK_DISTANCE_BYTES (UINT64_C(64) << 10)
 
@@ -21,6 +22,13 @@ void policies_done(struct policies *ps) {
 bool policy_is_set(const struct policy *p) {
         return p->values[POLICY_RETENTION_MS] > 0 || p->values[POLICY_RETENTION_BYTES] > 0 ||
                p->values[POLICY_CLEANUP] != CLEANUP_DELETE;
+}
+
+bool policy_is_extended(const struct policy *p) {
+        for (unsigned i = POLICY_FIRST_EXTENDED; i < _POLICY_SETTING_MAX; i++)
+                if (p->values[i] != 0)
+                        return true;
+        return false;
 }
 
 bool policy_equal(const struct policy *a, const struct policy *b) {
@@ -450,6 +458,7 @@ static int apply_acked(struct state *s, struct partition *p, struct byte_reader 
 static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) {
         struct policy policy;
         struct partition *p;
+        uint64_t old_lag_ms;
         int r;
 
         r = policy_decode(b, &policy);
@@ -462,8 +471,9 @@ static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) 
         s->policies.n_exempt += policy_is_set(&policy);
         s->policies.n_uncompacted +=
                 partition_is_compacted(p) && policy.values[POLICY_CLEANUP] != CLEANUP_COMPACT;
+        old_lag_ms = partition_min_lag_ms(p);
         p->policy.policy = policy;
-        horizons_on_policy(s, p);
+        horizons_on_policy(s, p, old_lag_ms);
         partition_recount(s, p);
         policies_touch(s, p);
         return 0;
@@ -496,7 +506,7 @@ static int apply_partition_op(struct state *s, uint8_t op, struct byte_reader *b
 int policies_apply_op(struct state *s, struct byte_reader *b) {
         const uint8_t op = byte_reader_u8(b);
 
-        if (op < POLICY_OP_ENABLE || op > POLICY_OP_REMOVED)
+        if (op < POLICY_OP_ENABLE || op > POLICY_OP_AGED)
                 return -EBADMSG;
 
         if (!s->policies.is_enabled)
@@ -512,6 +522,8 @@ int policies_apply_op(struct state *s, struct byte_reader *b) {
                 return 0;
         case POLICY_OP_TOPIC:
                 return apply_topic(s, b);
+        case POLICY_OP_CONFIGS:
+                return topic_configs_apply_op(s, b);
         case POLICY_OP_EXPIRE:
                 return apply_expire(&s->policies, b);
         default:

@@ -26,7 +26,7 @@
  *     purge       partition id, first offset
  *     acked       partition id, number of ranges, for each its first offset and its length
  *     expire      horizon ms
- * The operations of key compaction are in state/horizons.h.
+ * The operations of key compaction are in state/horizons.h, and that for Kafka configs in state/topic-configs.h.
  * Settings are a count, then a tag (enum policy_setting) and a value for each setting that is not 0.
  */
 
@@ -61,6 +61,8 @@ enum policy_op {
         POLICY_OP_COMPACTED = 9,
         POLICY_OP_TOMBSTONES = 10,
         POLICY_OP_REMOVED = 11,
+        POLICY_OP_CONFIGS = 12,
+        POLICY_OP_AGED = 13,
 };
 
 enum cleanup {
@@ -69,14 +71,28 @@ enum cleanup {
         CLEANUP_ACKED = 2,
 };
 
+enum timestamp_type {
+        TIMESTAMPS_CREATE = 0, /* as the producer has set them */
+        TIMESTAMPS_APPEND = 1,
+};
+
 /* These numbers are stored. A new setting takes the next one and needs a new feature level. */
 enum policy_setting {
         POLICY_RETENTION_MS = 0,    /* by append time; may be RETENTION_FOREVER */
         POLICY_RETENTION_BYTES = 1, /* per partition */
         POLICY_CLEANUP = 2,         /* enum cleanup */
         POLICY_TOMBSTONE_MS = 3,    /* 0: TOMBSTONE_RETENTION_MS_DEFAULT */
+        POLICY_MIN_LAG_MS = 4,      /* compaction leaves younger messages alone */
+        POLICY_MAX_LAG_MS = 5,      /* compaction starts for messages of this age */
+        POLICY_MESSAGE_BYTES = 6,
+        POLICY_TIMESTAMPS = 7, /* enum timestamp_type */
+        POLICY_BEFORE_MS = 8,  /* how far a timestamp may be before the leader's time */
+        POLICY_AFTER_MS = 9,
         _POLICY_SETTING_MAX,
 };
+
+/* The settings from this one on need FEATURE_LEVEL_TOPIC_CONFIGS. */
+#define POLICY_FIRST_EXTENDED POLICY_MIN_LAG_MS
 
 struct policy {
         uint64_t values[_POLICY_SETTING_MAX]; /* 0: not set; at most INT64_MAX */
@@ -87,14 +103,10 @@ struct offset_range {
         uint64_t first, end;
 };
 
-/* The batches below @offset had @n_bytes in total when they were appended. */
-struct size_mark {
-        uint64_t offset, n_bytes;
-};
-
 /* Part of struct topic, in shard 0. */
 struct topic_policy {
         struct policy policy;
+        char *configs;         /* state/topic-configs.h; NULL: none */
         struct list by_change; /* policies.topics; not stored */
         uint64_t change;       /* policies.n_changes at the last change; not stored */
 };
@@ -140,6 +152,8 @@ struct policies {
 
 /* Whether this is a policy, which exempts the topic from log.max_bytes and log.max_age. */
 bool policy_is_set(const struct policy *p);
+/* Whether it has a setting from POLICY_FIRST_EXTENDED on. */
+bool policy_is_extended(const struct policy *p);
 bool policy_equal(const struct policy *a, const struct policy *b);
 void policy_encode(const struct policy *p, struct byte_writer *w);
 /* Return: 0; -EBADMSG. */

@@ -5,6 +5,7 @@
 #include "state/position-metadata.h"
 #include "state/state.h"
 #include "state/timer-clock.h"
+#include "state/topic-configs.h"
 
 struct section {
         uint64_t tag;
@@ -28,6 +29,7 @@ static const struct section sections[] = {
         { 8, access_is_used, access_encode, access_decode },
         { 9, balancing_is_used, balancing_encode, balancing_decode },
         { 10, position_extras_are_used, position_extras_encode, position_extras_decode },
+        { 13, topic_configs_are_used, topic_configs_encode, topic_configs_decode },
         { 16, timer_clock_is_used, timer_clock_encode, timer_clock_decode },
         { 0 },
 };

@@ -115,6 +115,7 @@ static void topic_free(struct state *s, struct topic *t) {
         }
         map_remove(&s->topics, &t->by_name);
         list_remove(&t->policy.by_change);
+        mem_free(t->policy.configs);
         mem_free(t->partitions);
         mem_free(t->name);
         mem_free(t);

@@ -46,7 +46,7 @@ receives() { # QUEUE VALUE
 }
 
 @test "a topic is created with its settings, or not at all" {
-        for body in '{"cleanup":"soon"}' '{"cleanup":"compact","retention_bytes":4096}'; do
+        for body in '{"cleanup":"soon"}' '{"timestamps":"now"}' '{"min_compaction_lag_ms":4096}'; do
                 http POST /topics/rates -d "$body"
                 problem 400
         done
@@ -56,4 +56,17 @@ receives() { # QUEUE VALUE
         problem 409
         http GET /topics/rates/usage
         replies 200 '[.num_partitions, .cleanup, .tombstone_retention_ms] == [2, "compact", 60000]'
+}
+
+@test "a topic's limits are set and shown, and reject a message" {
+        http POST /topics/small -d '{"max_message_bytes":200,"timestamps":"append"}'
+        replies 201
+        http GET /topics/small/usage
+        replies 200 '[.max_message_bytes, .timestamps, .timestamp_after_ms] == [200, "append", null]'
+        http POST /topics/small/produce -d "{\"value\":\"$(printf '%0200d' 1)\"}"
+        problem 413
+        http PATCH /topics/small/settings -d '{"max_message_bytes":null}'
+        replies 204
+        http POST /topics/small/produce -d "{\"value\":\"$(printf '%0200d' 1)\"}"
+        replies 200
 }

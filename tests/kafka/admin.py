@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cases of admin.bats."""
+import json
 import os
 import subprocess
 
@@ -153,8 +154,11 @@ def create_errors():
         (0, new_topic("tuned", configs={"segment.bytes": "1000000", "min.insync.replicas": "2"})),
     ] + [(40, new_topic(f"config-{i}", configs=configs)) for i, configs in enumerate([
         {"unknown": "1"}, {"retention.ms": "soon"}, {"retention.ms": "-2"}, {"cleanup.policy": "shred"},
-        {"message.timestamp.type": "LogAppendTime"}, {"min.insync.replicas": "3"}, {"max.message.bytes": "100"},
-        {"min.compaction.lag.ms": "1000"}, {"cleanup.policy": "compact,delete", "retention.bytes": "1000"},
+        {"message.timestamp.type": "logappendtime"}, {"min.insync.replicas": "3"}, {"max.message.bytes": "2147483648"},
+        {"min.compaction.lag.ms": "1000", "max.compaction.lag.ms": "999"}, {"cleanup.policy": "acked,delete"},
+        {"remote.storage.enable": "true"}, {"preallocate": "1"}, {"min.cleanable.dirty.ratio": "1.5"},
+        {"compression.gzip.level": "0"}, {"leader.replication.throttled.replicas": "1"}, {"segment.ms": "0"},
+        {"message.format.version": "3\nretention.ms=1"},
     ])]
     for validate in True, False:
         results = c.ask("create_topics", topics=[topic for _, topic in cases], validate=validate).topics
@@ -174,23 +178,30 @@ def configs():
     assert current() == ["delete", "2592000000", "-1", "86400000"]  # log.max_age applies
     drmqctl("topics", "alter", "set", "--cleanup", "acked", "--retention-bytes", "1M")
     assert current() == ["acked", "-1", "1048576", "86400000"]
-    for changes, expected in [
-        ([("retention.ms", SET, "7200000")], ["acked", "7200000", "1048576", "86400000"]),
-        # As in Kafka, a topic that is only compacted loses nothing by age.
-        ([("cleanup.policy", SET, "compact"), ("delete.retention.ms", SET, "9000")], ["compact", "-1", "-1", "9000"]),
-        ([("retention.ms", SET, "1000")], ["compact", "-1", "-1", "9000"]),
-        ([("cleanup.policy", APPEND, "delete")], ["compact,delete", "-1", "-1", "9000"]),
-        ([("retention.ms", SET, "10800000")], ["compact,delete", "10800000", "-1", "9000"]),
-        ([("cleanup.policy", SUBTRACT, "compact")], ["delete", "10800000", "-1", "86400000"]),
+    for changes, expected, policy in [
+        ([("retention.ms", SET, "7200000")], ["acked", "7200000", "1048576", "86400000"],
+         "cleanup=acked, retention=2h, retention-bytes=1M"),
+        # As in Kafka, a topic that is only compacted keeps its retention, but loses nothing by it.
+        ([("cleanup.policy", SET, "compact"), ("delete.retention.ms", SET, "9000")],
+         ["compact", "7200000", "1048576", "9000"], "cleanup=compact, tombstone-retention=9s"),
+        ([("retention.bytes", DELETE, None)],
+         ["compact", "7200000", "-1", "9000"], "cleanup=compact, tombstone-retention=9s"),
+        ([("cleanup.policy", APPEND, "delete")],
+         ["compact,delete", "7200000", "-1", "9000"], "cleanup=compact, retention=2h, tombstone-retention=9s"),
+        ([("cleanup.policy", SET, "")], ["", "7200000", "-1", "9000"], "retention=forever"),
+        ([("cleanup.policy", SET, "delete, compact"), ("cleanup.policy", SUBTRACT, "compact"),
+          ("retention.ms", SET, "10800000")], ["delete", "10800000", "-1", "9000"], "retention=3h"),
     ]:
         before = current()
         assert alter(c, "set", *changes, validate=True) == 0 and current() == before
         assert alter(c, "set", *changes) == 0 and current() == expected, (changes, current())
-    assert "10800000" in drmqctl("topics", "describe", "set", "--json")
+        assert json.loads(drmqctl("topics", "describe", "set", "--json"))["policy"] == policy
     assert alter(c, "set", ("retention.ms", SET, "1"), ("unknown", SET, "1")) == 40
     assert alter(c, "set", ("retention.ms", APPEND, "1")) == 40
     assert current()[1] == "10800000"
     assert alter(c, "set", ("retention.ms", DELETE, None)) == 0 and current()[1] == "2592000000"
+    drmqctl("topics", "alter", "set", "--cleanup", "compact")
+    assert current() == ["compact", "-1", "-1", "86400000"]
 
 
 def delete_records():

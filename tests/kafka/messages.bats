@@ -117,6 +117,7 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
 
         [ "$(consume "$topic")" = kept ]
         py_case messages gap_at_the_end "$topic" 5
+        [ "$(js kafkajs-to-end.cjs "$topic")" = kept ]
         echo last | drmq-send "$topic" --partition 0
         [ "$(py_case messages python_kafka_consume "$topic" | xargs)" = "kept last" ]
 }

@@ -252,8 +252,27 @@ def queued_behind_a_poll(topic):
 
 
 def gap_at_the_end(topic, offset):
-    """A client of version 4 gets no empty batch."""
-    assert fetch(Connection(), topic, {0: int(offset)}, version=4, wait=20)[0][2:] == ([], 0)
+    """The partition's last three messages, from the offset on, have expired."""
+    end, address = int(offset) + 3, os.environ["KAFKA"]
+    assert fetch(Connection(), topic, {0: int(offset)}, version=10)[0].records == []
+
+    python = kafka.KafkaConsumer(bootstrap_servers=address, auto_offset_reset="earliest")
+    partition = kafka.TopicPartition(topic, 0)
+    python.assign([partition])
+    values = []
+    until(lambda: values.extend(m.value for m in python.poll(100).get(partition, [])) or
+          python.position(partition) == end)
+    assert values == [b"kept"], values
+
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": address, "group.id": topic,
+                                         "auto.offset.reset": "earliest", "auto.commit.interval.ms": 50})
+    partition = confluent_kafka.TopicPartition(topic, 0)
+    consumer.assign([partition])
+    values = []
+    until(lambda: values.extend(m.value() for m in consumer.consume(10, 0.1)) or
+          consumer.committed([partition], 30)[0].offset == end)
+    assert values == [b"kept"], values
+    consumer.close()
 
 
 def recreated_topic(topic):

@@ -75,15 +75,16 @@ flood() { seq -f %01000.0f 3000 | drmq-send "$@"; }
 @test "bad settings are rejected, and change nothing" {
         local options
         for options in '--retention 7' '--retention 0s' '--retention soon' '--retention-bytes 5' '--cleanup all' \
-                '--tombstone-retention 1d' '--cleanup compact --retention-bytes 1G'; do
+                '--tombstone-retention 1d' '--min-compaction-lag 1h' '--timestamps append --timestamp-after 1h' \
+                '--cleanup compact --min-compaction-lag 2h --max-compaction-lag 1h'; do
                 # shellcheck disable=SC2086
                 run_timeout drmqctl topics create "$topic" $options
                 expect 2
         done
 
         drmqctl topics create "$topic" --retention-bytes 1M
-        run_timeout drmqctl topics alter "$topic" --cleanup compact --partitions 3
-        says 'compacted topic cannot have a retention in bytes'
+        run_timeout drmqctl topics alter "$topic" --max-compaction-lag 1h --partitions 3
+        says 'only a compacted topic can have'
         shows '[.policy, (.partitions | length)]' '["retention-bytes=1M",1]'
         run_timeout drmqctl topics alter missing --retention 1d
         says 'no such topic'

@@ -184,6 +184,7 @@ static void request_free(struct request *r) {
                 r->on_free(r);
         mem_free(r->batch_offsets);
         mem_free(r->opened);
+        byte_writer_done(&r->bad_records);
         frame_done(&r->frame);
         budget_release(r->budget, r->charged_bytes);
         mem_free(r);

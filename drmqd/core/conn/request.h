@@ -72,6 +72,7 @@ struct request {
         uint32_t *batch_offsets;
         /* Produce only: for each row, what a job found in its batch (produce-open.h). mem_free() */
         struct opened_batch *opened;
+        struct byte_writer bad_records; /* produce only: struct bad_record each */
 
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and

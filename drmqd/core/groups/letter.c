@@ -109,6 +109,7 @@ struct proposal *letter_proposal(struct shard *s,
                                  int64_t time_ms) {
         _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_PRODUCE, 2);
         _cleanup_(byte_writer_done) struct byte_writer w = *operations;
+        const struct partition *partition = state_partition(s->state, target);
         const uint64_t ticket = shard_next_ticket(s);
         struct batch_view v;
         int r;
@@ -127,6 +128,8 @@ struct proposal *letter_proposal(struct shard *s,
         };
         r = batch_view_init(letter.data, letter.size, &v);
         assert(r == 0); /* letter_pack() made it */
+        if (partition && partition->policy.policy.values[POLICY_TIMESTAMPS] == TIMESTAMPS_APPEND)
+                batch_set_append_time(&v, time_ms);
         r = head_add(&s->head, ticket, target, &v, p->slices[0].base_offset, time_ms);
         if (r >= 0)
                 r = outcomes_add(p, 1, s, &w, ticket, time_ms);

@@ -193,8 +193,7 @@ static int describe_resource(struct kafka_call *call, struct resource *r) {
                                 KAFKA_REQUEST_TIMED_OUT,
                                 "The leader of shard 0 cannot be reached");
         t = kafka_item_topic(call, &r->item);
-        return t ? kafka_describe_topic_configs(
-                           call, t, &t->policy.policy, &r->configs, &r->n_configs)
+        return t ? kafka_describe_topic_configs(call, t, &t->policy, &r->configs, &r->n_configs)
                  : 0;
 }
 
@@ -264,7 +263,7 @@ static int on_altered(struct kafka_call *call) {
 
 static int alter_resource(struct kafka_call *call, struct resource *r, bool validate_only) {
         Drmq__Proto__TopicAlterRequest native = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
-        struct policy policy = {};
+        struct kafka_topic_change change;
         const struct topic *t;
 
         if (r->item.type != RESOURCE_TOPIC)
@@ -277,18 +276,17 @@ static int alter_resource(struct kafka_call *call, struct resource *r, bool vali
         if (!t)
                 return 0;
 
-        /* AlterConfigs resets the configs that it does not name. */
-        if (call->header.key == KEY_INCREMENTAL_ALTER)
-                policy = t->policy.policy;
-        kafka_apply_topic_configs(call, &r->item, t, r->configs, r->n_configs, &policy);
-        if (kafka_policy_changes(call,
-                                 &r->item,
-                                 &t->policy.policy,
-                                 &policy,
-                                 &native.setting,
-                                 &native.n_setting) < 0)
+        if (kafka_change_topic_configs(call,
+                                       &r->item,
+                                       t,
+                                       r->configs,
+                                       r->n_configs,
+                                       call->header.key == KEY_INCREMENTAL_ALTER,
+                                       &change) < 0)
                 return -ENOMEM;
 
+        native.setting = change.settings;
+        native.n_setting = change.n_settings;
         native.name = (char *) r->item.name;
         if (r->item.error == KAFKA_NONE && native.n_setting > 0 && !validate_only)
                 r->item.reply =

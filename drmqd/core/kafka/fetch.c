@@ -13,6 +13,9 @@
 #define PARTITIONS_MAX 65536u
 /* kafka-python 2.0.2, which uses version 4, fails on a batch without records. */
 #define VERSION_EMPTY_BATCHES 5
+/* KafkaJS does not move past an empty batch, and librdkafka does not commit past one. Both pass a control
+ * batch, but kafka-go, which uses up to version 10, would hand its record to the application. */
+#define VERSION_MARKERS 11
 
 /* The structs for a partition and a topic serve both the request and the response. */
 struct fetch_partition {
@@ -26,7 +29,8 @@ struct fetch_partition {
         int32_t preferred_replica;
         struct kafka_records records;
         uint64_t id;
-        uint64_t redirect; /* the node that the client should read from instead; 0: none */
+        int64_t asked_offset; /* offset moves on if the fetch is repeated */
+        uint64_t redirect;    /* the node that the client should read from instead; 0: none */
         bool is_follower;
 };
 
@@ -134,26 +138,47 @@ static void cursor_done(struct cursor *c) {
         mem_free(c->selected);
 }
 
-/* Makes an empty batch with the offsets of @v. */
-static int make_filler(struct cursor *c, const struct batch_view *v, struct slice *ret) {
+/* Takes the client past @gap, the last of the batches that were left out. Return: 0; -ENOMEM. */
+static int pass_gap(const struct kafka_call *call,
+                    struct cursor *c,
+                    struct fetch_partition *p,
+                    const struct batch_view *gap) {
         const Drmq__Proto__FetchResponse *native = c->reply->message;
-        uint8_t *p;
+        const int16_t version = call->header.version;
+        size_t size = FILLER_RECORD_BYTES;
+        uint64_t first, next;
+        uint8_t *data;
+
+        partition_bounds(call->broker, p->id, &first, &next);
+        if (version < VERSION_EMPTY_BATCHES && p->records.n > 0)
+                return 0;
+        if (version < VERSION_EMPTY_BATCHES && (uint64_t) batch_next_offset(gap) < next) {
+                p->offset = batch_next_offset(gap);
+                c->must_read_on = true;
+                return 0;
+        }
 
         if (!c->fillers)
-                c->fillers = buf_new(native->n_partition * BATCH_HEADER_BYTES);
+                c->fillers = buf_new(native->n_partition * FILLER_RECORD_BYTES);
         if (!c->fillers)
                 return -ENOMEM;
-
-        p = c->fillers->data + c->n_fillers++ * BATCH_HEADER_BYTES;
-        filler_make(p, MIN((uint64_t) v->last_offset_delta + 1, FILLER_MESSAGES_MAX));
-        batch_assign(p, v->base_offset, v->leader_epoch);
-        *ret = (struct slice){ .buf = c->fillers, .data = p, .size = BATCH_HEADER_BYTES };
+        data = c->fillers->data + c->n_fillers++ * FILLER_RECORD_BYTES;
+        if (version >= VERSION_MARKERS)
+                filler_make_marker(data, batch_last_offset(gap));
+        else if (version < VERSION_EMPTY_BATCHES)
+                filler_make_skipped(data, p->asked_offset, batch_last_offset(gap));
+        else {
+                filler_make(data, MIN((uint64_t) gap->last_offset_delta + 1, FILLER_MESSAGES_MAX));
+                batch_assign(data, gap->base_offset, gap->leader_epoch);
+                size = BATCH_HEADER_BYTES;
+        }
+        ((struct slice *) p->records.slices)[p->records.n++] =
+                (struct slice){ .buf = c->fillers, .data = data, .size = size };
         return 0;
 }
 
 /* Selects the batches of @p that fit the limits, of which only the response's first may exceed them.
- * Deleted and expired batches are left out. If they come last, an empty batch takes the client past
- * them; for a client that cannot read one, the fetch is repeated from behind them. */
+ * Deleted and expired batches are left out. */
 static int
 select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_partition *p) {
         const struct clock *clock = &call->broker->clock;
@@ -188,13 +213,7 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
                 gap.data = NULL;
         }
 
-        if (gap.data && call->header.version >= VERSION_EMPTY_BATCHES)
-                return make_filler(c, &gap, slices + p->records.n++);
-        if (gap.data && p->records.n == 0) {
-                p->offset = batch_next_offset(&gap);
-                c->must_read_on = true;
-        }
-        return 0;
+        return gap.data ? pass_gap(call, c, p, &gap) : 0;
 }
 
 static int submit(struct kafka_call *call);
@@ -387,6 +406,7 @@ static int resolve(struct kafka_call *call) {
                         struct fetch_partition *p = q->topics[i].partitions + k;
 
                         p->id = kafka_partition_id(t, p->index);
+                        p->asked_offset = p->offset;
                         p->error = p->id == 0      ? denial ?: kafka_not_found(t, &q->topics[i].id)
                                         : p->offset < 0 ? KAFKA_OFFSET_OUT_OF_RANGE
                                                    : KAFKA_NONE;

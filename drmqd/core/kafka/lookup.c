@@ -180,6 +180,8 @@ enum kafka_error kafka_partition_error(enum drmq_error error) {
                 return KAFKA_INVALID_RECORD;
         case DRMQ_ERROR_TOO_LARGE:
                 return KAFKA_MESSAGE_TOO_LARGE;
+        case DRMQ_ERROR_BAD_TIMESTAMP:
+                return KAFKA_INVALID_TIMESTAMP;
         case DRMQ_ERROR_UNKNOWN_CODEC:
                 return KAFKA_UNSUPPORTED_COMPRESSION_TYPE;
         case DRMQ_ERROR_OUT_OF_SEQUENCE:

@@ -8,6 +8,7 @@
 #include "drmqd/core/kafka/rejections.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/producer-ids.h"
+#include "drmqd/core/service/record-rules.h"
 
 /* Earlier versions carry message formats 0 and 1. They are offered all the same, because librdkafka
  * would otherwise silently stop compressing. */
@@ -43,11 +44,20 @@ KAFKA_SCHEMA(produce_request,
              KAFKA_FIELD(timeout_ms),
              KAFKA_STRUCTS(topics, topic_data))
 
+struct record_error {
+        int32_t index;
+        const char *message;
+};
+KAFKA_SCHEMA(record_error, KAFKA_FIELD(index), KAFKA_FIELD(message, .is_nullable = true))
+
 struct partition_result {
         int32_t index;
         enum kafka_error error;
         int64_t base_offset;
+        int64_t append_ms; /* -1: the messages keep their own time */
         int64_t first_offset;
+        struct record_error *errors;
+        size_t n_errors;
         const char *message;
         struct kafka_sequence sequence;
 };
@@ -55,9 +65,9 @@ KAFKA_SCHEMA(partition_result,
              KAFKA_FIELD(index),
              KAFKA_FIELD(error),
              KAFKA_FIELD(base_offset),
-             KAFKA_FIXED(KAFKA_INT64, -1, .since = 2), /* messages keep their own time */
+             KAFKA_FIELD(append_ms, .since = 2),
              KAFKA_FIELD(first_offset, .since = 5),
-             KAFKA_FIXED(KAFKA_INT32, 0, .since = 8, .is_array = true), /* errors of records */
+             KAFKA_STRUCTS(errors, record_error, .since = 8),
              KAFKA_FIELD(message, .since = 8, .is_nullable = true))
 
 struct topic_result {
@@ -82,10 +92,13 @@ struct produce {
         const struct kafka_reply *reply;
 };
 
-/* Rejects what the native request would not tell apart from a corrupt batch. */
+/* Rejects what the native request would not tell apart from a corrupt batch. As in Kafka, the size limit of
+ * the topic applies to the whole batch. */
 static void check_partition(const struct kafka_call *call,
+                            const struct topic *t,
                             const struct kafka_bytes *records,
                             struct partition_result *result) {
+        const uint64_t max_bytes = t ? t->policy.policy.values[POLICY_MESSAGE_BYTES] : 0;
         const size_t magic = offsetof(struct batch_header, magic);
         const struct produce_request *q = call->body;
         struct batch_view v;
@@ -102,6 +115,9 @@ static void check_partition(const struct kafka_call *call,
         } else if (records->size == 0 || batch_view_init(records->data, records->size, &v) > 0) {
                 result->error = KAFKA_INVALID_RECORD;
                 result->message = "Send exactly one record batch per partition";
+        } else if (max_bytes > 0 && records->size > max_bytes && result->error == KAFKA_NONE) {
+                result->error = KAFKA_MESSAGE_TOO_LARGE;
+                result->message = "The batch is larger than the topic's max.message.bytes";
         }
 }
 
@@ -141,6 +157,38 @@ static void fill_result(const struct kafka_call *call,
         partition_bounds(call->broker, le64_get(row->partition_id), &first, &next);
         result->base_offset = (int64_t) le64_get(row->base_offset);
         result->first_offset = (int64_t) first;
+        if (topic_policy_of(call->broker, le64_get(row->partition_id))->values[POLICY_TIMESTAMPS] ==
+            TIMESTAMPS_APPEND)
+                result->append_ms = (int64_t) le64_get(row->append_time_ms);
+}
+
+/* Names the records that have made the batch of @row fail (KIP-467). Return: 0; -ENOMEM. */
+static int name_bad_records(struct kafka_call *call,
+                            const struct kafka_reply *reply,
+                            const struct produce_result *row,
+                            struct partition_result *result) {
+        const Drmq__Proto__ProduceResponse *native = reply->message;
+        const struct bad_record *all = (const void *) native->bad_records.data;
+        const size_t n_all = native->bad_records.len / sizeof(*all);
+        const size_t number = (size_t) (row - (const struct produce_result *) reply->table);
+        size_t first = 0, n = 0;
+
+        if (le32_get(row->error) != DRMQ_ERROR_KEY_REQUIRED &&
+            le32_get(row->error) != DRMQ_ERROR_BAD_TIMESTAMP)
+                return 0;
+        while (first < n_all && le32_get(all[first].row) != number)
+                first++;
+        while (first + n < n_all && le32_get(all[first + n].row) == number)
+                n++;
+        result->errors = kafka_new(call, struct record_error, n);
+        if (!result->errors)
+                return -ENOMEM;
+        for (size_t i = first; i < first + n; i++)
+                result->errors[result->n_errors++] = (struct record_error){
+                        .index = (int32_t) le32_get(all[i].index),
+                        .message = drmq_error_text(le32_get(all[i].error)),
+                };
+        return 0;
 }
 
 static int respond(struct kafka_call *call) {
@@ -153,8 +201,11 @@ static int respond(struct kafka_call *call) {
                 for (size_t k = 0; k < p->response.topics[i].n_partitions; k++) {
                         struct partition_result *result = p->response.topics[i].partitions + k;
 
-                        if (p->reply && result->error == KAFKA_NONE)
-                                fill_result(call, p->reply, row ? row++ : NULL, result);
+                        if (p->reply && result->error == KAFKA_NONE) {
+                                fill_result(call, p->reply, row, result);
+                                if (row && name_bad_records(call, p->reply, row++, result) < 0)
+                                        return -ENOMEM;
+                        }
                         if (result->error != KAFKA_TOPIC_AUTHORIZATION_FAILED)
                                 note_result(call, result);
                         has_error = has_error || result->error != KAFKA_NONE;
@@ -214,11 +265,12 @@ static int submit(struct kafka_call *call) {
                                                             : KAFKA_NONE,
                                 .message = why,
                                 .base_offset = -1,
+                                .append_ms = -1,
                                 .first_offset = -1,
                                 .sequence = sequence_of(topic_hash, data),
                         };
                         if (!denial)
-                                check_partition(call, &data->records, result);
+                                check_partition(call, t, &data->records, result);
                         if (result->error != KAFKA_NONE)
                                 continue;
                         batches[n] = data->records.data;

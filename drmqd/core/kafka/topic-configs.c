@@ -5,46 +5,14 @@
 #include <stdio.h>
 
 #include "base/parse.h"
+#include "drmqd/core/kafka/topic-config-table.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
 
-#define LONG_MAX_TEXT "9223372036854775807"
-
-/* The words of cleanup.policy, as bits. */
-enum { WORD_DELETE = 1 << 0, WORD_COMPACT = 1 << 1, WORD_ACKED = 1 << 2 };
-
-/* Configs with a value that cannot be changed. Setting them to that value is accepted. */
-static const struct kafka_config fixed_configs[] = {
-        { "compression.type", "producer", .type = KAFKA_CONFIG_STRING },
-        { "max.compaction.lag.ms", LONG_MAX_TEXT, .type = KAFKA_CONFIG_LONG },
-        { "message.timestamp.after.max.ms", LONG_MAX_TEXT, .type = KAFKA_CONFIG_LONG },
-        { "message.timestamp.before.max.ms", LONG_MAX_TEXT, .type = KAFKA_CONFIG_LONG },
-        { "message.timestamp.difference.max.ms", LONG_MAX_TEXT, .type = KAFKA_CONFIG_LONG },
-        { "message.timestamp.type", "CreateTime", .type = KAFKA_CONFIG_STRING },
-        { "min.compaction.lag.ms", "0", .type = KAFKA_CONFIG_LONG },
-        { "remote.storage.enable", "false", .type = KAFKA_CONFIG_BOOLEAN },
-        { "unclean.leader.election.enable", "false", .type = KAFKA_CONFIG_BOOLEAN },
-};
-
-/* Configs that only tune Kafka's storage. Any value is accepted and has no effect. */
-static const char *const ignored_configs[] = {
-        "compression.type",
-        "file.delete.delay.ms",
-        "flush.messages",
-        "flush.ms",
-        "index.interval.bytes",
-        "message.downconversion.enable",
-        "message.format.version",
-        "min.cleanable.dirty.ratio",
-        "preallocate",
-        "segment.bytes",
-        "segment.index.bytes",
-        "segment.jitter.ms",
-        "segment.ms",
-};
+#define NUMBER_BYTES sizeof("-9223372036854775808")
 
 const char *kafka_config_number(struct kafka_call *call, int64_t value) {
-        char text[24];
+        char text[NUMBER_BYTES];
 
         (void) snprintf(text, sizeof(text), "%" PRId64, value);
         return arena_string(&call->arena, text, strlen(text));
@@ -60,239 +28,356 @@ static int64_t quorum(const struct kafka_call *call, const struct topic *t) {
         return kafka_replication_factor(call, t) / 2 + 1;
 }
 
-/* Kafka applies a retention to a compacted topic only if its policy includes "delete". */
-static unsigned cleanup_words(const struct policy *p) {
-        if (p->values[POLICY_CLEANUP] == CLEANUP_COMPACT)
-                return WORD_COMPACT | (p->values[POLICY_RETENTION_MS] > 0 ? WORD_DELETE : 0);
-        return p->values[POLICY_CLEANUP] == CLEANUP_ACKED ? WORD_ACKED : WORD_DELETE;
+static bool has_word(const char *list, const char *word) {
+        return config_list_has(list, word, strlen(word));
 }
 
-static struct kafka_config
-describe_setting(struct kafka_call *call, const char *name, uint64_t value, int64_t fallback) {
-        return (struct kafka_config){
-                .name = name,
-                .value = kafka_config_number(call,
-                                             value == 0                   ? fallback
-                                             : value == RETENTION_FOREVER ? -1
-                                                                          : (int64_t) value),
-                .type = KAFKA_CONFIG_LONG,
-                .is_default = value == 0,
-        };
+/* Copies the value of a config to @ret. Returns NULL if it is not set. */
+static const char *
+get_config(const char *configs, const char *name, char ret[static CONFIG_TEXT_MAX + 1]) {
+        const char *value = config_text_find(configs, name);
+
+        if (!value)
+                return NULL;
+        (void) snprintf(ret, strcspn(value, "\n") + 1, "%s", value);
+        return ret;
+}
+
+/* ---- From settings to configs ---- */
+
+/* Returns the value of the config that stands for a setting, or NULL if that is not set. */
+static const char *
+setting_text(const struct policy *p, enum policy_setting tag, char buffer[static NUMBER_BYTES]) {
+        const uint64_t *v = p->values;
+
+        if (v[tag] == 0)
+                return NULL;
+        if (tag == POLICY_TIMESTAMPS)
+                return "LogAppendTime";
+        if (tag == POLICY_CLEANUP && v[tag] == CLEANUP_ACKED)
+                return "acked";
+        /* Kafka applies a retention to a compacted topic only if its policy includes "delete". */
+        if (tag == POLICY_CLEANUP)
+                return v[POLICY_RETENTION_MS] > 0 || v[POLICY_RETENTION_BYTES] > 0
+                               ? "compact,delete"
+                               : "compact";
+        if (v[tag] == RETENTION_FOREVER &&
+            (tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS))
+                return "-1";
+        (void) snprintf(buffer, NUMBER_BYTES, "%" PRIu64, v[tag]);
+        return buffer;
+}
+
+/* Returns the value of a config that a Kafka client or a native one has set, or NULL. */
+static const char *current_value(const struct topic_policy *tp,
+                                 const char *name,
+                                 char buffer[static CONFIG_TEXT_MAX + 1]) {
+        if (get_config(tp->configs, name, buffer))
+                return buffer;
+        /* derive_policy() gives these cleanup policies a retention that nobody has set. */
+        if (streq(name, "retention.ms") &&
+            tp->policy.values[POLICY_RETENTION_MS] == RETENTION_FOREVER &&
+            get_config(tp->configs, "cleanup.policy", buffer) &&
+            (!buffer[0] || has_word(buffer, "compact")))
+                return NULL;
+        for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)
+                if (streq(name, policy_config_name(tag)))
+                        return setting_text(&tp->policy, tag, buffer);
+        return NULL;
+}
+
+/* Returns NULL if the config has no default, and so is listed only if it is set. */
+static const char *default_value(const struct kafka_call *call,
+                                 const struct topic *t,
+                                 const struct policy *p,
+                                 const struct config_def *def,
+                                 char buffer[static NUMBER_BYTES]) {
+        int64_t number;
+
+        if (def->fallback)
+                return def->fallback;
+        if (streq(def->name, "retention.ms"))
+                number = policy_is_set(p) ? -1 : kafka_log_retention_ms(call);
+        else if (streq(def->name, "max.message.bytes"))
+                number = (int64_t) call->broker->batch_bytes_max;
+        else if (streq(def->name, "min.insync.replicas"))
+                number = quorum(call, t);
+        else
+                return NULL;
+        (void) snprintf(buffer, NUMBER_BYTES, "%" PRId64, number);
+        return buffer;
 }
 
 int kafka_describe_topic_configs(struct kafka_call *call,
                                  const struct topic *t,
-                                 const struct policy *policy,
+                                 const struct topic_policy *policy,
                                  struct kafka_config **ret,
                                  size_t *ret_n) {
-        static const char *const cleanups[] = {
-                [WORD_DELETE] = "delete",
-                [WORD_COMPACT] = "compact",
-                [WORD_COMPACT | WORD_DELETE] = "compact,delete",
-                [WORD_ACKED] = "acked",
-        };
-        const uint64_t *v = policy->values;
-        const struct kafka_config own[] = {
-                { "cleanup.policy",
-                  cleanups[cleanup_words(policy)],
-                  .type = KAFKA_CONFIG_LIST,
-                  .is_default = v[POLICY_CLEANUP] == CLEANUP_DELETE },
-                describe_setting(call,
-                                 "retention.ms",
-                                 v[POLICY_RETENTION_MS],
-                                 policy_is_set(policy) ? -1 : kafka_log_retention_ms(call)),
-                describe_setting(call, "retention.bytes", v[POLICY_RETENTION_BYTES], -1),
-                describe_setting(call,
-                                 "delete.retention.ms",
-                                 v[POLICY_TOMBSTONE_MS],
-                                 TOMBSTONE_RETENTION_MS_DEFAULT),
-                { "max.message.bytes",
-                  kafka_config_number(call, (int64_t) call->broker->batch_bytes_max),
-                  .type = KAFKA_CONFIG_INT,
-                  .is_read_only = true },
-                { "min.insync.replicas",
-                  kafka_config_number(call, quorum(call, t)),
-                  .type = KAFKA_CONFIG_INT,
-                  .is_read_only = true },
-        };
-        const size_t n = ELEMENTSOF(own) + ELEMENTSOF(fixed_configs);
-        struct kafka_config *all = kafka_new(call, struct kafka_config, n);
+        struct kafka_config *all = kafka_new(call, struct kafka_config, n_config_defs);
+        char buffer[CONFIG_TEXT_MAX + 1];
+        size_t n = 0;
 
-        for (size_t i = 0; i < n; i++) {
-                const bool is_own = i < ELEMENTSOF(own);
+        if (!all)
+                return -ENOMEM;
+        for (const struct config_def *def = config_defs; def < config_defs + n_config_defs; def++) {
+                const char *own = current_value(policy, def->name, buffer);
+                const char *value = own ?: default_value(call, t, &policy->policy, def, buffer);
 
-                if (!all || (is_own && !own[i].value))
+                if (!value)
+                        continue;
+                all[n] = (struct kafka_config){
+                        .name = def->name,
+                        .value = value == buffer ? arena_string(&call->arena, value, strlen(value))
+                                                 : value,
+                        .type = def->type,
+                        .source = own ? KAFKA_SOURCE_TOPIC : KAFKA_SOURCE_DEFAULT,
+                        .is_default = !own,
+                };
+                if (!all[n++].value)
                         return -ENOMEM;
-                all[i] = is_own ? own[i] : fixed_configs[i - ELEMENTSOF(own)];
-                all[i].is_read_only |= !is_own;
-                all[i].is_default |= all[i].is_read_only;
-                all[i].source = all[i].is_default ? KAFKA_SOURCE_DEFAULT : KAFKA_SOURCE_TOPIC;
         }
         *ret = all;
         *ret_n = n;
         return 0;
 }
 
-/* Returns 0 if a word is unknown. */
-static unsigned parse_cleanup(const char *text) {
-        static const char *const names[] = { "delete", "compact", "acked" };
-        unsigned words = 0;
-
-        while (*(text += strspn(text, ", "))) {
-                const size_t n = strcspn(text, ", ");
-                size_t i = 0;
-
-                while (i < ELEMENTSOF(names) &&
-                       (strlen(names[i]) != n || memcmp(text, names[i], n) != 0))
-                        i++;
-                if (i == ELEMENTSOF(names))
-                        return 0;
-                words |= 1u << i;
-                text += n;
-        }
-        return words;
-}
+/* ---- From configs to settings ---- */
 
 /* This and the following functions return why the config is rejected, or NULL. */
-static const char *apply_cleanup(const struct kafka_config *c, unsigned *words) {
-        const unsigned given = c->value ? parse_cleanup(c->value) : WORD_DELETE;
+static const char *set_config(char *configs, const char *name, const char *value) {
+        char line[2 * CONFIG_TEXT_MAX];
+        int r;
 
-        *words = c->operation == KAFKA_CONFIG_APPEND     ? *words | given
-                 : c->operation == KAFKA_CONFIG_SUBTRACT ? *words & ~given
-                                                         : given;
-        return given == 0 || *words == 0 || *words > WORD_ACKED
-                       ? "use delete, compact, \"compact,delete\" or acked"
-                       : NULL;
+        (void) snprintf(line, sizeof(line), "%s%s%s", name, value ? "=" : "", value ?: "");
+        r = config_text_change(configs, line);
+        return r == -E2BIG ? "the configs of a topic may have 4096 bytes in all"
+               : r < 0     ? "use printable ASCII characters"
+                           : NULL;
 }
 
-/* @unlimited: the setting for -1. */
-static const char *apply_number(const char *text, uint64_t unlimited, uint64_t *value) {
-        if (!text)
-                *value = 0;
-        else if (streq(text, "-1"))
-                *value = unlimited;
-        else if (parse_uint64(text, value) < 0 || *value > INT64_MAX)
-                return "use a number, or -1 for no limit";
-        else
-                *value = MAX(*value, UINT64_C(1)); /* 0 would mean that it is not set */
+/* Replaces the items in @value with the list that results from appending or subtracting them. */
+static const char *
+combine_lists(const char *configs, const struct config_def *def, int8_t operation, char *value) {
+        char old[CONFIG_TEXT_MAX + 1], given[CONFIG_TEXT_MAX + 1];
+        const char *list = get_config(configs, def->name, old) ?: def->fallback;
+        bool fits = true;
+        size_t n;
+
+        memcpy(given, value, strlen(value) + 1);
+        value[0] = '\0';
+        for (const char *item; (item = config_list_next(&list, &n));)
+                if (operation == KAFKA_CONFIG_APPEND || !config_list_has(given, item, n))
+                        fits = fits && config_list_add(value, item, n);
+        list = operation == KAFKA_CONFIG_APPEND ? given : "";
+        for (const char *item; (item = config_list_next(&list, &n));)
+                fits = fits && config_list_add(value, item, n);
+        return fits ? NULL : "the list is too long";
+}
+
+static const char *check_support(const struct kafka_call *call,
+                                 const struct topic *t,
+                                 const struct config_def *def,
+                                 const char *value) {
+        int64_t number;
+
+        if (def->only && !streq(value, def->only))
+                return "DRMQ supports only the default value";
+        if (streq(def->name, "cleanup.policy") && has_word(value, "acked") &&
+            !streq(value, "acked"))
+                return "acked cannot be combined with another policy";
+        if (streq(def->name, "min.insync.replicas") && parse_int64(value, &number) >= 0 &&
+            number > quorum(call, t))
+                return "a write waits for a majority of the replicas, and not for more";
         return NULL;
 }
 
-/* Checks a config that has no setting. */
-static const char *
-check_other(const struct kafka_call *call, const struct topic *t, const struct kafka_config *c) {
-        uint64_t n = 0;
-        const bool is_number = c->value && parse_uint64(c->value, &n) >= 0;
+static void apply_config(struct kafka_call *call,
+                         struct kafka_item *item,
+                         const struct topic *t,
+                         const struct kafka_config *c,
+                         char *configs) {
+        const struct config_def *def = config_def_find(c->name);
+        const bool is_list_change = c->operation >= KAFKA_CONFIG_APPEND;
+        char value[CONFIG_TEXT_MAX + 1], expected[128];
+        const char *problem;
 
-        for (size_t i = 0; i < ELEMENTSOF(ignored_configs); i++)
-                if (streq(c->name, ignored_configs[i]))
-                        return NULL;
-        for (size_t i = 0; i < ELEMENTSOF(fixed_configs); i++)
-                if (streq(c->name, fixed_configs[i].name))
-                        return !c->value || streq(c->value, fixed_configs[i].value)
-                                       ? NULL
-                                       : "DRMQ supports only the default value";
-        if (streq(c->name, "max.message.bytes"))
-                return !c->value || n == call->broker->batch_bytes_max
-                               ? NULL
-                               : "all topics have the same limit, limits.batch_size";
-        if (streq(c->name, "min.insync.replicas"))
-                return !c->value || (is_number && n <= (uint64_t) quorum(call, t))
-                               ? NULL
-                               : "a write waits for a majority of the replicas, and not for more";
-        return "DRMQ does not have this config";
+        if (c->operation < KAFKA_CONFIG_SET || c->operation > KAFKA_CONFIG_SUBTRACT)
+                problem = "the operation is unknown";
+        else if (!def)
+                problem = "there is no such topic config";
+        else if (is_list_change && def->type != KAFKA_CONFIG_LIST)
+                problem = "it is not a list";
+        else if (c->operation == KAFKA_CONFIG_DELETE || (!c->value && !is_list_change))
+                problem = set_config(configs, c->name, /* value= */ NULL);
+        else if (!config_normalize(def, c->value ?: "", value))
+                problem = config_expected(def, expected, sizeof(expected));
+        else {
+                problem = is_list_change ? combine_lists(configs, def, c->operation, value) : NULL;
+                problem = problem ?: check_support(call, t, def, value);
+                problem = problem ?: set_config(configs, c->name, value);
+        }
+        if (problem)
+                kafka_item_fail(call,
+                                item,
+                                KAFKA_INVALID_CONFIG,
+                                "Cannot set %.100s to \"%.100s\": %s",
+                                c->name,
+                                c->value ?: "",
+                                problem);
 }
 
-static const char *apply_config(const struct kafka_call *call,
-                                const struct topic *t,
-                                struct kafka_config c,
-                                unsigned *words,
-                                uint64_t *values) {
-        if (c.operation < KAFKA_CONFIG_SET || c.operation > KAFKA_CONFIG_SUBTRACT)
-                return "the operation is unknown";
-        if (c.operation == KAFKA_CONFIG_DELETE)
-                c.value = NULL;
-        if (streq(c.name, "cleanup.policy"))
-                return apply_cleanup(&c, words);
-        if (c.operation >= KAFKA_CONFIG_APPEND)
-                return "it is not a list";
-        if (streq(c.name, "retention.ms"))
-                return apply_number(c.value, RETENTION_FOREVER, values + POLICY_RETENTION_MS);
-        if (streq(c.name, "retention.bytes"))
-                return apply_number(c.value, 0, values + POLICY_RETENTION_BYTES);
-        if (streq(c.name, "delete.retention.ms"))
-                return apply_number(c.value, RETENTION_FOREVER, values + POLICY_TOMBSTONE_MS);
-        return check_other(call, t, &c);
+static uint64_t numeric_setting(const char *configs, enum policy_setting tag) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+        const char *text = get_config(configs, policy_config_name(tag), buffer);
+        const bool is_age = tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS;
+        int64_t number;
+
+        if (!text || parse_int64(text, &number) < 0)
+                return 0;
+        if (number < 0)
+                return is_age ? RETENTION_FOREVER : 0;
+        if (!is_age && number == (tag == POLICY_MIN_LAG_MS ? 0 : INT64_MAX))
+                return 0;
+        return (uint64_t) MAX(number, INT64_C(1)); /* 0 would mean that it is not set */
 }
 
-void kafka_apply_topic_configs(struct kafka_call *call,
+/* Configs that Kafka would not apply under the cleanup policy stay in the text, but give no setting. */
+static void derive_policy(const char *configs, struct policy *ret) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+        uint64_t *v = ret->values;
+        const char *words;
+
+        for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)
+                v[tag] = numeric_setting(configs, tag);
+        v[POLICY_TIMESTAMPS] =
+                streq(get_config(configs, "message.timestamp.type", buffer) ?: "", "LogAppendTime")
+                        ? TIMESTAMPS_APPEND
+                        : TIMESTAMPS_CREATE;
+
+        words = get_config(configs, "cleanup.policy", buffer) ?: "delete";
+        v[POLICY_CLEANUP] = has_word(words, "compact") ? CLEANUP_COMPACT
+                            : has_word(words, "acked") ? CLEANUP_ACKED
+                                                       : CLEANUP_DELETE;
+        if (v[POLICY_CLEANUP] != CLEANUP_COMPACT)
+                v[POLICY_TOMBSTONE_MS] = v[POLICY_MIN_LAG_MS] = v[POLICY_MAX_LAG_MS] = 0;
+        if (!has_word(words, "delete") && !has_word(words, "acked")) {
+                v[POLICY_RETENTION_MS] = words[0] ? 0 : RETENTION_FOREVER;
+                v[POLICY_RETENTION_BYTES] = 0;
+        } else if (v[POLICY_CLEANUP] == CLEANUP_COMPACT && v[POLICY_RETENTION_MS] == 0 &&
+                   v[POLICY_RETENTION_BYTES] == 0)
+                v[POLICY_RETENTION_MS] = RETENTION_FOREVER; /* for setting_text() */
+}
+
+static Drmq__Proto__TopicSetting *add_setting(struct kafka_call *call,
+                                              struct kafka_topic_change *change) {
+        Drmq__Proto__TopicSetting *s = kafka_new(call, Drmq__Proto__TopicSetting, 1);
+
+        if (!s)
+                return NULL;
+        drmq__proto__topic_setting__init(s);
+        return change->settings[change->n_settings++] = s;
+}
+
+static int add_config(struct kafka_call *call,
+                      struct kafka_topic_change *change,
+                      const char *name,
+                      const char *value) {
+        const size_t size = strlen(name) + strlen(value ?: "") + 2;
+        Drmq__Proto__TopicSetting *s = add_setting(call, change);
+
+        if (!s)
+                return -ENOMEM;
+        s->config = kafka_new(call, char, size);
+        if (!s->config)
+                return -ENOMEM;
+        (void) snprintf(s->config, size, "%s%s%s", name, value ? "=" : "", value ?: "");
+        return 0;
+}
+
+/* Lists only the differences, so that concurrent changes to other configs are not undone. */
+static int list_changes(struct kafka_call *call,
+                        const struct topic *t,
+                        const struct topic_draft *to,
+                        struct kafka_topic_change *ret) {
+        char a[CONFIG_TEXT_MAX + 1], b[CONFIG_TEXT_MAX + 1];
+        struct topic_draft from;
+
+        topic_draft_init(&from, t);
+        ret->settings =
+                kafka_new(call, Drmq__Proto__TopicSetting *, _POLICY_SETTING_MAX + n_config_defs);
+        if (!ret->settings)
+                return -ENOMEM;
+        for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++) {
+                Drmq__Proto__TopicSetting *s;
+
+                if (from.policy.values[tag] == to->policy.values[tag])
+                        continue;
+                s = add_setting(call, ret);
+                if (!s)
+                        return -ENOMEM;
+                s->tag = tag;
+                s->value = to->policy.values[tag];
+                config_text_forget(from.configs, tag);
+        }
+        for (size_t i = 0; has_topic_configs(call->broker) && i < n_config_defs; i++) {
+                const char *name = config_defs[i].name;
+                const char *was = get_config(from.configs, name, a),
+                           *is = get_config(to->configs, name, b);
+
+                if ((was && is ? !streq(was, is) : was != is) &&
+                    add_config(call, ret, name, is) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+int kafka_change_topic_configs(struct kafka_call *call,
                                struct kafka_item *item,
                                const struct topic *t,
                                const struct kafka_config *configs,
                                size_t n,
-                               struct policy *policy) {
-        unsigned words = cleanup_words(policy);
-        uint64_t *v = policy->values;
+                               bool is_incremental,
+                               struct kafka_topic_change *ret) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+        const char *problem = NULL;
+        struct topic_draft d;
 
-        for (size_t i = 0; i < n && item->error == KAFKA_NONE; i++) {
-                const char *problem = apply_config(call, t, configs[i], &words, v);
+        *ret = (struct kafka_topic_change){};
+        topic_draft_init(&d, is_incremental ? t : NULL);
+        /* Add the settings that native clients have made. */
+        for (enum policy_setting tag = 0; t && is_incremental && tag < _POLICY_SETTING_MAX; tag++) {
+                const char *name = policy_config_name(tag);
 
-                if (problem)
-                        kafka_item_fail(call,
-                                        item,
-                                        KAFKA_INVALID_CONFIG,
-                                        "Cannot set %.100s to \"%.100s\": %s",
-                                        configs[i].name,
-                                        configs[i].value ?: "",
-                                        problem);
+                problem = problem
+                                  ?: set_config(d.configs,
+                                                name,
+                                                current_value(&t->policy, name, buffer));
         }
+        for (size_t i = 0; i < n && item->error == KAFKA_NONE; i++)
+                apply_config(call, item, t, configs + i, d.configs);
+        if (numeric_setting(d.configs, POLICY_MIN_LAG_MS) >
+            (numeric_setting(d.configs, POLICY_MAX_LAG_MS) ?: UINT64_MAX))
+                problem = "min.compaction.lag.ms exceeds max.compaction.lag.ms";
 
-        v[POLICY_CLEANUP] = words & WORD_COMPACT ? CLEANUP_COMPACT
-                            : words & WORD_ACKED ? CLEANUP_ACKED
-                                                 : CLEANUP_DELETE;
-        /* Drop the settings that Kafka would not apply under this policy. */
-        if (words == WORD_COMPACT)
-                v[POLICY_RETENTION_MS] = v[POLICY_RETENTION_BYTES] = 0;
-        else if (!(words & WORD_COMPACT))
-                v[POLICY_TOMBSTONE_MS] = 0;
-        else if (v[POLICY_RETENTION_MS] == 0)
-                v[POLICY_RETENTION_MS] = RETENTION_FOREVER; /* for cleanup_words() */
-}
-
-int kafka_policy_changes(struct kafka_call *call,
-                         struct kafka_item *item,
-                         const struct policy *from,
-                         const struct policy *to,
-                         Drmq__Proto__TopicSetting ***ret,
-                         size_t *ret_n) {
-        Drmq__Proto__TopicSetting **settings =
-                kafka_new(call, Drmq__Proto__TopicSetting *, _POLICY_SETTING_MAX);
-        struct policy result = *from;
-        const char *problem;
-        size_t n = 0;
-
-        if (!settings)
+        derive_policy(d.configs, &d.policy);
+        /* A tool may send back the default that it was told. */
+        if (!has_topic_configs(call->broker) &&
+            d.policy.values[POLICY_MESSAGE_BYTES] == call->broker->batch_bytes_max)
+                d.policy.values[POLICY_MESSAGE_BYTES] = 0;
+        if (list_changes(call, t, &d, ret) < 0)
                 return -ENOMEM;
-        for (uint32_t tag = 0; tag < _POLICY_SETTING_MAX; tag++) {
-                if (from->values[tag] == to->values[tag])
-                        continue;
-                settings[n] = kafka_new(call, Drmq__Proto__TopicSetting, 1);
-                if (!settings[n])
-                        return -ENOMEM;
-                drmq__proto__topic_setting__init(settings[n]);
-                settings[n]->tag = tag;
-                settings[n++]->value = to->values[tag];
-        }
 
-        problem = policy_change(&result, settings, n);
+        topic_draft_init(&d, t);
+        problem = problem ?: policy_change(call->broker, &d, ret->settings, ret->n_settings);
         /* A leader of an older version would ignore the settings. */
-        if (n > 0 &&
+        if (ret->n_settings > 0 &&
             broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_POLICIES)
                 problem = "the cluster is not at feature level 6 (see drmqctl nodes)";
         if (problem)
                 kafka_item_fail(
                         call, item, KAFKA_INVALID_CONFIG, "Cannot set the configs: %s", problem);
-        *ret = settings;
-        *ret_n = n;
-        return 0;
+
+        ret->result.policy = d.policy;
+        ret->result.configs = (char *) arena_string(&call->arena, d.configs, strlen(d.configs));
+        return ret->result.configs ? 0 : -ENOMEM;
 }

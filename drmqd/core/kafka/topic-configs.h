@@ -4,6 +4,7 @@
 /* Translates between Kafka's topic configs and the topic settings of state/policy.h. */
 
 #include "drmqd/core/kafka/admin.h"
+#include "state/topic-configs.h"
 
 enum kafka_config_operation {
         KAFKA_CONFIG_SET = 0,
@@ -24,6 +25,7 @@ enum kafka_config_type {
         KAFKA_CONFIG_STRING = 2,
         KAFKA_CONFIG_INT = 3,
         KAFKA_CONFIG_LONG = 5,
+        KAFKA_CONFIG_DOUBLE = 6,
         KAFKA_CONFIG_LIST = 7,
 };
 
@@ -43,25 +45,26 @@ const char *kafka_config_number(struct kafka_call *call, int64_t value);
 /* log.max_age in milliseconds, or -1. */
 int64_t kafka_log_retention_ms(const struct kafka_call *call);
 
-/* Lists the configs of a topic with the settings @policy. @t is NULL if the topic does not exist
- * yet. Returns 0 or -ENOMEM. */
+/* The settings and the configs of a topic, and the native settings that lead to them. */
+struct kafka_topic_change {
+        struct topic_policy result;
+        Drmq__Proto__TopicSetting **settings;
+        size_t n_settings;
+};
+
+/* Lists the configs of a topic that has @policy. @t is NULL if the topic does not exist yet.
+ * Returns 0 or -ENOMEM. */
 int kafka_describe_topic_configs(struct kafka_call *call,
                                  const struct topic *t,
-                                 const struct policy *policy,
+                                 const struct topic_policy *policy,
                                  struct kafka_config **ret,
                                  size_t *ret_n);
-/* Applies @configs to @policy, or fails the item. @t: as above. */
-void kafka_apply_topic_configs(struct kafka_call *call,
+/* Translates @configs, or fails the item. Unless @is_incremental, the configs that are not named are reset.
+ * @t: as above. Returns 0 or -ENOMEM. */
+int kafka_change_topic_configs(struct kafka_call *call,
                                struct kafka_item *item,
                                const struct topic *t,
                                const struct kafka_config *configs,
                                size_t n,
-                               struct policy *policy);
-/* Lists the native settings that turn @from into @to, or fails the item if they are not valid or the
- * cluster cannot store them. Returns 0 or -ENOMEM. */
-int kafka_policy_changes(struct kafka_call *call,
-                         struct kafka_item *item,
-                         const struct policy *from,
-                         const struct policy *to,
-                         Drmq__Proto__TopicSetting ***ret,
-                         size_t *ret_n);
+                               bool is_incremental,
+                               struct kafka_topic_change *ret);

@@ -20,7 +20,7 @@ struct admin_topic {
         size_t n_assignments;
         struct kafka_config *configs;
         size_t n_configs;
-        struct policy policy;
+        struct kafka_topic_change change;
 };
 
 struct admin_topics {
@@ -124,7 +124,7 @@ static int describe_created(struct kafka_call *call) {
                 if (made || t->n_replicas < 0)
                         t->n_replicas = kafka_replication_factor(call, made);
                 if (kafka_describe_topic_configs(
-                            call, made, &t->policy, &t->configs, &t->n_configs) < 0)
+                            call, made, &t->change.result, &t->configs, &t->n_configs) < 0)
                         return -ENOMEM;
         }
         return kafka_respond(call, q);
@@ -184,8 +184,6 @@ static void check_new_topic(struct kafka_call *call, struct admin_topic *t) {
                 t->n_partitions = (int32_t) call->broker->default_partitions;
         check_partitions(call, t, /* n_min= */ 1);
         check_replicas(call, t);
-        kafka_apply_topic_configs(
-                call, &t->item, /* t= */ NULL, t->configs, t->n_configs, &t->policy);
 }
 
 static int create(struct kafka_call *call) {
@@ -206,13 +204,16 @@ static int create(struct kafka_call *call) {
                 n->name = (char *) t->item.name;
                 n->partitions = (uint32_t) t->n_partitions;
                 n->replicas = has_classes(call) ? (uint32_t) MAX(t->n_replicas, 0) : 0;
-                if (kafka_policy_changes(call,
-                                         &t->item,
-                                         &(struct policy){},
-                                         &t->policy,
-                                         &n->setting,
-                                         &n->n_setting) < 0)
+                if (kafka_change_topic_configs(call,
+                                               &t->item,
+                                               /* t= */ NULL,
+                                               t->configs,
+                                               t->n_configs,
+                                               /* is_incremental= */ false,
+                                               &t->change) < 0)
                         return -ENOMEM;
+                n->setting = t->change.settings;
+                n->n_setting = t->change.n_settings;
                 if (t->item.error == KAFKA_NONE)
                         native.topic[native.n_topic++] = n;
         }

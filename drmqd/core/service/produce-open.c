@@ -3,7 +3,6 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/hooks.h"
-#include "drmqd/core/service/topic-policy.h"
 
 /* What one job may decompress: this much, plus a multiple of the request's size. */
 #define UNPACKED_BYTES_BASE ((size_t) 256 << 20)
@@ -14,6 +13,7 @@ struct opening {
         struct io_job job;
         struct request *request;
         void (*handler)(struct request *r);
+        int64_t now_ms;
 };
 
 /* Finds the next compressed batch from row *@i on. *@position: where that row's batch is if the
@@ -37,21 +37,29 @@ find_next(const struct request *r, size_t *i, size_t *position, struct batch_vie
         return false;
 }
 
-static bool must_open(const struct request *r, size_t i, const struct batch_view *v) {
+static struct record_rules rules_of(const struct request *r, size_t i, const struct batch_view *v) {
         const struct produce_slice *rows = (const void *) r->frame.table.data;
 
+        return record_rules_of(topic_policy_of(r->broker, le64_get(rows[i].partition_id)), v);
+}
+
+static bool must_open(const struct request *r, size_t i, const struct batch_view *v) {
+        const struct record_rules rules = rules_of(r, i, v);
+
         return r->broker->verify_compressed || batch_lacks_max_timestamp(v) ||
-               policy_requires_keys(r->broker, le64_get(rows[i].partition_id));
+               !record_rules_are_empty(&rules);
 }
 
 static int opening_run(struct io_job *job) {
-        const struct request *r = CONTAINER_OF(job, struct opening, job)->request;
+        const struct opening *o = CONTAINER_OF(job, struct opening, job);
+        struct request *r = o->request;
         size_t left_bytes = UNPACKED_BYTES_BASE + UNPACKED_RATIO * r->frame.body.size;
         struct batch_view v;
 
         for (size_t i = 0, position = 0; find_next(r, &i, &position, &v); i++) {
                 struct opened_batch *b = r->opened + i;
                 struct batch_contents contents = { .n_bytes = BATCH_UNPACKED_BYTES_MAX };
+                struct record_rules rules;
 
                 if (!b->is_opened)
                         continue;
@@ -59,7 +67,11 @@ static int opening_run(struct io_job *job) {
                 if (b->result < 0)
                         continue;
                 b->result = batch_inspect_records(&v, &contents);
-                b->lacks_key = contents.lacks_key;
+                rules = b->rules;
+                rules.needs_key &= contents.lacks_key; /* saves most batches a second pass */
+                if (b->result >= 0)
+                        b->verdict = record_rules_check(
+                                &rules, &v, o->now_ms, (uint32_t) i, &r->bad_records);
                 left_bytes -= MIN(left_bytes, contents.n_bytes);
         }
         return 0;
@@ -101,9 +113,11 @@ bool produce_awaits_opening(struct request *r, void (*handler)(struct request *r
                 .job = { .run = opening_run, .done = opening_done },
                 .request = r,
                 .handler = handler,
+                .now_ms = clock_now_ms(&r->broker->clock),
         };
         for (i = position = 0; find_next(r, &i, &position, &v); i++)
-                r->opened[i].is_opened = must_open(r, i, &v);
+                r->opened[i] = (struct opened_batch){ .is_opened = must_open(r, i, &v),
+                                                      .rules = rules_of(r, i, &v) };
         list_append(&r->broker->openings, &o->link);
         io_submit(r->broker->io, IO_LANE_READ, &o->job);
         return true;

@@ -2,14 +2,15 @@
 #pragma once
 
 /* Checks the records of a produce request's compressed batches in a job, because decompressing them
- * would hold up the event loop. That is done only if topics.verify_compressed is set, if the topic is
- * compacted, or if a batch lacks its maximum timestamp. */
+ * would hold up the event loop. That is done only if topics.verify_compressed is set, if the topic has
+ * rules for its messages, or if a batch lacks its maximum timestamp. */
 
-#include "drmqd/core/conn/request.h"
+#include "drmqd/core/service/record-rules.h"
 
 struct opened_batch {
         bool is_opened;
-        bool lacks_key;
+        struct record_rules rules;
+        enum drmq_error verdict; /* by those rules */
         int result; /* of the checks; -EAGAIN: the request's earlier batches have used up the job's limit */
 };
 

@@ -138,6 +138,8 @@ static void produce_count(const struct produce *p) {
 static void produce_answer(struct produce *p) {
         Drmq__Proto__ProduceResponse answer = DRMQ__PROTO__PRODUCE_RESPONSE__INIT;
 
+        answer.bad_records.data = p->request->bad_records.data;
+        answer.bad_records.len = p->request->bad_records.size;
         produce_count(p);
         if (p->is_silent)
                 request_drop(p->request);
@@ -343,11 +345,16 @@ static enum drmq_error judge_batch(const struct request *request, unsigned i, st
 }
 
 /* A retry of a stored batch stays a duplicate, even if the topic's settings have changed since. */
-static enum drmq_error check_settings(const struct request *r, unsigned i, struct judged *j) {
+static enum drmq_error check_settings(const struct produce *p, unsigned i, struct judged *j) {
+        struct request *r = p->request;
         const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
         const struct broker *b = r->broker;
         const enum drmq_error error =
-                policy_check_batch(b, j->shard, row, &j->view, r->opened ? r->opened + i : NULL);
+                policy_check_batch(r,
+                                   j->shard,
+                                   i,
+                                   &j->view,
+                                   p->n_settles > 0 ? le64_get(p->settles->partition_id) : 0);
 
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
                 policy_prepare_expiry(b, j->shard);
@@ -380,6 +387,9 @@ static enum drmq_error judge_sequence(const struct produce *p,
         j->base_offset = head_next_offset(&s->head, j->partition_id);
         if (j->base_offset + (uint64_t) j->view.last_offset_delta >= OFFSET_MAX)
                 return DRMQ_ERROR_TOO_LARGE;
+        if (topic_policy_of(p->request->broker, j->partition_id)->values[POLICY_TIMESTAMPS] ==
+            TIMESTAMPS_APPEND)
+                batch_set_append_time(&j->view, time_ms);
         if (head_add(&s->head, ticket, j->partition_id, &j->view, j->base_offset, time_ms) < 0)
                 return DRMQ_ERROR_NO_MEMORY;
         return DRMQ_ERROR_NONE;
@@ -758,7 +768,7 @@ static void produce_go(struct produce *p,
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = judge_batch(p->request, i, j);
                         if (j->error == DRMQ_ERROR_NONE)
-                                j->error = check_settings(p->request, i, j);
+                                j->error = check_settings(p, i, j);
                         /* The key replaces sequence numbers, so a partition can have several batches. */
                         if (j->error == DRMQ_ERROR_NONE && p->once && batch_has_producer(&j->view))
                                 j->error = DRMQ_ERROR_MALFORMED;

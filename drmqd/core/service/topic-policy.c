@@ -7,32 +7,64 @@
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
+#include "state/dead-letter.h"
 
 /* ---- Settings ---- */
 
-const char *
-policy_change(struct policy *policy, Drmq__Proto__TopicSetting *const *settings, size_t n) {
-        uint64_t *values = policy->values;
-        bool sets_tombstones = false;
+bool has_topic_configs(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_TOPIC_CONFIGS;
+}
+
+static bool needs_compaction(uint32_t tag) {
+        return tag == POLICY_TOMBSTONE_MS || tag == POLICY_MIN_LAG_MS || tag == POLICY_MAX_LAG_MS;
+}
+
+static const char *apply_setting(struct topic_draft *d, const Drmq__Proto__TopicSetting *s) {
+        if (s->config[0])
+                return config_text_change(d->configs, s->config) < 0
+                               ? "a config is not valid, or there are too many"
+                               : NULL;
+        if (s->tag >= _POLICY_SETTING_MAX)
+                return "this version does not know one of the settings";
+        if (s->value > (s->tag == POLICY_TIMESTAMPS      ? TIMESTAMPS_APPEND
+                        : s->tag == POLICY_MESSAGE_BYTES ? INT32_MAX
+                                                         : (uint64_t) INT64_MAX))
+                return "a setting is out of range";
+        d->policy.values[s->tag] = s->value;
+        config_text_forget(d->configs, s->tag);
+        return NULL;
+}
+
+const char *policy_change(const struct broker *b,
+                          struct topic_draft *d,
+                          Drmq__Proto__TopicSetting *const *settings,
+                          size_t n) {
+        uint64_t *values = d->policy.values;
+        bool is_compacted;
 
         for (size_t i = 0; i < n; i++) {
-                if (settings[i]->tag >= _POLICY_SETTING_MAX)
-                        return "this version does not know one of the settings";
-                if (settings[i]->value > INT64_MAX)
-                        return "a setting is out of range";
-                values[settings[i]->tag] = settings[i]->value;
-                sets_tombstones |=
-                        settings[i]->tag == POLICY_TOMBSTONE_MS && settings[i]->value > 0;
-        }
+                const char *problem = apply_setting(d, settings[i]);
 
+                if (problem)
+                        return problem;
+        }
         if (values[POLICY_CLEANUP] > CLEANUP_ACKED)
                 return "cleanup must be delete, compact or acked";
-        if (values[POLICY_CLEANUP] == CLEANUP_COMPACT)
-                return values[POLICY_RETENTION_BYTES] > 0
-                               ? "a compacted topic cannot have a retention in bytes"
-                               : NULL;
-        values[POLICY_TOMBSTONE_MS] = 0;
-        return sets_tombstones ? "only a compacted topic can have a tombstone retention" : NULL;
+
+        is_compacted = values[POLICY_CLEANUP] == CLEANUP_COMPACT;
+        for (size_t i = 0; !is_compacted && i < n; i++)
+                if (needs_compaction(settings[i]->tag) && settings[i]->value > 0)
+                        return "only a compacted topic can have a tombstone retention or a compaction lag";
+        for (uint32_t tag = 0; !is_compacted && tag < _POLICY_SETTING_MAX; tag++)
+                if (needs_compaction(tag))
+                        values[tag] = 0;
+        if (values[POLICY_MIN_LAG_MS] > (values[POLICY_MAX_LAG_MS] ?: UINT64_MAX))
+                return "the minimum compaction lag exceeds the maximum";
+
+        if (!has_topic_configs(b) && (d->configs[0] || policy_is_extended(&d->policy) ||
+                                      (is_compacted && values[POLICY_RETENTION_BYTES] > 0)))
+                return "the cluster is not at feature level 8 (see drmqctl nodes)";
+        return NULL;
 }
 
 static bool has_level(const struct broker *b) {
@@ -51,60 +83,50 @@ bool policies_are_known(struct request *r) {
 
 /* ---- Produce ---- */
 
-bool policy_requires_keys(const struct broker *b, uint64_t partition_id) {
-        const struct topic_partition *tp =
-                state_topic_partition(broker_metadata_state(b), partition_id);
-
-        return tp && tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT;
-}
-
-static enum drmq_error check_keys(const struct batch_view *v, const struct opened_batch *opened) {
-        struct batch_iterator it;
-        struct record record;
-        int r;
-
-        /* A compressed batch is unopened only if the topic has changed since the job began. */
-        if (batch_codec(v) != CODEC_NONE)
-                return !opened || !opened->is_opened ? DRMQ_ERROR_BUSY
-                       : opened->lacks_key           ? DRMQ_ERROR_KEY_REQUIRED
-                                                     : DRMQ_ERROR_NONE;
-
-        r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
-        if (r < 0)
-                return drmq_error_from_errno(r);
-        do
-                r = batch_iterator_next(&it, &record);
-        while (r > 0 && record.key);
-        batch_iterator_done(&it);
-        return r > 0 ? DRMQ_ERROR_KEY_REQUIRED : drmq_error_from_errno(r);
-}
-
-enum drmq_error policy_check_batch(const struct broker *b,
-                                   struct shard *s,
-                                   const struct produce_slice *row,
-                                   const struct batch_view *v,
-                                   const struct opened_batch *opened) {
+/* Whether the request acknowledges a dead letter, and sends it back to its topic or keeps it. */
+static bool is_redrive(const struct broker *b, uint64_t acked_id, uint64_t target_id) {
         const struct state *metadata = broker_metadata_state(b);
+        const struct topic_partition *from = state_topic_partition(metadata, acked_id),
+                                     *to = state_topic_partition(metadata, target_id);
+        const char *dot;
+
+        if (!from || !to ||
+            strncmp(from->topic->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
+                return false;
+        dot = strchr(from->topic->name + strlen(DEAD_LETTER_PREFIX), '.');
+        return from->topic == to->topic || (dot && streq(dot + 1, to->topic->name));
+}
+
+enum drmq_error policy_check_batch(struct request *r,
+                                   struct shard *s,
+                                   unsigned i,
+                                   const struct batch_view *v,
+                                   uint64_t acked_id) {
+        const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
+        const struct policy *policy = topic_policy_of(r->broker, le64_get(row->partition_id));
+        const uint64_t retention_ms = policy->values[POLICY_RETENTION_MS];
         const int64_t not_before_ms = (int64_t) le64_get(row->not_before_ms);
-        const struct topic_partition *tp;
-        const uint64_t *values;
+        struct record_rules rules = record_rules_of(policy, v);
 
-        if (!metadata->policies.is_enabled)
-                return DRMQ_ERROR_NONE;
-        tp = state_topic_partition(metadata, le64_get(row->partition_id));
-        if (!tp)
-                return DRMQ_ERROR_NONE;
-
-        values = tp->topic->policy.policy.values;
-        if (values[POLICY_CLEANUP] == CLEANUP_COMPACT)
-                return not_before_ms != 0 || le64_get(row->expires_at_ms) != 0
-                               ? DRMQ_ERROR_COMPACTED
-                               : check_keys(v, opened);
-        if (not_before_ms > 0 && values[POLICY_RETENTION_MS] > 0 &&
-            not_before_ms - MAX(shard_now_ms(s), INT64_C(0)) >
-                    (int64_t) values[POLICY_RETENTION_MS])
+        if (policy->values[POLICY_CLEANUP] == CLEANUP_COMPACT &&
+            (not_before_ms != 0 || le64_get(row->expires_at_ms) != 0))
+                return DRMQ_ERROR_COMPACTED;
+        if (not_before_ms > 0 && retention_ms > 0 &&
+            not_before_ms - MAX(shard_now_ms(s), INT64_C(0)) > (int64_t) retention_ms)
                 return DRMQ_ERROR_DELAY_TOO_LONG;
-        return DRMQ_ERROR_NONE;
+        if (record_rules_are_empty(&rules))
+                return DRMQ_ERROR_NONE;
+
+        /* The job has checked other rules only if the topic has changed since it began. */
+        if (batch_codec(v) != CODEC_NONE)
+                return r->opened && record_rules_equal(&rules, &r->opened[i].rules)
+                               ? r->opened[i].verdict
+                               : DRMQ_ERROR_BUSY;
+        /* The topic has accepted this message before, when it was younger and perhaps compressed. */
+        if (acked_id != 0 && v->n_records == 1 &&
+            is_redrive(r->broker, acked_id, le64_get(row->partition_id)))
+                rules = (struct record_rules){ .needs_key = rules.needs_key };
+        return record_rules_check(&rules, v, shard_now_ms(s), i, &r->bad_records);
 }
 
 void policy_prepare_expiry(const struct broker *b, struct shard *s) {

@@ -5,20 +5,25 @@
 
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/service/produce-open.h"
+#include "state/topic-configs.h"
 
-/* Changes @policy by the settings of a request. Returns NULL, or why the result is not valid. */
-const char *
-policy_change(struct policy *policy, Drmq__Proto__TopicSetting *const *settings, size_t n);
+/* Whether the cluster is at FEATURE_LEVEL_TOPIC_CONFIGS. */
+bool has_topic_configs(const struct broker *b);
+/* Changes @d by the settings of a request. Returns NULL, or why the result is not valid. */
+const char *policy_change(const struct broker *b,
+                          struct topic_draft *d,
+                          Drmq__Proto__TopicSetting *const *settings,
+                          size_t n);
 /* Fails the request and returns false if the cluster is below FEATURE_LEVEL_POLICIES. */
 bool policies_are_known(struct request *r);
 
-/* Checks a verified batch against the settings of its topic. */
-enum drmq_error policy_check_batch(const struct broker *b,
+/* Checks the verified batch of row @i against the settings of its topic. @acked_id: the partition whose
+ * messages the request acknowledges, or 0. */
+enum drmq_error policy_check_batch(struct request *r,
                                    struct shard *s,
-                                   const struct produce_slice *row,
+                                   unsigned i,
                                    const struct batch_view *v,
-                                   const struct opened_batch *opened);
-bool policy_requires_keys(const struct broker *b, uint64_t partition_id);
+                                   uint64_t acked_id);
 /* Call it before proposing a batch with a time to live, so that the shard records when it expires. */
 void policy_prepare_expiry(const struct broker *b, struct shard *s);
 

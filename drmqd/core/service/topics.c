@@ -583,11 +583,13 @@ static uint32_t change_reach(struct change *c,
 }
 
 /* The settings were validated when the request arrived. They are in the entry that creates the topic. */
-static void write_settings(struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
-        struct policy policy = { 0 };
+static void
+write_settings(const struct broker *b, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
+        struct topic_draft d;
 
-        if (t->n_setting > 0 && !policy_change(&policy, t->setting, t->n_setting))
-                policy_write_topic(w, t->name, &policy);
+        topic_draft_init(&d, /* t= */ NULL);
+        if (!policy_change(b, &d, t->setting, t->n_setting))
+                topic_draft_write(w, t->name, /* t= */ NULL, &d);
 }
 
 static void change_create(struct change *c, struct byte_writer *w) {
@@ -624,7 +626,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNPLACEABLE;
                 else {
                         write_create(c, w, q->topic[i]->name, with, k, n, &next_id);
-                        write_settings(w, q->topic[i]);
+                        write_settings(c->broker, w, q->topic[i]);
                         n_new += n;
                 }
         }
@@ -652,7 +654,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
         const Drmq__Proto__TopicAlterRequest *q = c->message;
         const struct state *state = broker_metadata(c->broker)->state;
         const struct topic *t = state_topic(state, q->name);
-        struct policy policy;
+        struct topic_draft d;
         uint32_t n;
 
         if (!t) {
@@ -661,14 +663,14 @@ static void change_alter(struct change *c, struct byte_writer *w) {
         }
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
-        policy = t->policy.policy;
-        c->invalid_settings = policy_change(&policy, q->setting, q->n_setting);
+        topic_draft_init(&d, t);
+        c->invalid_settings = policy_change(c->broker, &d, q->setting, q->n_setting);
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
         else if (!has_room(c->broker, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
-        else if (!policy_equal(&policy, &t->policy.policy))
-                policy_write_topic(w, t->name, &policy);
+        else
+                topic_draft_write(w, t->name, t, &d);
 
         if (c->errors[0] == DRMQ_ERROR_NONE && n > t->n_partitions) {
                 write_partitions(c,
@@ -1341,9 +1343,11 @@ void handle_metadata(struct request *r) {
 
 /* Fails the request and returns false if the settings of a new topic cannot be stored. */
 static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t) {
-        struct policy policy = { 0 };
-        const char *problem = policy_change(&policy, t->setting, t->n_setting);
+        struct topic_draft d;
+        const char *problem;
 
+        topic_draft_init(&d, /* t= */ NULL);
+        problem = policy_change(r->broker, &d, t->setting, t->n_setting);
         if (!problem)
                 return t->n_setting == 0 || policies_are_known(r);
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);

@@ -155,6 +155,26 @@ static uint64_t excess_bytes(const struct partition *p) {
         return limit > 0 && p->policy.exempt_bytes > limit ? p->policy.exempt_bytes - limit : 0;
 }
 
+/* Below the compaction horizon, the size marks count removed messages too. The sizes come from the packs
+ * there, so only the whole part of a pack is deleted. */
+static void trim_compacted(const struct trim *t, const struct partition *p, struct byte_writer *w) {
+        const uint64_t limit = p->policy.policy.values[POLICY_RETENTION_BYTES];
+        const struct store *store = shard_log_store(t->shard->log);
+        const struct horizons *h = &p->policy.horizons;
+        uint64_t kept_bytes = p->n_bytes - h->n_bytes, offset = h->offset;
+
+        for (size_t i = store->n_packs; i-- > 0 && kept_bytes < limit;) {
+                const struct pack_extent *e = pack_extent(store->packs[i], p->id);
+
+                if (e && e->next_offset <= offset) {
+                        kept_bytes += e->n_bytes;
+                        offset = e->first_offset;
+                }
+        }
+        if (kept_bytes >= limit && offset > p->first_offset)
+                policy_write_trim(w, p->id, offset, offset == h->offset ? h->n_bytes : 0);
+}
+
 /* Keeps at least retention_bytes. The size marks are usually close enough; otherwise, the batches after
  * the last suitable mark are read and measured. */
 static enum step step_size(struct trim *t, const struct partition *p, struct byte_writer *w) {
@@ -165,6 +185,10 @@ static enum step step_size(struct trim *t, const struct partition *p, struct byt
 
         if (excess_bytes(p) == 0)
                 return STEP_ACKED;
+        if (partition_is_compacted(p) && pp->horizons.offset > p->first_offset) {
+                trim_compacted(t, p, w);
+                return STEP_DONE;
+        }
 
         t->target_bytes = pp->first_bytes + excess_bytes(p);
         t->mark = (struct size_mark){ p->first_offset, pp->first_bytes };

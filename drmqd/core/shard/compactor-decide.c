@@ -128,6 +128,13 @@ static uint64_t tombstone_ms(const struct partition *p) {
         return p->policy.policy.values[POLICY_TOMBSTONE_MS] ?: TOMBSTONE_RETENTION_MS_DEFAULT;
 }
 
+/* How long messages may wait once they can be compacted, which takes up to twice the minimum lag. */
+static uint64_t max_wait_ms(const struct partition *p) {
+        const uint64_t max_ms = p->policy.policy.values[POLICY_MAX_LAG_MS];
+
+        return max_ms == 0 ? UINT64_MAX : max_ms - MIN(max_ms, 2 * partition_min_lag_ms(p));
+}
+
 static bool is_dirty_enough(const struct compactor *k, const struct tally *tallies, size_t n) {
         const usec_t within_usec = k->cleaner->config.within_usec;
         const usec_t waited_usec = io_now(k->shard->io) - k->dirty_usec;
@@ -141,8 +148,10 @@ static bool is_dirty_enough(const struct compactor *k, const struct tally *talli
                 const uint64_t end = MIN(store_next_offset(store, p->id), p->next_offset);
                 uint64_t stored_dirty_bytes = 0;
 
-                if (p->next_offset == h->offset)
+                if (partition_compactable(p).offset == h->offset)
                         continue;
+                if (waited_usec / USEC_PER_MSEC >= max_wait_ms(p))
+                        return true;
                 if (waited_usec >= within_usec && waited_usec / USEC_PER_MSEC >= tombstone_ms(p))
                         return true;
                 if (end > MAX(h->offset, p->first_offset))
@@ -155,13 +164,28 @@ static bool is_dirty_enough(const struct compactor *k, const struct tally *talli
                 shard_log_is_below_reserve(k->shard->log));
 }
 
-/* Returns how long ago all members had compacted past the mark. The mark has the log's time. If a clock
- * has been ahead, that time can stay in the future for years, and the wall clock cannot measure the age. */
-static uint64_t mark_age_ms(struct shard *s, const struct horizons *h) {
+/* Returns how long ago the log's time was @time_ms. If a clock has been ahead, that time can stay in the
+ * future for years, and the wall clock cannot measure the age. */
+static uint64_t age_ms(struct shard *s, int64_t time_ms) {
         const int64_t wall_ms = shard_now_ms(s);
-        const int64_t now_ms = wall_ms >= h->mark_ms ? wall_ms : shard_append_time_ms(s);
+        const int64_t now_ms = wall_ms >= time_ms ? wall_ms : shard_append_time_ms(s);
 
-        return (uint64_t) MAX(now_ms - h->mark_ms, INT64_C(0));
+        return (uint64_t) MAX(now_ms - time_ms, INT64_C(0));
+}
+
+static void
+write_aged(struct shard *s, const struct partition *p, uint64_t trusted_ms, struct byte_writer *w) {
+        const struct horizons *h = &p->policy.horizons;
+        const uint64_t lag_ms = partition_min_lag_ms(p);
+        const bool is_trusted = trusted_ms >= lag_ms;
+
+        if (lag_ms == 0 || h->aged.offset == p->next_offset)
+                return;
+        if (is_trusted && age_ms(s, p->last_append_ms) >= lag_ms)
+                horizons_write_aged(w, p->id, (struct size_mark){ p->next_offset, p->n_bytes });
+        else if (h->young.offset == h->aged.offset ||
+                 (is_trusted && age_ms(s, h->young_ms) >= lag_ms))
+                horizons_write_aged(w, p->id, h->young);
 }
 
 static void write_tombstones(const struct compactor *k,
@@ -181,7 +205,8 @@ static void write_tombstones(const struct compactor *k,
                         continue;
                 if (h->mark_ms == 0)
                         has_news = true;
-                else if (MIN(mark_age_ms(k->shard, h), trusted_ms) >= tombstone_ms(t->partition))
+                else if (MIN(age_ms(k->shard, h->mark_ms), trusted_ms) >=
+                         tombstone_ms(t->partition))
                         horizons_write_tombstones(w, t->partition->id, h->mark_offset);
         }
         if (has_news)
@@ -208,6 +233,8 @@ static bool decide(const struct compactor *k, uint64_t trusted_ms, struct byte_w
                         write_removed(s, tallies + i, w);
         has_counts = w->size > size_before;
 
+        for (size_t i = 0; i < n && w->size < OPS_BYTES_MAX; i++)
+                write_aged(k->shard, tallies[i].partition, trusted_ms, w);
         if (k->is_dirty && (is_wanted(k) || is_dirty_enough(k, tallies, n)))
                 horizons_write_compact(w);
         write_tombstones(k, tallies, n, trusted_ms, w);

@@ -17,6 +17,8 @@ struct compactor {
         /* By the last survey. */
         uint64_t compacted_index;
         bool is_dirty;        /* there are messages above a compaction horizon */
+        bool has_young;       /* there are messages within a minimum lag */
+        uint64_t lag_ms;      /* the shortest lag of any partition; 0: none */
         bool has_marks;       /* a tombstone horizon has yet to move */
         bool has_work;        /* this replica has not reached a horizon */
         bool needs_flush;     /* messages below a horizon are still in the Raft log */

@@ -10,7 +10,11 @@
 #define BACKOFF_STEPS_MAX 6u
 
 static usec_t poll_usec(const struct compactor *k) {
-        return MIN(POLL_USEC_MAX, k->cleaner->config.within_usec / 8);
+        const usec_t usec = MIN(POLL_USEC_MAX, k->cleaner->config.within_usec / 8);
+
+        if (k->lag_ms == 0 || k->lag_ms / 4 >= usec / USEC_PER_MSEC)
+                return usec;
+        return MIN(usec, MAX(k->lag_ms * USEC_PER_MSEC / 4, USEC_PER_SEC));
 }
 
 void compactor_wake(struct compactor *k, usec_t delay_usec) {
@@ -50,10 +54,16 @@ static bool is_behind(const struct compactor *k, const struct partition *p, uint
 static void survey_partition(struct compactor *k, const struct partition *p) {
         const struct horizons *h = &p->policy.horizons;
         const uint64_t done = progress_of(k, p).compacted_offset;
+        const struct size_mark end = partition_compactable(p);
+        const uint64_t lag_ms =
+                partition_min_lag_ms(p) ?: p->policy.policy.values[POLICY_MAX_LAG_MS];
 
-        k->status.dirty_bytes += p->n_bytes - h->n_bytes;
+        if (lag_ms > 0)
+                k->lag_ms = MIN(k->lag_ms ?: lag_ms, lag_ms);
+        k->has_young |= p->next_offset > end.offset;
+        k->status.dirty_bytes += end.n_bytes - h->n_bytes;
         k->status.n_pending += h->offset - MIN(h->offset, done);
-        k->is_dirty |= p->next_offset > h->offset;
+        k->is_dirty |= end.offset > h->offset;
         k->has_marks |= h->mark_index > 0;
         k->has_work |= is_behind(k, p, h->offset);
         k->needs_flush |= MAX(done, stored_horizon(k, p)) < h->offset;
@@ -68,8 +78,8 @@ void compactor_survey(struct compactor *k) {
                 k->dirty_usec = io_now(k->shard->io);
         k->dirty_index = state->policies.compact_index;
         k->compacted_index = state->index;
-        k->status.dirty_bytes = k->status.n_pending = 0;
-        k->is_dirty = k->has_marks = k->has_work = k->needs_flush = false;
+        k->status.dirty_bytes = k->status.n_pending = k->lag_ms = 0;
+        k->is_dirty = k->has_young = k->has_marks = k->has_work = k->needs_flush = false;
 
         MAP_FOREACH(&state->partitions, n)
                 if (partition_is_compacted(CONTAINER_OF(n, struct partition, by_id)))
@@ -228,7 +238,7 @@ static void look(struct compactor *k) {
 
         if (k->request_index > 0)
                 compactor_wake(k, POLL_REQUEST_USEC);
-        else if (k->is_dirty || k->has_marks || k->has_work || k->is_due)
+        else if (k->is_dirty || k->has_young || k->has_marks || k->has_work || k->is_due)
                 compactor_wake(k, poll_usec(k));
 }
 

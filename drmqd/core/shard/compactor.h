@@ -9,7 +9,7 @@
  * The compaction horizons of all partitions move together, because the partitions share files. They move
  * when the messages above them are as large as those below, and either fill a segment or have waited for
  * half of log.clean_within. Otherwise they move after the tombstone retention or log.clean_within,
- * whichever is longer.
+ * whichever is longer, or after a maximum compaction lag. Messages within a minimum lag do not count.
  *
  *  I1  A tombstone horizon moves only if every member, learners included, has reported that it has
  *      compacted past it.

@@ -208,3 +208,17 @@ serves_store() { # NODE
         [ "${lines[*]}" = "before ahead after last" ]
         grep 'The log of shard 1 is .* ahead of the clock' "$(drmqd_dir ahead)/log"
 }
+
+@test "a directory with Kafka configs, message limits and a compaction lag is read" {
+        local data
+        data=$(drmqd_dir tuned)/data
+        mkdir "$(drmqd_dir tuned)"
+        tar -C "$(drmqd_dir tuned)" -xzf "$golden/topic-configs/stopped.tar.gz"
+        drmqctl log dump "$data" --shard 0 | grep -q 'Kafka configs of tuned'
+        drmqctl log dump "$data" --shard 1 | grep -q 'may be compacted below offset 1'
+        start_drmqd_as tuned
+        run drmqctl -b "unix:$(drmqd_dir tuned)/socket" topics describe prices --json
+        stop_drmqd tuned
+        jq -e '[.min_compaction_lag_ms, .max_message_bytes, .timestamps] == [1000, 1024, "append"]' <<<"$output"
+        grep -raq --include="checkpoint*" segment.ms=60000 "$data"
+}
