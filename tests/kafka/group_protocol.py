@@ -281,7 +281,9 @@ def initial_delay(group):
 
 def rejected_joins(group):
     a = Member(group, protocols=["range", "sticky"]).settle_alone()
-    assert Member(group, protocols=["other"]).join().error == 23
+    b = Member(group, protocols=["other"])
+    response = b.ask("join", **b.names(), **b.settings)
+    assert (response.error, response.protocol) == (23, None), response
     assert Member(group, session=10, instance="i").join().error == 26
     assert Member("", instance="i").join().error == 24
     b = Member(group)
@@ -324,6 +326,8 @@ def delete_offset(c, group, topic):
         return struct.pack(">h", len(s)) + s.encode()
     c.socket.sendall(c.frame(47, 0, string(group) + struct.pack(">i", 1) + string(topic) + struct.pack(">ii", 1, 0)))
     response = c.input.read(struct.unpack(">i", c.input.read(4))[0])
+    if response[4:6] != bytes(2):
+        return struct.unpack(">h", response[4:6])[0]
     assert response[4:-2] == struct.pack(">hii", 0, 0, 1) + string(topic) + struct.pack(">ii", 1, 0), response
     return struct.unpack(">h", response[-2:])[0]
 
@@ -343,6 +347,7 @@ def administration(group):
     assert a.ask("delete", groups=[group]).groups[0].error == 68 and delete_offset(a, group, group) == 86
     assert a.ask("leave", group=group, members=[dict(id=a.id)]).error == 0
     until(lambda: delete_offset(a, group, group) == 0)
+    assert (delete_offset(a, group, group), delete_offset(a, "none", group)) == (0, 69)
     assert listed() == [("Empty", "classic")] and a.describe(group).state == "Empty"
     assert [p.offset for p in a.offsets(group, group, [0, 1]).topics[0].partitions] == [-1, 2]
     assert [g.error for g in a.ask("delete", groups=[group, group]).groups] == [0, 69]
@@ -392,6 +397,8 @@ def consumer_protocol(group):
     assert json.loads(ctl("groups", "describe", group, "--json"))["members"] == 2
     assert Member(group, instance="i").join().error == 23
     assert (a.beat(epoch=a.epoch + 100), a.beat(regex="x(?=y)"), a.beat(assignor="other")) == (110, 128, 112)
+
+    assert (a.beat(member=""), a.beat(epoch=-2), a.beat(rack=""), a.beat(epoch=0, topics=[group])) == (42,) * 4
 
     assert b.beat(topics=[]) == 0 and b.partitions == []
     assert (b.report([]), a.beat(), a.partitions) == (0, 0, [0, 1])

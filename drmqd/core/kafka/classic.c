@@ -685,14 +685,11 @@ static enum kafka_error join_group(struct kafka_call *call,
                                    kafka_step_t respond) {
         struct classic_request *q = call->body;
         const bool delays = !m && (g->members.n_nodes == 0 || g->delay_usec != 0);
-        const bool is_alone = g->members.n_nodes == (m ? 1 : 0);
         const bool is_replaced = m && !streq(m->details.id, details->id);
         const bool is_same_type = streq(g->protocol_type, q->protocol_type);
         const bool rebalances = !m || !is_same_type || join_needs_rebalance(m, details);
         enum kafka_error error;
 
-        if (!is_alone && (!is_same_type || !common_protocol(g, details, m)))
-                return KAFKA_INCONSISTENT_GROUP_PROTOCOL;
         if (is_replaced)
                 member_respond(m, KAFKA_FENCED_INSTANCE_ID);
         if (m) {
@@ -737,6 +734,10 @@ join(struct kafka_call *call, struct kafka_member *details, kafka_step_t respond
         error = error ?: join_check(call, q);
         if (error)
                 return error;
+        g = group_at(map_find(&c->groups, q->group));
+        if (g && g->members.n_nodes > (m ? 1 : 0) &&
+            (!streq(g->protocol_type, q->protocol_type) || !common_protocol(g, details, m)))
+                return KAFKA_INCONSISTENT_GROUP_PROTOCOL;
 
         if (!q->member[0]) {
                 details->id = make_member_id(call, details);
@@ -747,7 +748,6 @@ join(struct kafka_call *call, struct kafka_member *details, kafka_step_t respond
                         return KAFKA_MEMBER_ID_REQUIRED;
                 }
         }
-        g = group_at(map_find(&c->groups, q->group));
         if (!g && c->groups.n_nodes >= ORDERED_GROUPS_MAX)
                 return KAFKA_GROUP_MAX_SIZE_REACHED;
         g = g ?: group_new(c, q->group);

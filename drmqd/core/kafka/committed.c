@@ -369,11 +369,38 @@ KAFKA_SCHEMA_OF(delete_response,
                 KAFKA_THROTTLE(),
                 KAFKA_STRUCTS(topics, result_topic))
 
+static int note_offset(struct kafka_call *call, const char *group, uint64_t partition_id) {
+        (void) group;
+        (void) partition_id;
+        ((struct offset_group *) call->body)->error = KAFKA_NONE;
+        return 0;
+}
+
+static int on_searched(struct kafka_call *call) {
+        const struct offset_group *q = call->body;
+        const struct kafka_positions *job = call->state;
+
+        if (!q->error)
+                return respond_with_body(call);
+        return kafka_respond(call, &(struct offset_group){ .error = job->error ?: q->error });
+}
+
+/* There is nothing to delete. That is an error if the group has no other offsets either. */
+static int search_group(struct kafka_call *call) {
+        struct kafka_positions *job = call->state;
+
+        ((struct offset_group *) call->body)->error = KAFKA_GROUP_ID_NOT_FOUND;
+        job->on_position = note_offset;
+        job->on_done = on_searched;
+        return kafka_positions_list(call);
+}
+
 /* Runs twice. It first reads, so that it deletes only offsets and never a lease group. */
 static int delete_step(struct kafka_call *call) {
         const struct offset_group *q = call->body;
         struct kafka_positions *job = call->state;
         const bool has_read = job->on_done == delete_step;
+        bool has_denial = false;
 
         for (const struct offset_topic *t = q->topics; t < q->topics + q->n_topics; t++) {
                 const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
@@ -381,6 +408,7 @@ static int delete_step(struct kafka_call *call) {
                 const bool is_subscribed =
                         ordered_is_subscribed(kafka_find_group(call, q->name), t->name);
 
+                has_denial |= denial != KAFKA_NONE;
                 for (size_t i = 0; i < t->n_partitions; i++) {
                         struct kafka_position *p = t->partitions + i;
 
@@ -391,6 +419,9 @@ static int delete_step(struct kafka_call *call) {
                                 return -ENOMEM;
                 }
         }
+        if (has_read && job->n == 0 && !job->error && !has_denial &&
+            !kafka_find_group(call, q->name))
+                return search_group(call);
         job->op = has_read ? KAFKA_POSITION_DELETE : KAFKA_POSITION_READ;
         job->on_done = has_read ? respond_with_body : delete_step;
         return kafka_positions_run(call);

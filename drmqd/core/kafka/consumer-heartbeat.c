@@ -27,6 +27,7 @@ struct beat {
         const char *member;
         int32_t epoch;
         const char *instance;
+        const char *rack;
         int32_t rebalance_ms;
         const char **topics;
         size_t n_topics;
@@ -44,7 +45,7 @@ KAFKA_SCHEMA(beat,
              KAFKA_FIELD(member),
              KAFKA_FIELD(epoch),
              KAFKA_FIELD(instance, .is_nullable = true),
-             KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* rack */
+             KAFKA_FIELD(rack, .is_nullable = true),
              KAFKA_FIELD(rebalance_ms),
              KAFKA_ARRAY(topics, .is_nullable = true),
              KAFKA_FIELD(regex, .since = 1, .is_nullable = true),
@@ -225,10 +226,6 @@ static int join(struct kafka_call *call, const struct ordered_group *g) {
         const struct ordered_member *m;
         char id[17];
 
-        if ((!q->topics && !q->regex) || q->rebalance_ms <= 0)
-                return fail(call,
-                            KAFKA_INVALID_REQUEST,
-                            "A join needs topics or a pattern, and a rebalance timeout");
         if (!q->member[0]) {
                 (void) snprintf(id, sizeof(id), "%016" PRIx64, io_random_u64(call->broker->io));
                 q->member = arena_string(&call->arena, id, strlen(id));
@@ -269,7 +266,7 @@ static int beat(struct kafka_call *call, const struct ordered_group *g, struct o
         const usec_t now = io_now(call->broker->io);
         struct beat *q = call->body;
 
-        if (q->epoch == KAFKA_EPOCH_STATIC_LEAVE && details.instance[0]) {
+        if (q->epoch == KAFKA_EPOCH_STATIC_LEAVE) {
                 details.id = "";
                 q->subscription.topics = (const char **) m->topics;
                 q->subscription.n_topics = m->n_topics;
@@ -318,14 +315,34 @@ static int fail_pattern(struct kafka_call *call, const char *reason) {
         return fail(call, KAFKA_INVALID_REGULAR_EXPRESSION, message);
 }
 
+/* Returns what is wrong with the request itself, or NULL. */
+static const char *validate(const struct beat *q, int16_t version) {
+        if (!q->group[0] || (q->instance && !q->instance[0]) || (q->rack && !q->rack[0]))
+                return "The group id, the instance id and the rack must not be empty";
+        if (!q->member[0] && (version >= 1 || q->epoch != EPOCH_JOIN))
+                return "The member id must not be empty";
+        if (q->epoch < KAFKA_EPOCH_STATIC_LEAVE ||
+            (q->epoch == KAFKA_EPOCH_STATIC_LEAVE && !q->instance))
+                return "The member epoch must be at least -1, or -2 with an instance id";
+        if (q->n_topics > ORDERED_TOPICS_MAX)
+                return "A member can have up to 1024 topics";
+        if (q->epoch == EPOCH_JOIN &&
+            ((!q->topics && !q->regex) || q->rebalance_ms <= 0 || q->n_owned > 0))
+                return "A join needs topics or a pattern, and a rebalance timeout, and owns no partitions";
+        return NULL;
+}
+
 /* Runs again after each slice of matching, because the group may have changed meanwhile. */
 static int handle_beat(struct kafka_call *call) {
         struct beat *q = call->body;
         const struct ordered_group *g = kafka_find_group(call, q->group);
         enum kafka_error error = kafka_coordinator_error(call, q->group);
+        const char *problem = validate(q, call->header.version);
         struct ordered_member *m = NULL;
         int r = 0;
 
+        if (problem)
+                return fail(call, KAFKA_INVALID_REQUEST, problem);
         if (error)
                 return fail(call, error, NULL);
         if (ordered_is_classic(g) || classic_find(call->broker->classic, q->group))
@@ -339,13 +356,8 @@ static int handle_beat(struct kafka_call *call) {
                         call,
                         KAFKA_UNSUPPORTED_ASSIGNOR,
                         "The assignors are \"uniform\" and, from feature level 8 on, \"range\"");
-        if (q->epoch < KAFKA_EPOCH_STATIC_LEAVE || q->n_topics > ORDERED_TOPICS_MAX)
-                return fail(call,
-                            KAFKA_INVALID_REQUEST,
-                            "The epoch is not valid, or there are more than 1024 topics");
         if (q->epoch != EPOCH_JOIN)
-                error = q->member[0] ? kafka_find_consumer(g, q->member, q->instance, &m)
-                                     : KAFKA_UNKNOWN_MEMBER_ID;
+                error = kafka_find_consumer(g, q->member, q->instance, &m);
         if (error)
                 return fail(call, error, NULL);
 
