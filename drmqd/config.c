@@ -54,8 +54,8 @@ const struct config_key config_keys[] = {
           "decompress produced batches to check their messages", {} },
 
         { "groups.initial_rebalance_delay", CONFIG_DURATION, MEMBER(broker.initial_rebalance_usec),
-          0, USEC_PER_HOUR, "off", true,
-          "time that a new classic Kafka group waits for more members", { { "off", 0 } } },
+          0, USEC_PER_HOUR, "0s", true,
+          "time that a new classic Kafka group waits for more members", {} },
 
         { "log.segment_size", CONFIG_SIZE, MEMBER(broker.segment_bytes),
           SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX, "64M", false,
