@@ -36,11 +36,13 @@ static void make_room(struct expiring *e) {
 }
 
 void expiring_add(struct expiring *e, struct expiring_range batch) {
-        struct expiring_range *last = e->n > 0 ? e->ranges + e->n - 1 : NULL;
+        if (e->n > 0) {
+                struct expiring_range *last = e->ranges + e->n - 1;
 
-        if (last && last->end == batch.first && last->at_ms / 256 == batch.at_ms / 256) {
-                join(last, &batch);
-                return;
+                if (last->end == batch.first && last->at_ms / 256 == batch.at_ms / 256) {
+                        join(last, &batch);
+                        return;
+                }
         }
         if (e->n == EXPIRING_RANGES_MAX)
                 make_room(e);
