@@ -150,6 +150,8 @@ help:
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
+	@echo 'make check-matrix         every kind of message, in and out by every way'
+	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        the same with clients that are large or slow to install; needs micromamba'
 	@echo 'make check-upgrade        data, tools and a cluster of each release against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
@@ -178,7 +180,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-matrix check-reference check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -375,6 +377,17 @@ build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.j
 check-kafka: deps-kafka all build/kafka-node/installed
 	@tests/lib/rsyslog.sh build/rsyslog
 	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
+
+.PHONY: check-matrix
+check-matrix: deps-kafka product
+	$(call run_tests,tests/matrix/matrix.py)
+
+.PHONY: check-reference kafka-jars
+kafka-jars: deps-kafka
+	@tests/lib/deps.sh java
+	@tests/lib/fetch-jars.sh tests/reference/kafka.pom.xml build/kafka
+check-reference: kafka-jars product
+	$(call run_tests,tests/reference/differential.py $(sort $(wildcard tests/reference/*.bats)))
 
 .PHONY: check-interop
 check-interop: deps-kafka all

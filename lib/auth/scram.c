@@ -8,7 +8,6 @@
 
 #include "auth/auth.h"
 
-#define SALT_BYTES_MAX 128u
 #define CLIENT_NONCE_MAX 400u
 
 struct text {
@@ -80,6 +79,12 @@ static void keys_forget(struct keys *k) {
         auth_forget(k, sizeof(*k));
 }
 
+static bool keys_from_salted(enum scram_hash hash, const uint8_t *salted, struct keys *ret) {
+        return sign(hash, salted, "Client Key", ret->client) &&
+               sign(hash, salted, "Server Key", ret->server) &&
+               hash_key(hash, ret->client, ret->stored);
+}
+
 static bool keys_derive(enum scram_hash hash,
                         const char *password,
                         const uint8_t *salt,
@@ -95,9 +100,7 @@ static bool keys_derive(enum scram_hash hash,
                                           digest_of(hash),
                                           (int) key_bytes(hash),
                                           salted) &&
-                        sign(hash, salted, "Client Key", ret->client) &&
-                        sign(hash, salted, "Server Key", ret->server) &&
-                        hash_key(hash, ret->client, ret->stored);
+                        keys_from_salted(hash, salted, ret);
 
         auth_forget(salted, sizeof(salted));
         return ok;
@@ -122,13 +125,83 @@ int scram_verifier_make(const char *password,
         return 0;
 }
 
-int scram_verifier_check(const struct scram_verifier *v, const char *password) {
+/* Credentials */
+
+bool scram_credential_get(const void *stored,
+                          size_t n,
+                          enum scram_hash hash,
+                          struct scram_credential *ret) {
+        const struct scram_verifier *v = stored;
+        const bool is_large = hash == SCRAM_SHA_512;
+
+        *ret = (struct scram_credential){};
+        if (n == _SCRAM_HASH_MAX * sizeof(*ret))
+                memcpy(ret, (const uint8_t *) stored + hash * sizeof(*ret), sizeof(*ret));
+        else if (n == sizeof(*v)) {
+                ret->iterations = v->iterations;
+                ret->salt_bytes = le32_of(sizeof(v->salt));
+                memcpy(ret->salt, v->salt, sizeof(v->salt));
+                memcpy(ret->stored_key,
+                       is_large ? v->stored_key_512 : v->stored_key_256,
+                       key_bytes(hash));
+                memcpy(ret->server_key,
+                       is_large ? v->server_key_512 : v->server_key_256,
+                       key_bytes(hash));
+        }
+        return le32_get(ret->iterations) > 0 && le32_get(ret->salt_bytes) <= SCRAM_SALT_MAX;
+}
+
+size_t scram_credential_set(const void *stored,
+                            size_t n,
+                            enum scram_hash hash,
+                            const struct scram_credential *c,
+                            struct scram_credential ret[static _SCRAM_HASH_MAX]) {
+        const enum scram_hash other = hash == SCRAM_SHA_256 ? SCRAM_SHA_512 : SCRAM_SHA_256;
+        const bool has_other = scram_credential_get(
+                stored, c && n == sizeof(struct scram_verifier) ? 0 : n, other, ret + other);
+
+        ret[hash] = c ? *c : (struct scram_credential){};
+        return c || has_other ? _SCRAM_HASH_MAX * sizeof(*ret) : 0;
+}
+
+bool scram_credential_is_valid(const struct scram_credential *c) {
+        return le32_get(c->iterations) >= SCRAM_ITERATIONS_MIN &&
+               le32_get(c->iterations) <= SCRAM_ITERATIONS_MAX && le32_get(c->salt_bytes) > 0 &&
+               le32_get(c->salt_bytes) <= SCRAM_SALT_MAX;
+}
+
+int scram_credential_make(enum scram_hash hash,
+                          uint32_t iterations,
+                          const uint8_t *salt,
+                          size_t salt_bytes,
+                          const uint8_t *salted,
+                          size_t salted_bytes,
+                          struct scram_credential *ret) {
+        _cleanup_(keys_forget) struct keys k = { 0 };
+
+        *ret = (struct scram_credential){
+                .iterations = le32_of(iterations),
+                .salt_bytes = le32_of((uint32_t) salt_bytes),
+        };
+        if (!scram_credential_is_valid(ret) || salted_bytes != key_bytes(hash))
+                return -EINVAL;
+        if (!keys_from_salted(hash, salted, &k))
+                return -ENOMEM;
+        memcpy(ret->salt, salt, salt_bytes);
+        memcpy(ret->stored_key, k.stored, key_bytes(hash));
+        memcpy(ret->server_key, k.server, key_bytes(hash));
+        return 0;
+}
+
+int scram_credential_check(const struct scram_credential *c,
+                           enum scram_hash hash,
+                           const char *password) {
         _cleanup_(keys_forget) struct keys k = { 0 };
 
         if (!keys_derive(
-                    SCRAM_SHA_256, password, v->salt, sizeof(v->salt), le32_get(v->iterations), &k))
+                    hash, password, c->salt, le32_get(c->salt_bytes), le32_get(c->iterations), &k))
                 return -ENOMEM;
-        return auth_is_equal(k.stored, v->stored_key_256) ? 0 : -EACCES;
+        return auth_is_equal(k.stored, c->stored_key) ? 0 : -EACCES;
 }
 
 /* Messages */
@@ -229,21 +302,20 @@ int scram_server_start(struct scram *s, enum scram_hash hash, const void *messag
 }
 
 int scram_server_challenge(struct scram *s,
-                           const struct scram_verifier *v,
+                           const struct scram_credential *c,
                            const uint8_t random[static SCRAM_NONCE_BYTES]) {
-        const bool is_large = s->hash == SCRAM_SHA_512;
-        char salt[BASE64_BYTES(SCRAM_SALT_BYTES)];
+        char salt[BASE64_BYTES(SCRAM_SALT_MAX)];
 
-        memcpy(s->stored_key, is_large ? v->stored_key_512 : v->stored_key_256, key_bytes(s->hash));
-        memcpy(s->server_key, is_large ? v->server_key_512 : v->server_key_256, key_bytes(s->hash));
+        memcpy(s->stored_key, c->stored_key, key_bytes(s->hash));
+        memcpy(s->server_key, c->server_key, key_bytes(s->hash));
         base64_write(s->nonce + s->client_nonce_bytes, random, SCRAM_NONCE_BYTES);
-        base64_write(salt, v->salt, sizeof(v->salt));
+        base64_write(salt, c->salt, le32_get(c->salt_bytes));
         (void) snprintf(s->out,
                         sizeof(s->out),
                         "r=%s,s=%s,i=%u",
                         s->nonce,
                         salt,
-                        (unsigned) le32_get(v->iterations));
+                        (unsigned) le32_get(c->iterations));
         transcribe(s, s->out, strlen(s->out));
         return 0;
 }
@@ -317,7 +389,7 @@ int scram_client_prove(struct scram *s,
                        size_t n) {
         _cleanup_(keys_forget) struct keys k = { 0 };
         struct text t, nonce, salt_text, count;
-        uint8_t salt[SALT_BYTES_MAX];
+        uint8_t salt[SCRAM_SALT_MAX];
         ssize_t salt_bytes;
         size_t at;
 

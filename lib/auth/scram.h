@@ -16,6 +16,7 @@
 
 #define SCRAM_KEY_MAX 64u
 #define SCRAM_SALT_BYTES 16u
+#define SCRAM_SALT_MAX 128u
 #define SCRAM_NONCE_BYTES 18u
 #define SCRAM_NAME_MAX 128u
 /* Of each message, without the terminating NUL. */
@@ -28,6 +29,7 @@
 enum scram_hash {
         SCRAM_SHA_256,
         SCRAM_SHA_512,
+        _SCRAM_HASH_MAX,
 };
 
 /* This layout is stored and sent as it is. */
@@ -39,13 +41,47 @@ struct scram_verifier {
 };
 static_assert(sizeof(struct scram_verifier) == 212, "layout");
 
-/* Both take a few milliseconds, and may run on any thread. Return: 0; -ENOMEM. */
+/* The verifier for one hash. Kafka's clients set these separately, each with a salt of their choice. A user's
+ * stored password is a struct scram_verifier, or one credential for each hash, which is all zeroes if unset. */
+struct scram_credential {
+        le32_t iterations;
+        le32_t salt_bytes;
+        uint8_t salt[SCRAM_SALT_MAX];
+        uint8_t stored_key[SCRAM_KEY_MAX], server_key[SCRAM_KEY_MAX];
+};
+static_assert(sizeof(struct scram_credential) == 264, "layout");
+
+/* Takes a few milliseconds, and may run on any thread. Return: 0; -ENOMEM. */
 int scram_verifier_make(const char *password,
                         const uint8_t salt[static SCRAM_SALT_BYTES],
                         uint32_t iterations,
                         struct scram_verifier *ret);
-/* Also -EACCES if the password is wrong. */
-int scram_verifier_check(const struct scram_verifier *v, const char *password);
+
+/* Takes the credential for @hash from a stored password of @n bytes. Returns false if there is none. */
+bool scram_credential_get(const void *stored,
+                          size_t n,
+                          enum scram_hash hash,
+                          struct scram_credential *ret);
+/* Makes what is stored after the credential for @hash is set to @c, or removed if @c is NULL. Setting one
+ * also ends a password that served both hashes. Returns the size, which is 0 if no credential is left. */
+size_t scram_credential_set(const void *stored,
+                            size_t n,
+                            enum scram_hash hash,
+                            const struct scram_credential *c,
+                            struct scram_credential ret[static _SCRAM_HASH_MAX]);
+/* From a password that the client has salted. Return: 0; -EINVAL; -ENOMEM. */
+int scram_credential_make(enum scram_hash hash,
+                          uint32_t iterations,
+                          const uint8_t *salt,
+                          size_t salt_bytes,
+                          const uint8_t *salted,
+                          size_t salted_bytes,
+                          struct scram_credential *ret);
+bool scram_credential_is_valid(const struct scram_credential *c);
+/* As slow as scram_verifier_make(). Return: 0; -EACCES if the password is wrong; -ENOMEM. */
+int scram_credential_check(const struct scram_credential *c,
+                           enum scram_hash hash,
+                           const char *password);
 
 /* The state of one exchange, on either side. Each step leaves the message to send in @out. */
 struct scram {
@@ -64,7 +100,7 @@ struct scram {
 /* Parses the client's first message, and sets s->user. */
 int scram_server_start(struct scram *s, enum scram_hash hash, const void *message, size_t n);
 int scram_server_challenge(struct scram *s,
-                           const struct scram_verifier *v,
+                           const struct scram_credential *c,
                            const uint8_t random[static SCRAM_NONCE_BYTES]);
 /* Also -EACCES if the client does not know the password. */
 int scram_server_finish(struct scram *s, const void *message, size_t n);

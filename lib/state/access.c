@@ -149,7 +149,7 @@ static void write_op(struct byte_writer *w, enum access_op op) {
 static void write_user(struct byte_writer *w, const struct access_user *u) {
         byte_writer_string(w, u->name);
         byte_writer_uleb(w, u->role);
-        byte_writer_blob(w, u->verifier, u->has_password ? sizeof(u->verifier) : 0);
+        byte_writer_blob(w, u->verifier, u->verifier_bytes);
         for (unsigned i = 0; i < _QUOTA_MAX; i++)
                 byte_writer_uleb(w, u->quotas[i]);
 }
@@ -211,7 +211,8 @@ static int read_user(struct access *a, struct byte_reader *b, struct access_user
         if (b->failed)
                 return byte_reader_result(b);
         if (!user_name_is_valid(name) || role >= _ROLE_MAX ||
-            (verifier_bytes != 0 && verifier_bytes != ACCESS_VERIFIER_BYTES))
+            (verifier_bytes != 0 && verifier_bytes != ACCESS_VERIFIER_BYTES &&
+             verifier_bytes != ACCESS_CREDENTIALS_BYTES))
                 return -EBADMSG;
 
         u = access_find_user(a, name);
@@ -228,7 +229,7 @@ static int read_user(struct access *a, struct byte_reader *b, struct access_user
         }
         u->n_revocations += role < u->role;
         u->role = (enum access_role) role;
-        u->has_password = verifier_bytes > 0;
+        u->verifier_bytes = verifier_bytes;
         memset(u->verifier, 0, sizeof(u->verifier));
         memcpy(u->verifier, verifier, verifier_bytes);
         memcpy(u->quotas, quotas, sizeof(quotas));

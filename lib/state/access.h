@@ -24,11 +24,15 @@
 
 /* Users, rules and tokens are logged. */
 #define FEATURE_LEVEL_ACCESS 7u
+/* A verifier may be a credential for each hash. */
+#define FEATURE_LEVEL_CREDENTIALS 8u
 
 #define USER_NAME_MAX 128u
 #define USER_NAME_RULE "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', or uid:NUMBER"
 #define ACCESS_PATTERN_MAX 249u
 #define ACCESS_VERIFIER_BYTES 212u
+#define ACCESS_CREDENTIALS_BYTES 528u
+#define ACCESS_QUOTA_MAX (UINT64_C(1) << 40)
 #define ACCESS_HASH_BYTES 32u
 #define ACCESS_LABEL_MAX 100u
 /* Each list fits into one response. */
@@ -85,10 +89,10 @@ struct access_user {
         enum access_role role;
         /* How often a right was taken away. Connections from before the last time are closed. */
         uint64_t n_revocations;
-        bool has_password;
-        uint8_t verifier[ACCESS_VERIFIER_BYTES]; /* a struct scram_verifier */
-        uint64_t quotas[_QUOTA_MAX];             /* 0: no limit */
-        struct map rules[_RESOURCE_MAX];         /* by pattern */
+        size_t verifier_bytes;                      /* 0: no password */
+        uint8_t verifier[ACCESS_CREDENTIALS_BYTES]; /* see scram_credential_get() */
+        uint64_t quotas[_QUOTA_MAX];                /* 0: no limit */
+        struct map rules[_RESOURCE_MAX];            /* by pattern */
         struct list tokens;
         size_t n_tokens;
 };

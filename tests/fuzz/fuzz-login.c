@@ -13,12 +13,12 @@ static const uint8_t nonce[SCRAM_NONCE_BYTES];
 
 static void
 as_server(const uint8_t *first, size_t n_first, const uint8_t *second, size_t n_second) {
-        const struct scram_verifier verifier = { .iterations = le32_of(SCRAM_ITERATIONS_MIN) };
+        const struct scram_credential credential = { .iterations = le32_of(SCRAM_ITERATIONS_MIN) };
         struct scram s;
 
         if (scram_server_start(&s, n_first % 2 ? SCRAM_SHA_512 : SCRAM_SHA_256, first, n_first) < 0)
                 return;
-        assert(s.user[0] && scram_server_challenge(&s, &verifier, nonce) == 0);
+        assert(s.user[0] && scram_server_challenge(&s, &credential, nonce) == 0);
         assert(scram_server_finish(&s, second, n_second) < 0);
 }
 

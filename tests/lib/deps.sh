@@ -7,6 +7,7 @@
 #   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
 #   dashboard   what bundles the dashboard        browser   what lints it and tests it
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
+#   java   what fetches and runs Apache Kafka
 #   containers   what `make check-containers` needs in addition to check
 set -euo pipefail
 
@@ -19,6 +20,7 @@ browser=(chromium)
 command -v npm >/dev/null || browser+=(npm)
 kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
 command -v npm >/dev/null || kafka+=(npm)
+java=(default-jdk-headless maven)
 interop=(default-jdk-headless golang-go golang-github-shopify-sarama-dev)
 deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
@@ -37,6 +39,7 @@ for arg in "$@"; do
         dashboard) packages+=("${dashboard[@]}") ;;
         browser) packages+=("${browser[@]}") ;;
         kafka) packages+=("${kafka[@]}") ;;
+        java) packages+=("${java[@]}") ;;
         interop) packages+=("${interop[@]}") ;;
         deb) packages+=("${deb[@]}") ;;
         package) packages+=("${package[@]}") ;;
@@ -44,7 +47,7 @@ for arg in "$@"; do
         systemd) packages+=("${systemd[@]}") ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|interop|systemd|containers..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|java|interop|systemd|containers..." >&2
                 exit 2
                 ;;
         esac

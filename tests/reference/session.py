@@ -127,7 +127,7 @@ class Session:
             return next((v[k] for k in KEYS if v.get(k) not in (None, "")), "")
 
         def is_foreign(v):
-            return name in ("Topics", "Groups", "ConfigResources") and \
+            return name in ("Topics", "Groups", "ConfigResources", "Results", "ReplicaElectionResults") and \
                 re.match(r"__\w+$|barrier$|[a-z_]+\d+-", str(key(v))) and not key(v).startswith(self.prefix)
 
         if not values or not isinstance(values[0], dict):

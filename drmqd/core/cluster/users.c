@@ -13,7 +13,6 @@
 #include "drmqd/core/node/route.h"
 
 #define TOKEN_LIFETIME_MS_MAX (UINT64_C(36500) * 24 * 60 * 60 * 1000)
-#define QUOTA_VALUE_MAX (UINT64_C(1) << 40)
 
 /* Changes */
 
@@ -38,15 +37,36 @@ _printf_(3, 4) static enum drmq_error
 }
 
 static bool set_verifier(struct access_user *u, ProtobufCBinaryData verifier) {
-        u->has_password = verifier.len > 0;
-        if (!u->has_password)
+        u->verifier_bytes = verifier.len;
+        if (verifier.len == 0)
                 return true;
-        if (verifier.len != sizeof(u->verifier) ||
+        if (verifier.len != ACCESS_VERIFIER_BYTES ||
             le32_load(verifier.data) < SCRAM_ITERATIONS_MIN ||
             le32_load(verifier.data) > SCRAM_ITERATIONS_MAX)
                 return false;
-        memcpy(u->verifier, verifier.data, sizeof(u->verifier));
+        memcpy(u->verifier, verifier.data, verifier.len);
         return true;
+}
+
+bool users_set_password(struct access_user *u, const Drmq__Proto__AccessChangeRequest *q) {
+        struct scram_credential c, both[_SCRAM_HASH_MAX];
+
+        if (q->change != DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL)
+                return set_verifier(u, q->verifier);
+        if (q->verifier.len == sizeof(c))
+                memcpy(&c, q->verifier.data, sizeof(c));
+        if (q->hash >= _SCRAM_HASH_MAX || (q->verifier.len > 0 && (q->verifier.len != sizeof(c) ||
+                                                                   !scram_credential_is_valid(&c))))
+                return false;
+        u->verifier_bytes = scram_credential_set(
+                u->verifier, u->verifier_bytes, q->hash, q->verifier.len > 0 ? &c : NULL, both);
+        memcpy(u->verifier, both, sizeof(both));
+        return true;
+}
+
+bool users_is_password_change(const Drmq__Proto__AccessChangeRequest *q) {
+        return q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD ||
+               q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL;
 }
 
 /* A session stands for the password that opened it. */
@@ -64,27 +84,29 @@ static enum drmq_error change_user(const struct change *c) {
 
         if (is_new && c->user)
                 return reject(c, DRMQ_ERROR_USER_EXISTS, "User %s already exists", q->user);
-        if (is_new && c->state->users.n_nodes >= ACCESS_USERS_MAX)
-                return reject(c,
-                              DRMQ_ERROR_TOO_MANY,
-                              "The cluster has reached the limit of %u users",
-                              ACCESS_USERS_MAX);
+        if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL &&
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_CREDENTIALS)
+                return reject(
+                        c,
+                        DRMQ_ERROR_UNKNOWN_TYPE,
+                        "Setting a SCRAM credential needs feature level %u. Upgrade all nodes, or "
+                        "use drmqctl users passwd",
+                        FEATURE_LEVEL_CREDENTIALS);
         if (q->role >= _ROLE_MAX)
                 return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "Unknown role");
 
         if (is_new || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE)
                 next.role = (enum access_role) q->role;
-        if ((is_new || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD) &&
-            !set_verifier(&next, q->verifier))
+        if ((is_new || users_is_password_change(q)) && !users_set_password(&next, q))
                 return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "The password verifier is malformed");
         for (size_t i = 0; q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA && i < q->n_quota;
              i++) {
-                if (q->quota[i]->kind >= _QUOTA_MAX || q->quota[i]->value > QUOTA_VALUE_MAX)
+                if (q->quota[i]->kind >= _QUOTA_MAX || q->quota[i]->value > ACCESS_QUOTA_MAX)
                         return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "A quota is out of range");
                 next.quotas[q->quota[i]->kind] = q->quota[i]->value;
         }
         access_write_user(c->w, &next);
-        if (c->user && q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD)
+        if (c->user && users_is_password_change(q))
                 revoke_sessions(c);
         return DRMQ_ERROR_NONE;
 }
@@ -106,6 +128,8 @@ static enum drmq_error change_rules(const struct change *c) {
         const bool allows = c->q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW;
         size_t n_rules = c->state->n_rules;
 
+        if (!c->user)
+                access_write_user(c->w, &(struct access_user){ .name = c->q->user });
         for (size_t i = 0; i < c->q->n_rule; i++) {
                 const Drmq__Proto__AccessRule *rule = c->q->rule[i];
                 const enum access_resource resource = (enum access_resource) rule->resource;
@@ -115,7 +139,7 @@ static enum drmq_error change_rules(const struct change *c) {
 
                 if (code != DRMQ_ERROR_NONE)
                         return code;
-                old = access_find_rule(c->user, resource, rule->pattern);
+                old = c->user ? access_find_rule(c->user, resource, rule->pattern) : NULL;
                 before = old ? old->rights : 0;
                 after = allows ? before | rule->rights : before & ~rule->rights;
                 /* A revocation that does nothing is probably a mistake that leaves a right in place. */
@@ -124,7 +148,7 @@ static enum drmq_error change_rules(const struct change *c) {
                                       DRMQ_ERROR_UNKNOWN_USER,
                                       "User %s has no such rule for \"%s\". The pattern must be "
                                       "written exactly as in drmqctl acl list",
-                                      c->user->name,
+                                      c->q->user,
                                       rule->pattern);
                 n_rules += !old;
                 if (n_rules > ACCESS_RULES_MAX || i >= ACCESS_RULES_MAX)
@@ -133,7 +157,7 @@ static enum drmq_error change_rules(const struct change *c) {
                                       "The cluster has reached the limit of %u rules",
                                       ACCESS_RULES_MAX);
                 if (after != before)
-                        access_write_rule(c->w, c->user->name, resource, rule->pattern, after);
+                        access_write_rule(c->w, c->q->user, resource, rule->pattern, after);
         }
         return DRMQ_ERROR_NONE;
 }
@@ -184,6 +208,13 @@ static enum drmq_error create_token(const struct change *c) {
         return DRMQ_ERROR_NONE;
 }
 
+static bool may_add_user(const Drmq__Proto__AccessChangeRequest *q) {
+        return q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD ||
+               (q->may_add_user && (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW ||
+                                    q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA ||
+                                    q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL));
+}
+
 static bool has_level(const struct broker *b) {
         return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ACCESS;
 }
@@ -211,15 +242,21 @@ enum drmq_error users_validate_change(struct broker *b,
                 return reject(&c,
                               DRMQ_ERROR_INVALID_NAME,
                               "The user name is reserved or not valid: " USER_NAME_RULE);
-        if (!c.user && q->change != DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD)
+        if (!c.user && !may_add_user(q))
                 return reject(&c,
                               DRMQ_ERROR_UNKNOWN_USER,
                               "There is no user %s. Add one with: drmqctl users add %s",
                               q->user,
                               q->user);
+        if (!c.user && c.state->users.n_nodes >= ACCESS_USERS_MAX)
+                return reject(&c,
+                              DRMQ_ERROR_TOO_MANY,
+                              "The cluster has reached the limit of %u users",
+                              ACCESS_USERS_MAX);
 
         switch (q->change) {
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA:
@@ -242,11 +279,11 @@ enum drmq_error users_validate_change(struct broker *b,
 bool users_plan_first_admin(const struct broker *b, struct byte_writer *w) {
         struct access_user u = { .name = b->auth->first_admin,
                                  .role = ROLE_ADMIN,
-                                 .has_password = true };
+                                 .verifier_bytes = ACCESS_VERIFIER_BYTES };
 
         if (!has_level(b) || !auth_lacks_first_admin(b))
                 return false;
-        memcpy(u.verifier, &b->auth->first_admin_verifier, sizeof(u.verifier));
+        memcpy(u.verifier, &b->auth->first_admin_verifier, u.verifier_bytes);
         access_write_user(w, &u);
         return true;
 }
@@ -313,7 +350,7 @@ static void list_user(struct rows *rows, struct access_user *u) {
         drmq__proto__access_user__init(row);
         row->name = u->name;
         row->role = u->role;
-        row->has_password = u->has_password;
+        row->has_password = u->verifier_bytes > 0;
         row->quota = u->quotas;
         row->n_quota = _QUOTA_MAX;
         row->n_rules = u->rules[RESOURCE_TOPIC].n_nodes + u->rules[RESOURCE_GROUP].n_nodes;

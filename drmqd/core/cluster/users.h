@@ -19,3 +19,7 @@ enum drmq_error users_validate_change(struct broker *b,
 bool users_plan_first_admin(const struct broker *b, struct byte_writer *w);
 /* Returns why auth.anonymous must not be set to @value for the cluster, or NULL. */
 const char *users_validate_anonymous(const struct broker *b, const char *value);
+
+bool users_is_password_change(const Drmq__Proto__AccessChangeRequest *q);
+/* Applies the verifier or the credential of a change to a copy of a user. Returns false if it is malformed. */
+bool users_set_password(struct access_user *u, const Drmq__Proto__AccessChangeRequest *q);

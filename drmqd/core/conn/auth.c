@@ -15,6 +15,8 @@
 #define LEADER_WAIT_USEC (5 * USEC_PER_SEC)
 
 static_assert(sizeof(struct scram_verifier) == ACCESS_VERIFIER_BYTES, "the state stores it");
+static_assert(_SCRAM_HASH_MAX * sizeof(struct scram_credential) == ACCESS_CREDENTIALS_BYTES,
+              "the state stores them");
 static_assert(AUTH_PROOF_BYTES == ACCESS_HASH_BYTES, "the state stores it");
 static_assert(SCRAM_NAME_MAX == USER_NAME_MAX, "every user can log in");
 

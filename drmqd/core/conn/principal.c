@@ -22,8 +22,14 @@ void principal_set(struct principal *p,
 }
 
 /* Changes with the password, and is never 0. */
-static uint64_t password_stamp(const uint8_t *verifier) {
-        return le64_load(verifier + offsetof(struct scram_verifier, stored_key_256)) | 1;
+static uint64_t password_stamp(const struct access_user *u) {
+        struct scram_credential c;
+        uint64_t stamp = 0;
+
+        for (unsigned hash = 0; hash < _SCRAM_HASH_MAX; hash++)
+                if (scram_credential_get(u->verifier, u->verifier_bytes, hash, &c))
+                        stamp ^= le64_load(c.stored_key);
+        return stamp | 1;
 }
 
 void principal_set_user(struct principal *p, const struct access_user *u, const char *method) {
@@ -31,12 +37,11 @@ void principal_set_user(struct principal *p, const struct access_user *u, const 
         p->user_id = u->id;
         p->n_revocations = u->n_revocations;
         if (strncmp(method, "SCRAM-", 6) == 0 || streq(method, "PLAIN"))
-                p->password_stamp = password_stamp(u->verifier);
+                p->password_stamp = password_stamp(u);
 }
 
-void principal_expect_password(struct principal *p,
-                               const uint8_t verifier[static ACCESS_VERIFIER_BYTES]) {
-        p->next_password_stamp = password_stamp(verifier);
+void principal_expect_password(struct principal *p, const struct access_user *next) {
+        p->next_password_stamp = password_stamp(next);
 }
 
 void conn_init_principal(struct conn *c) {
@@ -87,8 +92,8 @@ static const struct access_user *valid_user(const struct conn *c) {
         if (!u || u->id != p->user_id || u->n_revocations != p->n_revocations ||
             auth_review(c->broker) == REVIEW_USERS)
                 return NULL;
-        if (p->password_stamp != 0 && p->password_stamp != password_stamp(u->verifier) &&
-            p->next_password_stamp != password_stamp(u->verifier))
+        if (p->password_stamp != 0 && p->password_stamp != password_stamp(u) &&
+            p->next_password_stamp != password_stamp(u))
                 return NULL;
         if (p->token_id == 0)
                 return u;

@@ -52,9 +52,8 @@ void principal_set(struct principal *p,
                    const char *name,
                    const char *method);
 void principal_set_user(struct principal *p, const struct access_user *u, const char *method);
-/* Keeps the login valid if the password changes to this struct scram_verifier. */
-void principal_expect_password(struct principal *p,
-                               const uint8_t verifier[static ACCESS_VERIFIER_BYTES]);
+/* Keeps the login valid if the password changes to that of @next. */
+void principal_expect_password(struct principal *p, const struct access_user *next);
 /* Gives a new connection the identity of its transport. */
 void conn_init_principal(struct conn *c);
 

@@ -27,7 +27,8 @@ struct login_state {
         struct request *request; /* the step that waits for the job or the timer */
         const char *mechanism;
         char user[USER_NAME_MAX + 1]; /* as claimed */
-        struct scram_verifier verifier;
+        enum scram_hash hash;
+        struct scram_credential credential;
         struct principal principal; /* if the login succeeds */
         const char *failure;        /* for the journal; NULL: none so far */
         struct io_job job;
@@ -205,6 +206,7 @@ static int find_ticket(struct login_state *l) {
         static const uint8_t salt[SCRAM_SALT_BYTES];
         const char *kind = l->user + strlen(TICKET_PREFIX), *p = strchr(kind, '/');
         char password[TICKET_PASSWORD_BYTES];
+        struct scram_verifier v;
         uint64_t expires_ms = 0;
 
         for (p = p ? p + 1 : ""; *p >= '0' && *p <= '9' && expires_ms < INT64_MAX / 10; p++)
@@ -217,19 +219,30 @@ static int find_ticket(struct login_state *l) {
                               p + 1,
                               "ticket");
 
-        if (auth_ticket_password(l->broker, l->user, password) < 0)
+        if (auth_ticket_password(l->broker, l->user, password) < 0 ||
+            scram_verifier_make(password, salt, /* iterations= */ 1, &v) < 0)
                 return -ENOMEM;
-        return scram_verifier_make(password, salt, /* iterations= */ 1, &l->verifier);
+        (void) scram_credential_get(&v, sizeof(v), l->hash, &l->credential);
+        return 0;
 }
 
-/* Sets the verifier and the principal for l->user. Return: 0; -EAGAIN not yet; -ENOMEM. */
+/* PLAIN can use the credential for either hash. */
+static bool find_credential(struct login_state *l, const struct access_user *u) {
+        if (scram_credential_get(u->verifier, u->verifier_bytes, l->hash, &l->credential))
+                return true;
+        if (!streq(l->mechanism, "PLAIN"))
+                return false;
+        l->hash = SCRAM_SHA_512;
+        return scram_credential_get(u->verifier, u->verifier_bytes, l->hash, &l->credential);
+}
+
+/* Sets the credential and the principal for l->user. Return: 0; -EAGAIN not yet; -ENOMEM. */
 static int find_verifier(struct login_state *l) {
         const struct access_user *u = access_find_user(auth_state(l->broker), l->user);
         uint8_t hash[AUTH_PROOF_BYTES];
         char key[USER_NAME_MAX + 8];
 
-        if (u && u->has_password) {
-                memcpy(&l->verifier, u->verifier, sizeof(l->verifier));
+        if (u && find_credential(l, u)) {
                 principal_set_user(&l->principal, u, l->mechanism);
                 return 0;
         }
@@ -240,12 +253,15 @@ static int find_verifier(struct login_state *l) {
                 return -EAGAIN;
 
         /* I2: the same name always gets the same salt. */
-        l->failure = u ? "the user has no password" : "no such user";
+        l->failure = !u                       ? "no such user"
+                     : u->verifier_bytes == 0 ? "the user has no password"
+                                              : "the user has no credential for this mechanism";
         (void) snprintf(key, sizeof(key), "salt\n%s", l->user);
         if (local_hash(l->broker, key, hash) < 0)
                 return -ENOMEM;
-        memcpy(l->verifier.salt, hash, sizeof(l->verifier.salt));
-        l->verifier.iterations = le32_of(SCRAM_ITERATIONS_MIN);
+        memcpy(l->credential.salt, hash, SCRAM_SALT_BYTES);
+        l->credential.salt_bytes = le32_of(SCRAM_SALT_BYTES);
+        l->credential.iterations = le32_of(SCRAM_ITERATIONS_MIN);
         return 0;
 }
 
@@ -274,17 +290,18 @@ static void start_scram(struct request *r, enum scram_hash hash, ProtobufCBinary
                 return;
         }
         memcpy(l->user, l->scram.user, sizeof(l->user));
+        l->hash = hash;
         if (!load_verifier(r))
                 return;
         io_random(l->broker->io, random, sizeof(random));
-        (void) scram_server_challenge(&l->scram, &l->verifier, random);
+        (void) scram_server_challenge(&l->scram, &l->credential, random);
         respond(r, /* is_done= */ false);
 }
 
 static int check_password(struct io_job *job) {
         const struct login_state *l = CONTAINER_OF(job, struct login_state, job);
 
-        return scram_verifier_check(&l->verifier, l->password);
+        return scram_credential_check(&l->credential, l->hash, l->password);
 }
 
 static void on_password_checked(struct io_job *job, int result) {

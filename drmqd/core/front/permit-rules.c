@@ -359,7 +359,7 @@ void check_access_list(struct check *k, const void *message) {
 void check_access_change(struct check *k, const void *message) {
         const Drmq__Proto__AccessChangeRequest *q = message;
         const struct access_token *t = access_find_token(&metadata(k)->access, q->token_id);
-        const bool is_own = is_caller(k, q->user) && k->grants.user->has_password &&
+        const bool is_own = is_caller(k, q->user) && k->grants.user->verifier_bytes > 0 &&
                             k->conn->principal.token_id == 0;
 
         switch (q->change) {
@@ -547,6 +547,8 @@ void describe_access_change(const struct broker *b, const void *message, char *d
                 "revoke rights from",
                 "change the quotas of",
                 "create a token for",
+                "revoke a token of",
+                "change a SCRAM credential of",
         };
         const Drmq__Proto__AccessChangeRequest *q = message;
         const bool has_role = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD ||

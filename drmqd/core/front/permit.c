@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/users.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/permit-rules.h"
@@ -115,11 +116,15 @@ void permit_deny(struct conn *c,
 /* The connection that changes its own password stays open, so that it gets the response. */
 static void keep_login(struct conn *c, const struct request_type *row, const void *message) {
         const Drmq__Proto__AccessChangeRequest *q = message;
+        const struct access_user *u;
+        struct access_user next;
 
-        if (q && row->descriptor == &drmq__proto__access_change_request__descriptor &&
-            q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD &&
-            q->verifier.len == ACCESS_VERIFIER_BYTES && streq(q->user, c->principal.name))
-                principal_expect_password(&c->principal, q->verifier.data);
+        if (!q || row->descriptor != &drmq__proto__access_change_request__descriptor ||
+            !users_is_password_change(q) || !(u = conn_grants(c).user) || !streq(q->user, u->name))
+                return;
+        next = *u;
+        if (users_set_password(&next, q) && next.verifier_bytes > 0)
+                principal_expect_password(&c->principal, &next);
 }
 
 /* Sets k->error. */

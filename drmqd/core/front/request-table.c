@@ -213,7 +213,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "list the cluster's users", .role = ROLE_USER,
                 .descriptor = MESSAGE(access_list), .check = check_access_list },
         [FRAME_ACCESS_CHANGE] = {
-                .name = "access_change", .client = handle_access_change,
+                .name = "access_change", .client = handle_access_change, .peer = handle_access_change,
                 .what = "change the cluster's users", .role = ROLE_USER, .is_change = true,
                 .descriptor = MESSAGE(access_change), .check = check_access_change,
                 .describe = describe_access_change },

@@ -45,16 +45,28 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [20] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* DeleteTopics */
         [21] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* DeleteRecords */
         [22] = { FOR_USERS, 0, 0, 0 },                             /* InitProducerId: stores nothing */
+        [29] = { FOR_USERS, 0, 0, 0 },                             /* DescribeAcls: checks the role */
+        [30] = { FOR_USERS, 0, 0, 0 },                             /* CreateAcls: checks the role */
+        [31] = { FOR_USERS, 0, 0, 0 },                             /* DeleteAcls: checks the role */
         [32] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* DescribeConfigs */
         [33] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* AlterConfigs */
+        [35] = { FOR_USERS, 0, 0, 0 },                             /* DescribeLogDirs: checks the role */
         [36] = { FOR_ANYONE, 0, 0, 0 },                            /* SaslAuthenticate */
         [37] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* CreatePartitions */
         [42] = { FOR_USERS, 0, RIGHT_MANAGE, 0 },                  /* DeleteGroups */
+        [43] = { FOR_USERS, 0, 0, 0 },                             /* ElectLeaders: checks the role */
         [44] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* IncrementalAlterConfigs */
+        [46] = { FOR_USERS, 0, 0, 0 },                             /* ListPartitionReassignments: checks the role */
         [47] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_MANAGE, 0 },     /* OffsetDelete */
+        [48] = { FOR_USERS, 0, 0, 0 },                             /* DescribeClientQuotas: checks the role */
+        [49] = { FOR_USERS, 0, 0, 0 },                             /* AlterClientQuotas: checks the role */
+        [50] = { FOR_USERS, 0, 0, 0 },                             /* DescribeUserScramCredentials: checks the role */
+        [51] = { FOR_USERS, 0, 0, 0 },                             /* AlterUserScramCredentials: checks the role */
+        [55] = { FOR_USERS, 0, 0, 0 },                             /* DescribeQuorum: checks the role */
         [60] = { FOR_USERS, 0, 0, 0 },                             /* DescribeCluster */
         [68] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ConsumerGroupHeartbeat */
         [69] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* ConsumerGroupDescribe */
+        [75] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* DescribeTopicPartitions */
         [76] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ShareGroupHeartbeat */
         [77] = { FOR_USERS, 0, RIGHT_DESCRIBE, 0 },                /* ShareGroupDescribe: topics are filtered */
         [78] = { FOR_USERS, RIGHT_READ, RIGHT_READ, CONSUMES },    /* ShareFetch */
@@ -163,11 +175,14 @@ enum kafka_error kafka_group_denial(struct kafka_call *call, const char *name) {
                                                      : KAFKA_NONE;
 }
 
-enum kafka_error kafka_settings_denial(struct kafka_call *call) {
-        if (conn_grants(call->conn).role >= ROLE_MONITOR)
+enum kafka_error kafka_cluster_denial(struct kafka_call *call, enum access_role role) {
+        if (conn_grants(call->conn).role >= role)
                 return KAFKA_NONE;
         if (!call->has_denial)
-                audit_denial(call->conn, call->api->wire.name, "read the cluster's settings");
+                audit_denial(call->conn,
+                             call->api->wire.name,
+                             role == ROLE_ADMIN ? "administer the cluster"
+                                                : "read the cluster's settings");
         call->has_denial = true;
         return KAFKA_CLUSTER_AUTHORIZATION_FAILED;
 }

@@ -22,7 +22,6 @@ enum kafka_error
 kafka_topic_denial(struct kafka_call *call, const char *name, const struct kafka_uuid *id);
 enum kafka_error kafka_topics_denial(struct kafka_call *call, const char *const *names, size_t n);
 enum kafka_error kafka_group_denial(struct kafka_call *call, const char *name);
-/* For reading a node's settings. */
-enum kafka_error kafka_settings_denial(struct kafka_call *call);
+enum kafka_error kafka_cluster_denial(struct kafka_call *call, enum access_role role);
 /* The message for a denied topic, or NULL without memory. @name is NULL if the client gave an id. */
 const char *kafka_topic_denial_text(struct kafka_call *call, const char *name);

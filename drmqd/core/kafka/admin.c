@@ -148,6 +148,27 @@ int kafka_drop_repeated_names(struct kafka_call *call, const char **names, size_
         return 0;
 }
 
+int kafka_admin_merge_repeats(
+        struct kafka_call *call, void *items, size_t *n, size_t size, enum kafka_error error) {
+        struct kafka_item **sorted = sort_items(call, items, *n, size);
+        bool *is_repeat = kafka_new(call, bool, *n);
+        uint8_t *bytes = items;
+        size_t n_kept = 0;
+
+        if (!sorted || !is_repeat)
+                return -ENOMEM;
+        for (size_t i = 1; i < *n; i++)
+                if (sorted[i]->name && item_compare(sorted + i - 1, sorted + i) == 0) {
+                        kafka_item_fail(call, sorted[i - 1], error, "The request names it twice");
+                        is_repeat[(size_t) ((uint8_t *) sorted[i] - bytes) / size] = true;
+                }
+        for (size_t i = 0; i < *n; i++)
+                if (!is_repeat[i])
+                        memmove(bytes + n_kept++ * size, bytes + i * size, size);
+        *n = n_kept;
+        return 0;
+}
+
 int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t size) {
         struct kafka_item **sorted;
 

@@ -42,6 +42,9 @@ int kafka_admin_begin(struct kafka_call *call, kafka_step_t step);
 /* Fails the items that are named twice, or all of them if the node could not catch up. @items: @n
  * structs of @size bytes, each of which begins with a struct kafka_item. Returns 0 or -ENOMEM. */
 int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t size);
+/* Keeps only the first of the items that have the same name, and fails it with @error. */
+int kafka_admin_merge_repeats(
+        struct kafka_call *call, void *items, size_t *n, size_t size, enum kafka_error error);
 /* Sends a request to the leader of shard 0. */
 const struct kafka_reply *kafka_ask_controller(struct kafka_call *call,
                                                enum frame_type type,

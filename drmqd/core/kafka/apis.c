@@ -2,6 +2,8 @@
 /* ApiVersions. It lists the same tables that select the handlers, so it cannot offer what is not served. */
 #include "drmqd/core/kafka/apis.h"
 
+#include "drmqd/core/node/route.h"
+
 struct versions_request {
         const char *software_name;
         const char *software_version;
@@ -17,19 +19,51 @@ struct version_range {
 };
 KAFKA_SCHEMA(version_range, KAFKA_FIELD(key), KAFKA_FIELD(min), KAFKA_FIELD(max))
 
+struct feature {
+        const char *name;
+        int16_t min, max;
+};
+KAFKA_SCHEMA(feature, KAFKA_FIELD(name), KAFKA_FIELD(min), KAFKA_FIELD(max))
+
 struct versions_response {
         enum kafka_error error;
         struct version_range *apis;
-        size_t n_apis;
+        struct feature *supported, *finalized;
+        size_t n_apis, n_supported, n_finalized;
+        int64_t epoch;
 };
 KAFKA_SCHEMA(versions_response,
              KAFKA_FIELD(error),
              KAFKA_STRUCTS(apis, version_range),
-             KAFKA_THROTTLE(.since = 1))
+             KAFKA_THROTTLE(.since = 1),
+             KAFKA_STRUCTS(supported, feature, .since = 3, .is_tagged = true, .tag = 0),
+             KAFKA_FIELD(epoch, .since = 3, .is_tagged = true, .tag = 1, .value = -1),
+             KAFKA_STRUCTS(finalized, feature, .since = 3, .is_tagged = true, .tag = 2))
 
 static int handle_versions(struct kafka_call *call) {
         struct version_range ranges[METRICS_KAFKA_KEYS];
-        struct versions_response response = { .apis = ranges };
+        const int16_t level =
+                call->broker->n_shards > 0
+                        ? (int16_t) broker_metadata_state(call->broker)->cluster.feature_level
+                        : 0;
+        /* KIP-848 groups and share groups exist from the level of ordered groups on. */
+        struct feature supported[] = {
+                { "drmq.feature.level", FEATURE_LEVEL_MIN, FEATURE_LEVEL_MAX },
+                { "group.version", 1, 1 },
+                { "share.version", 1, 1 },
+        };
+        struct feature finalized[] = { { supported[0].name, level, level },
+                                       supported[1],
+                                       supported[2] };
+        struct versions_response response = {
+                .apis = ranges,
+                .supported = supported,
+                .n_supported = ELEMENTSOF(supported),
+                .finalized = finalized,
+                .n_finalized = level >= (int16_t) FEATURE_LEVEL_ORDERED ? ELEMENTSOF(finalized)
+                                                                        : level > 0,
+                .epoch = level ?: -1,
+        };
 
         /* The request was not decoded because its version is unknown. Every client reads version 0. */
         if (!call->body) {
@@ -71,6 +105,13 @@ static const struct kafka_api *const areas[] = {
         kafka_share_group_apis,
         kafka_metadata_apis,
         kafka_sasl_apis,
+        kafka_acl_create_apis,
+        kafka_acl_filter_apis,
+        kafka_credential_apis,
+        kafka_quota_apis,
+        kafka_topic_partition_apis,
+        kafka_replica_apis,
+        kafka_quorum_apis,
         versions_apis,
 };
 

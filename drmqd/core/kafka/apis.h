@@ -20,6 +20,13 @@ extern const struct kafka_api kafka_delete_records_apis[];
 extern const struct kafka_api kafka_share_apis[];
 extern const struct kafka_api kafka_share_group_apis[];
 extern const struct kafka_api kafka_sasl_apis[];
+extern const struct kafka_api kafka_acl_create_apis[];
+extern const struct kafka_api kafka_acl_filter_apis[];
+extern const struct kafka_api kafka_credential_apis[];
+extern const struct kafka_api kafka_quota_apis[];
+extern const struct kafka_api kafka_topic_partition_apis[];
+extern const struct kafka_api kafka_replica_apis[];
+extern const struct kafka_api kafka_quorum_apis[];
 
 /* Returns NULL if the API is not served. */
 const struct kafka_api *kafka_find_api(int16_t key);

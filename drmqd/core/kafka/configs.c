@@ -172,7 +172,7 @@ static void keep_wanted_configs(struct resource *r) {
 static int describe_resource(struct kafka_call *call, struct resource *r) {
         const struct topic *t;
 
-        if (r->item.type == RESOURCE_BROKER && kafka_settings_denial(call)) {
+        if (r->item.type == RESOURCE_BROKER && kafka_cluster_denial(call, ROLE_MONITOR)) {
                 kafka_item_fail(call,
                                 &r->item,
                                 KAFKA_CLUSTER_AUTHORIZATION_FAILED,

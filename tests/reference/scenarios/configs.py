@@ -99,7 +99,8 @@ def compare_config_effects(s):
     bounded = s.topic("bounded", message_timestamp_before_max_ms=hour, message_timestamp_after_max_ms=hour)
     for codec in 0, 1:
         for case, offset in ("in bounds", 0), ("too old", -2 * hour), ("too new", 2 * hour):
-            produce(s, f"{case}, codec {codec}", bounded, batch([bytes(99)] * 2, times=[now, now + offset], codec=codec))
+            data = batch([bytes(99)] * 2, times=[now, now + offset], codec=codec)
+            produce(s, f"{case}, codec {codec}", bounded, data)
     produce(s, "far in the future", s.topic("default"), batch([b"a"], times=[now + 48 * hour]))
 
     appended = s.topic("appended", message_timestamp_type="LogAppendTime")

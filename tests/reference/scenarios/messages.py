@@ -24,7 +24,6 @@ def compare_produce(s):
     produce(s, "acks=2", topic, good, Acks=2)
     s.call("Produce", "no topics", since=3, Acks=-1)
     for case, data in {
-        "null": None,
         "empty": b"",
         "truncated": good[:-3],
         "short": good[:20],

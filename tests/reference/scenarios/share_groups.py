@@ -21,7 +21,8 @@ class Member:
 
     def call(self, api, case, *acks, partition=0, **values):
         limits = dict(MaxRecords=100, BatchSize=100) if api == "ShareFetch" else {}
-        response = self.s.call(api, case, **self.values | limits | dict(ShareSessionEpoch=self.session) | values, Topics=[
+        values = self.values | limits | dict(ShareSessionEpoch=self.session) | values
+        response = self.s.call(api, case, **values, Topics=[
             dict(TopicId=self.s.id(self.topic), Partitions=[dict(PartitionIndex=partition, AcknowledgementBatches=[
                 dict(FirstOffset=first, LastOffset=last, AcknowledgeTypes=types) for first, last, *types in acks])])])
         self.session += response["ErrorCode"] == 0

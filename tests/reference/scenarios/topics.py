@@ -36,7 +36,8 @@ def compare_metadata(s):
     for name in topic, "missing":
         s.call("Metadata", "by id", since=12, Topics=[dict(Name=None, TopicId=s.id(name))])
     metadata(s, "automatic creation", s.name("new"), AllowAutoTopicCreation=True)
-    s.call_until(lambda r: r["Topics"][0]["ErrorCode"] == 0, "Metadata", "created", 12, Topics=[dict(Name=s.name("new"))])
+    s.call_until(lambda r: r["Topics"][0]["ErrorCode"] == 0, "Metadata", "created", 12,
+                 Topics=[dict(Name=s.name("new"))])
 
 
 def create(s, case, name, partitions=1, replicas=-1, more={}, **values):

@@ -35,8 +35,10 @@ static bool exchange(enum scram_hash hash,
                      struct random *random) {
         const uint8_t nonce[SCRAM_NONCE_BYTES] = { (uint8_t) random_between(random, 0, 255) };
         struct scram client, server;
+        struct scram_credential c;
         int r = scram_client_start(&client, hash, "ann", nonce);
 
+        ASSERT_TRUE(scram_credential_get(v, sizeof(*v), hash, &c));
         for (unsigned i = 0; r >= 0 && i < 4; i++) {
                 char *m = i % 2 == 0 ? client.out : server.out;
                 const size_t n = strlen(m);
@@ -50,7 +52,7 @@ static bool exchange(enum scram_hash hash,
                     : i == 2 ? scram_server_finish(&server, m, n)
                              : scram_client_finish(&client, m, n);
                 if (i == 0 && r >= 0)
-                        r = scram_server_challenge(&server, v, nonce);
+                        r = scram_server_challenge(&server, &c, nonce);
         }
         return r >= 0;
 }
@@ -58,12 +60,16 @@ static bool exchange(enum scram_hash hash,
 TEST(any_changed_byte_fails_the_exchange) {
         static const uint8_t salt[SCRAM_SALT_BYTES] = { 3 };
         struct scram_verifier v;
+        struct scram_credential c;
         struct random random;
 
         random_init(&random, 1);
         ASSERT_OK(scram_verifier_make("secret", salt, 1, &v));
-        ASSERT_OK(scram_verifier_check(&v, "secret"));
-        ASSERT_ERROR(scram_verifier_check(&v, "Secret"), EACCES);
+        for (unsigned hash = 0; hash < _SCRAM_HASH_MAX; hash++) {
+                ASSERT_TRUE(scram_credential_get(&v, sizeof(v), hash, &c));
+                ASSERT_OK(scram_credential_check(&c, hash, "secret"));
+                ASSERT_ERROR(scram_credential_check(&c, hash, "Secret"), EACCES);
+        }
         for (unsigned i = 0; i < 1000; i++)
                 ASSERT_EQ(exchange(i % 2 ? SCRAM_SHA_512 : SCRAM_SHA_256, &v, i % 5, &random),
                           i % 5 == 4);

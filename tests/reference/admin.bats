@@ -1,0 +1,133 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2154 # lib/cluster sets $cluster
+#
+# Kafka's administrative APIs together with DRMQ's own tools, failover and repairs.
+
+load ../lib/drmq
+load ../lib/cluster
+load ../lib/access
+
+setup() {
+        cluster_setup
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+teardown() {
+        [ ! -e "$(drmqd_dir)/pid" ] || stop_drmqd
+        rm -rf "$(drmqd_dir)"
+        cluster_teardown
+}
+
+start_node() {
+        start_drmqd "$@"
+        TCP=$(cat "$(drmqd_dir)/address")
+}
+
+ask() { # API VERSION FIELDS CONDITION
+        "$BATS_TEST_DIRNAME/admin.py" "$TCP" "$1" "$2" "$3" | tee response | jq -e "$4" >/dev/null || { cat response && false; }
+}
+
+set_credential() { # USER MECHANISM PASSWORD [CONDITION]
+        ask AlterUserScramCredentials 0 "{\"Upsertions\":[{\"Name\":\"$1\",\"Mechanism\":$2,\"Password\":\"$3\"}]}" \
+                ".Results[0] | ${4:-.ErrorCode == 0}"
+}
+
+allow() { # USER PREFIX OPERATIONS [CONDITION]
+        ask CreateAcls 3 "$(jq -n "{Creations: [{ResourceType: 2, ResourceName: \"$2\", ResourcePatternType: 4,
+                Principal: \"User:$1\", Host: \"*\", Operation: ($3), PermissionType: 3}]}")" "all(.Results[]; ${4:-.ErrorCode == 0})"
+}
+
+logs_in() { # USER BITS PASSWORD
+        kcat -b "$TCP" -L -m 2 -X security.protocol=SASL_PLAINTEXT -X "sasl.mechanism=SCRAM-SHA-$2" -X "sasl.username=$1" \
+                -X "sasl.password=$3" >/dev/null 2>&1
+}
+
+@test "an ACL never grants more than it says, and deleting one takes the right away" {
+        start_node
+        add_user ann
+        allow ann orders 6 '.ErrorCode == 42 and (.ErrorMessage | test("together"))'
+        allow ann orders '4, 5, 8'
+        [ "$(drmqctl acl list --json | jq -r '[.. | strings] | join(" ")')" = 'ann topic orders* write' ]
+        as ann drmq-send orders.eu one
+        denied ann manage drmqctl topics delete orders.eu --yes
+
+        allow ann orders '5, 6, 7, 11'
+        as ann drmqctl topics create orders.us --partitions 2
+        drmqctl acl allow ann read --topic 'a*b'
+        ask DescribeAcls 3 '{"ResourceTypeFilter":2,"ResourceNameFilter":"axb","PatternTypeFilter":2,"PrincipalFilter":null,
+                "HostFilter":null,"Operation":1,"PermissionType":1}' '.Resources[0].ResourceName == "a*b"'
+        ask DeleteAcls 3 '{"Filters":[{"ResourceTypeFilter":1,"ResourceNameFilter":null,"PatternTypeFilter":1,
+                "PrincipalFilter":null,"HostFilter":null,"Operation":6,"PermissionType":1}]}' \
+                '[.FilterResults[0].MatchingAcls[].Operation] == [5, 6, 7, 11]'
+        denied ann manage drmqctl topics delete orders.us --yes
+        as ann drmq-send orders.us two
+}
+
+@test "a credential replaces a password and the other way round, and survives restore and salvage" {
+        start_node
+        add_user ann
+        set_credential ann 2 large
+        run -6 as ann drmqctl topics list
+        logs_in ann 512 large
+        drmqctl users passwd ann --password-file "$(password_file ann)"
+        run ! logs_in ann 512 large
+
+        set_credential ann 2 large
+        set_credential ann 1 "$(cat "$(password_file ann)")"
+        drmqctl quota set ann --requests 1000/s
+        drmq-snapshot create --to backup.tar.zst
+        stop_drmqd
+        data=$(drmqd_dir)/data
+        mv "$data" old
+        for repair in "drmq-snapshot restore backup.tar.zst --data-dir $data" "drmqctl log salvage old --to $data"; do
+                $repair
+                start_node
+                as ann drmqctl topics list
+                logs_in ann 512 large
+                stop_drmqd
+                rm -r "$data"
+        done
+}
+
+@test "a credential is rejected while the cluster is held at feature level 7" {
+        start_node --set cluster.feature_level=7
+        set_credential ann 1 secret '.ErrorCode == 35 and (.ErrorMessage | test("feature level 8"))'
+        [ -z "$(drmqctl users list)" ]
+}
+
+@test "any node of a cluster takes changes, and reports on the quorum, elections and moves" {
+        cluster_start 3
+        drmqctl topics create orders
+        TCP=$(cluster_address "$(cluster_follower 0)")
+        cluster_until 30 set_credential ann 1 secret
+        allow ann orders 3
+        ask AlterClientQuotas 1 '{"Entries":[{"Entity":[{"EntityType":"user","EntityName":"ann"}],
+                "Ops":[{"Key":"consumer_byte_rate","Value":1048576}]}]}' '.Entries[0].ErrorCode == 0'
+        drmqctl quota list --json | grep -q 1048576
+        ask DescribeQuorum 2 '{"Topics":[{"TopicName":"__cluster_metadata","Partitions":[{}]}]}' \
+                ".Topics[0].Partitions[0] | .LeaderId == $(cluster_leader 0) and [.CurrentVoters[].ReplicaId] == [1, 2, 3]"
+        ask ListPartitionReassignments 0 '{}' '.Topics == []'
+
+        ask Metadata 12 '{"Topics":[{"Name":"orders"}]}' .
+        preferred=$(jq '.Topics[0].Partitions[0].ReplicaNodes[0]' response)
+        drmqctl balance pause
+        TCP=$(cluster_address $((preferred % 3 + 1)))
+        cluster_kill "$preferred"
+        cluster_until 30 logs_in ann 256 secret
+        election='{"TopicPartitions":[{"Topic":"orders","Partitions":[0]}]}'
+        cluster_until 30 ask ElectLeaders 2 "$election" '.ReplicaElectionResults[0].PartitionResult[0].ErrorCode == 80'
+
+        # The replica cannot move to a node that is paused.
+        cluster_add_node 4
+        drmqctl -b "$TCP" node add 4 "$(cluster_address 4)" --timeout 2s || true
+        cluster_node_start 4 --join "$TCP"
+        cluster_until 30 drmqctl -b "$(cluster_address 4)" topics describe orders
+        cluster_pause 4
+        drmqctl -b "$TCP" node remove "$preferred" --yes --timeout 2s || true
+        cluster_until 30 ask ListPartitionReassignments 0 '{}' \
+                ".Topics[0].Partitions[0] | .AddingReplicas == [4] and .RemovingReplicas == [$preferred]"
+        cluster_continue 4
+        cluster_until 60 ask ListPartitionReassignments 0 '{}' '.Topics == []'
+        ask ElectLeaders 2 "$election" '.ReplicaElectionResults[0].PartitionResult[0].ErrorCode | IN(0, 84)'
+}
