@@ -222,3 +222,12 @@ serves_store() { # NODE
         jq -e '[.min_compaction_lag_ms, .max_message_bytes, .timestamps] == [1000, 1024, "append"]' <<<"$output"
         grep -raq --include="checkpoint*" segment.ms=60000 "$data"
 }
+
+@test "a directory with a SCRAM credential from a Kafka client is read" {
+        mkdir "$(drmqd_dir credentials)"
+        tar -C "$(drmqd_dir credentials)" -xzf "$golden/access/credentials.tar.gz"
+        start_drmqd_as credentials
+        run drmqctl -b "$(cat "$(drmqd_dir credentials)/address")" --user ann --password-file <(echo golden) whoami
+        stop_drmqd credentials
+        [[ $status -eq 0 && $output == *ann* ]]
+}
