@@ -146,6 +146,14 @@ static void describe_setting(struct byte_reader *b, char *line, size_t n_line) {
                         value ?: "");
 }
 
+static void describe_group_config(struct byte_reader *b, char *line, size_t n_line) {
+        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
+        char change[SETTING_KEY_MAX + SETTING_VALUE_MAX + 16];
+
+        describe_setting(b, change, sizeof(change));
+        (void) snprintf(line, n_line, "group %s: %s", group ?: "?", change);
+}
+
 static void describe_labels(struct byte_reader *b, char *line, size_t n_line) {
         const uint64_t id = byte_reader_uleb(b);
         _cleanup_(mem_freep) char *rack = byte_reader_string(b, NODE_RACK_MAX);
@@ -384,6 +392,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         case ADMIN_NODE_LABELS:
                 describe_labels(b, line, n_line);
                 break;
+        case ADMIN_GROUP_CONFIG:
+                describe_group_config(b, line, n_line);
+                break;
         case ADMIN_BALANCING:
                 x = byte_reader_uleb(b);
                 y = byte_reader_u8(b);
@@ -504,10 +515,9 @@ static void describe_settle(struct byte_reader *b, char *line, size_t n_line) {
 
 static void describe_change(struct entry_text *t, char *line, size_t n_line) {
         static const char *const changes[] = {
-                [GROUP_CHANGE_PAUSE] = "pause",
-                [GROUP_CHANGE_RESUME] = "resume",
-                [GROUP_CHANGE_DELETE] = "delete",
-                [GROUP_CHANGE_RESET] = "reset",
+                [GROUP_CHANGE_PAUSE] = "pause",           [GROUP_CHANGE_RESUME] = "resume",
+                [GROUP_CHANGE_DELETE] = "delete",         [GROUP_CHANGE_RESET] = "reset",
+                [GROUP_CHANGE_START] = "create or reset",
         };
         struct byte_reader *b = &t->bytes;
         const unsigned change = byte_reader_u8(b);
@@ -515,7 +525,7 @@ static void describe_change(struct entry_text *t, char *line, size_t n_line) {
         const uint64_t partition_id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
         char partition[300], to[32] = "";
 
-        if (change == GROUP_CHANGE_RESET)
+        if (change == GROUP_CHANGE_RESET || change == GROUP_CHANGE_START)
                 (void) snprintf(to, sizeof(to), " to %" PRIu64, offset);
         (void) snprintf(line,
                         n_line,
@@ -616,6 +626,7 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         op = byte_reader_u8(b);
         switch (op) {
         case GROUP_OP_JOIN:
+        case GROUP_OP_SHARE:
                 describe_join(t, line, n_line);
                 break;
         case GROUP_OP_LEAVE:

@@ -435,7 +435,7 @@ struct drmq_lease {
 
 /**
  * drmq_member_new() - become a member of a group
- * @group: a name as a topic's, without dots
+ * @group: a name that is valid for a topic
  *
  * Any number of members, anywhere, share the messages of the topics that they are subscribed to: each
  * message goes to one of them, until it is acknowledged or its lease ends, then to another. Return: 0;

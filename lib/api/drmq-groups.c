@@ -859,10 +859,12 @@ commit_on_shard(drmq_client *c, const struct drmq_group_info *infos, size_t n, u
         m.group = (char *) infos[0].group;
         m.position = pointers;
         m.call = client_new_call(c);
+        /* Older nodes accept a name with a dot only for an ordered group. */
         return client_call_to(c,
                               shard,
-                              group_name_is_valid(m.group) ? FRAME_POSITION_COMMIT
-                                                           : FRAME_ORDERED_COMMIT,
+                              group_name_is_valid(m.group) && !strchr(m.group, '.')
+                                      ? FRAME_POSITION_COMMIT
+                                      : FRAME_ORDERED_COMMIT,
                               &m,
                               &drmq__proto__position_commit_response__descriptor,
                               /* on_answer= */ NULL,

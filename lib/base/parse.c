@@ -808,9 +808,7 @@ bool topic_name_is_valid(const char *s) {
 }
 
 bool group_name_is_valid(const char *s) {
-        assert(s);
-
-        return name_is_valid(s, "_-");
+        return topic_name_is_valid(s);
 }
 
 bool wide_name_is_valid(const char *s) {

@@ -76,7 +76,7 @@ int parse_escapes(const char *s, char **ret, size_t *ret_n);
 /* Whether @s may name a topic: 1 to 249 of [a-zA-Z0-9._-], and neither "." nor "..". As Kafka has
  * it. */
 bool topic_name_is_valid(const char *s);
-/* As a topic's, but without dots (so that dlq.<group>.<topic> is plain). */
+/* The same rule, because the name becomes part of a topic name (state/dead-letter.h). */
 bool group_name_is_valid(const char *s);
 /* For ordered groups and their members, whose names never become part of a topic name. */
 bool wide_name_is_valid(const char *s);
@@ -87,6 +87,6 @@ bool wide_name_is_valid(const char *s);
  * the rule for topics. Snapshot names are checked by snapshot_name_is_valid(). */
 #define TOPIC_NAME_RULE                                                                            \
         "use 1 to 249 ASCII letters, digits, '.', '_' or '-' (but not just '.' or '..')"
-#define GROUP_NAME_RULE "use 1 to 249 ASCII letters, digits, '_' or '-'"
+#define GROUP_NAME_RULE TOPIC_NAME_RULE
 #define SNAPSHOT_NAME_RULE                                                                         \
         "use 1 to 64 ASCII letters, digits, '.', '_' or '-' (but no '.' at the start)"

@@ -18,29 +18,24 @@ void dead_topic_done(struct dead_topic *t) {
 }
 
 int dead_topic_init(struct dead_topic *t, const char *name) {
-        const char *group = name + strlen(DEAD_LETTER_PREFIX), *dot;
+        char group[TOPIC_NAME_MAX + 1];
+        const char *topic = dead_letter_split(name, group);
 
         *t = (struct dead_topic){};
-        if (strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
-                return -EINVAL;
-        dot = strchr(group, '.');
-        if (!dot || dot == group || !dot[1])
-                return -EINVAL;
-        t->name = mem_strdup(name);
-        t->group = mem_strndup(group, (size_t) (dot - group));
+        return topic ? dead_topic_init_for(t, group, topic) : -EINVAL;
+}
+
+int dead_topic_init_for(struct dead_topic *t, const char *group, const char *topic) {
+        char name[DEAD_LETTER_NAME_SIZE];
+
+        *t = (struct dead_topic){ .name = mem_strdup(dead_letter_name(group, topic, name)),
+                                  .group = mem_strdup(group) };
         if (!t->name || !t->group) {
                 dead_topic_done(t);
                 return -ENOMEM;
         }
-        t->topic = t->name + (dot + 1 - name);
+        t->topic = t->name + strlen(name) - strlen(topic);
         return 0;
-}
-
-int dead_topic_init_for(struct dead_topic *t, const char *group, const char *topic) {
-        _cleanup_(mem_freep) char *name = mem_asprintf(DEAD_LETTER_PREFIX "%s.%s", group, topic);
-
-        *t = (struct dead_topic){};
-        return name ? dead_topic_init(t, name) : -ENOMEM;
 }
 
 int dead_topic_look(drmq_client *c, struct dead_topic *t) {

@@ -123,7 +123,10 @@ static void encode_value(struct encoder *e, const struct kafka_field *f, const v
                     : f->is_fixed  ? f->value
                                    : load_integer(f->type, from);
                 e->has_error |= f->type == KAFKA_ERROR_CODE && x != 0;
-                write_integer(e, x, kafka_integer_bytes(f->type));
+                write_integer(e,
+                              f->type == KAFKA_ERROR_CODE && x == KAFKA_UNKNOWN_SERVER_ERROR ? -1
+                                                                                             : x,
+                              kafka_integer_bytes(f->type));
         }
 }
 

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Kafka's error codes. UNKNOWN_SERVER_ERROR (-1) is left out on purpose: a client cannot tell from
- * it whether a retry is safe. The enum is packed so that the codec can tell it from an integer. */
+/* Kafka's error codes. The enum is packed so that the codec can tell it from an integer. */
 enum __attribute__((packed)) kafka_error {
         KAFKA_NONE = 0,
         KAFKA_OFFSET_OUT_OF_RANGE = 1,
@@ -75,4 +74,6 @@ enum __attribute__((packed)) kafka_error {
         KAFKA_INVALID_SHARE_SESSION_EPOCH = 123,
         KAFKA_INVALID_REGULAR_EXPRESSION = 128,
         KAFKA_SHARE_SESSION_LIMIT_REACHED = 133,
+        /* Encoded as -1. Avoid it: a client cannot tell from it whether a retry is safe. */
+        KAFKA_UNKNOWN_SERVER_ERROR = 255,
 };

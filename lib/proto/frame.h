@@ -117,6 +117,7 @@ enum frame_type {
         FRAME_CONNECTIONS = 69,
         FRAME_THROTTLE = 70, /* only from a node, with CORRELATION_NOTICE */
         FRAME_ORDERED_REJECT = 71,
+        FRAME_GROUP_CONFIG = 72,
         _FRAME_TYPE_MAX,
 };
 

@@ -72,6 +72,9 @@
 #define FEATURE_LEVEL_TIMER_CLOCK 8u
 /* Topics have Kafka configs, limits for their messages, and compaction lags. */
 #define FEATURE_LEVEL_TOPIC_CONFIGS 8u
+/* Lease groups may have dots in their names and flags (state/group.h), and group configs are logged
+ * (state/group-config.h). */
+#define FEATURE_LEVEL_SHARE_GROUPS 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -2,7 +2,12 @@
 #pragma once
 
 /* A message that a group gave up is in the topic dlq.<group>.<topic>, with what is to be known of its end
- * as headers. */
+ * as headers.
+ *
+ * If the group's name has N dots, the topic is dlq..N.<group>.<topic>. No group has an empty name, so no
+ * two pairs of group and topic share a dead-letter topic. Permissions depend on that. */
+
+#include "base/parse.h"
 
 #define DEAD_LETTER_PREFIX "dlq."
 /* Sends dead letters back (drmqctl/dlq.c). Nothing dies of that: it needs no dead-letter topics of its own. */
@@ -33,3 +38,14 @@
 /* The value is a raw batch that cannot be decoded. The letter stands for all messages from DEAD_HEADER_OFFSET
  * to DEAD_HEADER_LAST_OFFSET. */
 #define DEAD_WHY_UNDECODABLE "undecodable"
+
+/* Holds the dead-letter name of any valid group and topic, even if it is too long for a topic. */
+#define DEAD_LETTER_NAME_SIZE (2 * TOPIC_NAME_MAX + 16)
+#define DEAD_LETTER_NAME_ERROR                                                                     \
+        "The dead-letter topic name %s would be longer than %u characters; use a shorter group name"
+
+/* Writes the name of the dead-letter topic, and returns @name. */
+char *
+dead_letter_name(const char *group, const char *topic, char name[static DEAD_LETTER_NAME_SIZE]);
+/* If @name is that of a dead-letter topic, copies the group and returns the topic. Otherwise returns NULL. */
+const char *dead_letter_split(const char *name, char group[static TOPIC_NAME_MAX + 1]);

@@ -297,3 +297,40 @@ int holds_decode(struct state *s, struct byte_reader *b) {
         }
         return 0;
 }
+
+/* Returns the number of groups that have flags, and writes them unless @w is NULL. */
+static uint64_t flags_walk(const struct groups *gs, struct byte_writer *w) {
+        uint64_t n_flagged = 0;
+
+        MAP_FOREACH(&gs->by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                n_flagged += g->flags != 0;
+                if (w && g->flags != 0) {
+                        byte_writer_uleb(w, g->id);
+                        byte_writer_uleb(w, g->flags);
+                }
+        }
+        return n_flagged;
+}
+
+bool group_flags_are_used(const struct state *s) {
+        return flags_walk(&s->groups, /* w= */ NULL) > 0;
+}
+
+void group_flags_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, flags_walk(&s->groups, /* w= */ NULL));
+        (void) flags_walk(&s->groups, w);
+}
+
+int group_flags_decode(struct state *s, struct byte_reader *b) {
+        for (uint64_t n = byte_reader_uleb(b); n > 0; n--) {
+                struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
+                const uint64_t flags = byte_reader_uleb(b);
+
+                if (!g || g->flags != 0 || flags == 0 || flags > _GROUP_FLAGS_ALL)
+                        return -EBADMSG;
+                g->flags = (unsigned) flags;
+        }
+        return 0;
+}

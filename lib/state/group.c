@@ -596,7 +596,8 @@ static void group_count_recent(struct group *g, uint64_t n, bool is_dead) {
         n = MIN(n, (uint64_t) GROUP_BREAKER_MESSAGES);
         g->n_recent += (unsigned) n;
         g->n_recent_dead += is_dead ? (unsigned) n : 0;
-        if (g->n_recent_dead > GROUP_BREAKER_MESSAGES / 2 && g->pause == GROUP_RUNS) {
+        if (g->n_recent_dead > GROUP_BREAKER_MESSAGES / 2 && g->pause == GROUP_RUNS &&
+            !(g->flags & GROUP_NO_BREAKER)) {
                 g->pause = GROUP_TRIPPED;
                 list_append(&g->groups->tripped, &g->tripped);
         }
@@ -813,7 +814,7 @@ static void write_op(struct byte_writer *w, enum group_op op) {
 }
 
 void group_write_join(struct byte_writer *w, const struct group_join *j) {
-        write_op(w, GROUP_OP_JOIN);
+        write_op(w, j->is_share ? GROUP_OP_SHARE : GROUP_OP_JOIN);
         byte_writer_string(w, j->group);
         byte_writer_uleb(w, j->partition_id);
         byte_writer_uleb(w, j->offset);
@@ -826,14 +827,52 @@ void group_write_join(struct byte_writer *w, const struct group_join *j) {
         byte_writer_uleb(w, j->settings.backoff_max_ms);
 }
 
-static int apply_join(struct state *s, struct byte_reader *b) {
+/* Finds a group, or creates it at @offset with @flags. */
+static int group_get(struct state *s,
+                     const char *name,
+                     uint64_t partition_id,
+                     uint64_t offset,
+                     unsigned flags,
+                     struct group **ret) {
+        struct partition *p;
+        int r;
+
+        *ret = groups_find(&s->groups, partition_id, name);
+        if (*ret)
+                return 0;
+        r = state_get_partition(s, partition_id, &p);
+        if (r >= 0)
+                r = group_new(&s->groups, p, name, s->groups.next_id, ret);
+        if (r < 0)
+                return r;
+        s->groups.next_id++;
+        (*ret)->flags = flags;
+        (*ret)->first_offset = (*ret)->next_offset =
+                MAX(p->first_offset, MIN(offset, p->next_offset));
+        return 0;
+}
+
+/* Keeps a GROUP_CONFIGURED_ flag up to date. Returns the value that the join sets, or 0 for no change. */
+static uint64_t
+configured(struct group *g, unsigned flag, bool is_share, uint64_t asked, uint64_t fallback) {
+        if (is_share && asked > 0) {
+                g->flags |= flag;
+                return asked;
+        }
+        if (is_share && (g->flags & flag))
+                asked = fallback;
+        if (asked > 0)
+                g->flags &= ~flag;
+        return asked;
+}
+
+static int apply_join(struct state *s, struct byte_reader *b, bool is_share) {
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
         uint64_t partition_id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
         uint64_t id = byte_reader_le64(b), position, window, lease_ms, tries, min_ms, max_ms;
         _cleanup_(mem_freep) char *name = byte_reader_string(b, MEMBER_NAME_MAX);
         struct groups *gs = &s->groups;
         enum group_result result = GROUP_ALREADY;
-        struct partition *p;
         struct member *m;
         struct group *g;
         int r;
@@ -848,18 +887,9 @@ static int apply_join(struct state *s, struct byte_reader *b) {
         if (state_position(s, group, partition_id, &position))
                 return groups_tell(gs, GROUP_OTHER_MODE);
 
-        r = state_get_partition(s, partition_id, &p);
+        r = group_get(s, group, partition_id, offset, is_share ? GROUP_NO_BREAKER : 0, &g);
         if (r < 0)
                 return r;
-        g = groups_find(gs, partition_id, group);
-        if (!g) {
-                r = group_new(gs, p, group, gs->next_id, &g);
-                if (r < 0)
-                        return r;
-                gs->next_id++;
-                g->first_offset = g->next_offset =
-                        MAX(p->first_offset, MIN(offset, p->next_offset));
-        }
         m = group_find_member(g, id);
         if (!m) {
                 r = member_new(g, id, &m);
@@ -873,6 +903,9 @@ static int apply_join(struct state *s, struct byte_reader *b) {
         m->window = (uint32_t) MIN(window, (uint64_t) GROUP_WINDOW_MAX);
         m->has_departed = false;
         list_remove(&m->vacant);
+        lease_ms =
+                configured(g, GROUP_CONFIGURED_LEASE, is_share, lease_ms, GROUP_LEASE_MS_DEFAULT);
+        tries = configured(g, GROUP_CONFIGURED_TRIES, is_share, tries, GROUP_TRIES_DEFAULT);
         g->settings.lease_ms = setting(lease_ms, g->settings.lease_ms, GROUP_LEASE_MS_MAX);
         g->settings.tries = setting(tries, g->settings.tries, UINT32_MAX);
         g->settings.backoff_min_ms = setting(min_ms, g->settings.backoff_min_ms, UINT32_MAX);
@@ -1149,10 +1182,17 @@ static int apply_change(struct state *s, struct byte_reader *b) {
         uint8_t change = byte_reader_u8(b);
         _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
         uint64_t partition_id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
+        uint64_t position;
         struct group *g;
 
         if (b->failed)
                 return byte_reader_result(b);
+        if (change == GROUP_CHANGE_START && !state_position(s, name, partition_id, &position)) {
+                const int r = group_get(s, name, partition_id, offset, GROUP_NO_BREAKER, &g);
+
+                if (r < 0)
+                        return r;
+        }
         g = groups_find(&s->groups, partition_id, name);
         if (!g) {
                 bool is_done = change == GROUP_CHANGE_DELETE &&
@@ -1176,6 +1216,7 @@ static int apply_change(struct state *s, struct byte_reader *b) {
                 group_free(&s->groups, g);
                 break;
         case GROUP_CHANGE_RESET:
+        case GROUP_CHANGE_START:
                 group_reset(g, offset);
                 break;
         default:
@@ -1193,7 +1234,9 @@ static int apply_call(struct state *s, struct byte_reader *b) {
 int groups_apply_op(struct state *s, struct byte_reader *b) {
         switch (byte_reader_u8(b)) {
         case GROUP_OP_JOIN:
-                return apply_join(s, b);
+                return apply_join(s, b, /* is_share= */ false);
+        case GROUP_OP_SHARE:
+                return apply_join(s, b, /* is_share= */ true);
         case GROUP_OP_LEAVE:
                 return apply_leave(s, b);
         case GROUP_OP_SETTLE:

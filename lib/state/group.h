@@ -47,6 +47,7 @@
  *     key       an idempotency key (state/keys.h)
  *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
  *     index     nothing: delayed batches go into the delay index from now on (state/delays.h)
+ *     share     like join, for a share consumer: see enum group_flag
  * ENTRY_PRODUCE may hold the same operations, as the value of the one record of a batch of partition id 0
  * (PARTITION_OUTCOMES). Positions there need FEATURE_LEVEL_REJECT.
  */
@@ -89,7 +90,19 @@ enum group_op {
         GROUP_OP_INDEX_DELAYS = 10,
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
         GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
-        GROUP_OP_CLOCK = 16,    /* state/timer-clock.h */
+        GROUP_OP_SHARE = 13,
+        GROUP_OP_CLOCK = 16, /* state/timer-clock.h */
+};
+
+/* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
+enum group_flag {
+        /* A Kafka client created the group. It could not see that the breaker has paused it. */
+        GROUP_NO_BREAKER = 1 << 0,
+        /* A share consumer took the setting from a group config. When one joins without it, the config has
+         * been deleted, and the default applies again. */
+        GROUP_CONFIGURED_LEASE = 1 << 1,
+        GROUP_CONFIGURED_TRIES = 1 << 2,
+        _GROUP_FLAGS_ALL = (1 << 3) - 1,
 };
 
 enum group_leave {
@@ -121,6 +134,7 @@ enum group_change {
         GROUP_CHANGE_RESUME = 1,
         GROUP_CHANGE_DELETE = 2,
         GROUP_CHANGE_RESET = 3,
+        GROUP_CHANGE_START = 4, /* like RESET, but creates a missing group, with GROUP_NO_BREAKER */
 };
 
 enum group_pause {
@@ -220,6 +234,7 @@ struct group {
         uint64_t id; /* never given again in this shard */
         uint32_t n_resets;
         struct group_settings settings;
+        unsigned flags; /* enum group_flag */
         enum group_pause pause;
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
@@ -311,6 +326,7 @@ struct group_join {
         const char *name;
         uint32_t window;
         struct group_settings settings;
+        bool is_share;
 };
 void group_write_join(struct byte_writer *w, const struct group_join *j);
 void group_write_leave(struct byte_writer *w,
@@ -377,3 +393,7 @@ int groups_decode(struct state *s, struct byte_reader *b);
 bool holds_are_used(const struct state *s);
 void holds_encode(const struct state *s, struct byte_writer *w);
 int holds_decode(struct state *s, struct byte_reader *b);
+/* The checkpoint section of flags: how many groups have any, and for each its id and its flags. */
+bool group_flags_are_used(const struct state *s);
+void group_flags_encode(const struct state *s, struct byte_writer *w);
+int group_flags_decode(struct state *s, struct byte_reader *b);

@@ -52,13 +52,23 @@ static bool is_dead_letter_topic(const struct topic *t) {
         return strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) == 0;
 }
 
+/* Returns the name of the topic whose dead letters @t holds, or NULL. */
+static const char *dead_letter_source(const struct state *s, const struct topic *t) {
+        const char *dot = strchr(t->name + strlen(DEAD_LETTER_PREFIX), '.');
+        char group[TOPIC_NAME_MAX + 1];
+
+        if (s->cluster.feature_level >= FEATURE_LEVEL_SHARE_GROUPS)
+                return dead_letter_split(t->name, group);
+        return dot ? dot + 1 : NULL;
+}
+
 /* Gives retention=forever to dlq.GROUP.TOPIC if TOPIC has a policy. With @only, no other TOPIC counts. */
 static void keep_dead_letters(struct state *s, struct topic *t, const struct topic *only) {
-        const char *dot = strchr(t->name + strlen(DEAD_LETTER_PREFIX), '.');
-        const struct topic *source = !dot ? NULL : only ?: state_topic(s, dot + 1);
+        const char *name = dead_letter_source(s, t);
+        const struct topic *source = !name ? NULL : only ?: state_topic(s, name);
         struct policy kept = t->policy.policy;
 
-        if (policy_is_set(&kept) || !source || strcmp(source->name, dot + 1) != 0 ||
+        if (policy_is_set(&kept) || !source || strcmp(source->name, name) != 0 ||
             !policy_is_set(&source->policy.policy))
                 return;
 

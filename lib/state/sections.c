@@ -29,6 +29,8 @@ static const struct section sections[] = {
         { 8, access_is_used, access_encode, access_decode },
         { 9, balancing_is_used, balancing_encode, balancing_decode },
         { 10, position_extras_are_used, position_extras_encode, position_extras_decode },
+        { 11, group_flags_are_used, group_flags_encode, group_flags_decode },
+        { 12, group_configs_are_used, group_configs_encode, group_configs_decode },
         { 13, topic_configs_are_used, topic_configs_encode, topic_configs_decode },
         { 16, timer_clock_is_used, timer_clock_encode, timer_clock_decode },
         { 0 },

@@ -89,6 +89,7 @@ int state_new(struct state **ret) {
         keys_init(&s->keys);
         policies_init(&s->policies);
         access_init(&s->access);
+        group_configs_init(&s->group_configs);
 
         *ret = s;
         return 0;
@@ -598,6 +599,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return ordered_apply(s, b);
         if (op == ADMIN_ACCESS)
                 return access_apply(&s->access, b);
+        if (op == ADMIN_GROUP_CONFIG)
+                return group_config_apply(s, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -1162,6 +1165,7 @@ struct state *state_free(struct state *s) {
 
         policies_done(&s->policies);
         access_done(&s->access);
+        group_configs_done(&s->group_configs);
         cluster_done(&s->cluster);
         mem_free(s->membership);
         return mem_free(s);

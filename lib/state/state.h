@@ -61,6 +61,7 @@
  *                   access: see state/access.h
  *                   node labels, shard class: see state/placement.h
  *                   balancing: see state/balancing.h
+ *                   group config: see state/group-config.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -73,6 +74,7 @@
 #include "log/entry.h"
 #include "state/access.h"
 #include "state/cluster.h"
+#include "state/group-config.h"
 #include "state/group.h"
 #include "state/keys.h"
 #include "state/ordered.h"
@@ -114,6 +116,7 @@ enum admin_op {
         ADMIN_SHARD_CLASS = 18,
         ADMIN_ACCESS = 19,
         ADMIN_BALANCING = 20,
+        ADMIN_GROUP_CONFIG = 21,
 };
 
 struct topic {
@@ -211,6 +214,7 @@ struct state {
         struct keys keys;
         struct policies policies;
         struct access access;
+        struct map group_configs;
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
         uint64_t calls[CALLS_MAX];

@@ -317,7 +317,6 @@ def damaged_data(group):
 def lease_group(group):
     c = Member(group, instance="i")
     assert c.join().error == 23 and c.commit(group, group, {0: 1}) == [23]
-    assert c.ask("delete", groups=[group]).groups[0].error == 69
     assert delete_offset(c, group, group) == 23
 
 

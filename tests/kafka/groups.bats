@@ -117,7 +117,7 @@ has_metric() { drmqctl metrics | grep -Fx "$1"; }
 @test "KIP-848: the range assignor divides topics alike" { protocol range_assignor; }
 @test "KIP-848: a pattern follows the topics, beside those that are named" { protocol patterns; }
 
-@test "Kafka clients cannot use or delete a lease group" {
+@test "Kafka clients cannot use a lease group as a consumer group" {
         seq 2 | drmq-send leased
         drmq-recv leased -g leased -e
         py_case group_protocol lease_group leased

@@ -19,12 +19,41 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 @test "max_records is strict, and no partition starves" { py_case share limits; }
 @test "a member that is not fetching keeps no messages from drmq-recv --exec" { py_case share idle_member; }
 @test "closing a session or its connection releases the messages" { py_case share departures; }
-@test "a group that commits offsets cannot be a share group" { py_case share other_mode; }
+@test "the heartbeat says why a group cannot be a share group" { py_case share other_mode; }
+@test "a group that a share consumer creates has no breaker" { py_case share breaker; }
+@test "one busy partition of 100 fills a response" { py_case share busy_partitions; }
+@test "only the first batch may exceed max_bytes" { py_case share max_bytes; }
+@test "a group name may have dots, also in drmqctl" { py_case share dotted_name; }
+@test "group configs are validated, stored and listed" { py_case share_admin validation; }
+@test "share.auto.offset.reset says where a new group starts" { py_case share_admin starts; }
+@test "the share configs take effect in a running session" { py_case share_admin share_settings; }
+@test "the consumer configs take effect for a running member" { py_case share_admin consumer_settings; }
+@test "a share group is listed, described, reset and deleted" { py_case share_admin offsets; }
 
-@test "a share group continues after its leader is killed, and every node describes it" {
+@test "group configs, resets and names with a dot wait for feature level 8" {
+        start_drmqd_as seven --set cluster.feature_level=7
+        KAFKA=$(cat "$(drmqd_dir seven)/address")
+        DRMQ_BROKERS=$KAFKA py_case share_admin level_seven
+        stop_drmqd seven
+}
+
+@test "a directory with group configs and a group without a breaker is read" {
+        mkdir "$(drmqd_dir golden)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/share-groups/stopped.tar.gz"
+        run drmqctl log dump "$(drmqd_dir golden)/data" --shard 0
+        [[ $output == *'group go.ld: set share.record.lock.duration.ms to 40000'* ]]
+        run drmqctl log dump "$(drmqd_dir golden)/data" --shard 1
+        [[ $output == *'create or reset go.ld'*'joins go.ld'* ]]
+        start_drmqd_as golden
+        KAFKA=$(cat "$(drmqd_dir golden)/address") py_case share_admin golden
+        stop_drmqd golden
+}
+
+@test "a share group continues after its leader is killed, and every node manages it" {
         cluster_setup
         cluster_start 3
         drmqctl shards add --replicas 1
         cluster_keep_leaders 0 1 2
+        KAFKA=$DRMQ_BROKERS py_case share_admin any_node
         KAFKA=$DRMQ_BROKERS py_case share failover "$cluster"
 }

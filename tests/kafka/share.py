@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cases of share.bats."""
+import json
 import os
 import signal
 import subprocess
@@ -205,8 +206,68 @@ def departures():
 def other_mode():
     make_queue("other", "a")
     run("drmq-recv other --single -g other -e")
-    p = Member("other").request("share_fetch").topics[0].partitions[0]
-    assert p.error == 23 and p.message and not p.acquired
+    run("drmq-send other-2 a")
+
+    def beat(group, topic):
+        response = Connection().ask("share_beat", group=group, member="m", topics=[topic])
+        return response.error, response.message
+
+    assert beat("other", "other-2") == (0, None)
+    for group, error, word in ("other", 69, "offsets"), ("g" * 245, 24, "dead-letter"):
+        found, message = beat(group, "other")
+        assert found == error and word in message, (found, message)
+        # The Java client throws IllegalStateException for 23, 24 and 81 on a partition.
+        p = Member("other").request("share_fetch", group=group).topics[0].partitions[0]
+        assert p.error == -1 and p.message and not p.acquired, p
+
+
+def breaker():
+    """Only a group that a native member has created is paused."""
+    for name, settings in ("unbroken", ""), ("broken", "--tries 5"):
+        make_queue(name, "x " * 601, settings=settings)
+        m = Member(name)
+        assert len(m.fetch(max_records=600)) == 600 and m.ack((0, 599, REJECT)) == 0
+        assert ("breaker" in " ".join(run(f"drmqctl groups describe {name} --json"))) == bool(settings)
+        assert len(m.fetch(wait=0)) == (not settings)
+
+
+def busy_partitions():
+    make_queue("busy", partitions=100)
+    Connection().call(produce_request("busy", {7: batch([b"x"] * 1200)}))
+    m = Member("busy")
+    assert [r[1] for r in m.fetch(max_records=500)] == list(range(500))
+    Connection().call(produce_request("busy", {8: batch([b"x"] * 20), 9: batch([b"x"])}))
+    assert len(m.fetch({7: [(0, 499, ACCEPT)]}, max_records=500)) == 500
+    # The member has not taken more than it was sent.
+    assert len(Member("busy").fetch(max_records=500)) == 221
+
+
+def max_bytes():
+    make_queue("bytes", partitions=3)
+    for _ in range(2):
+        Connection().call(produce_request("bytes", {i: batch([b"x" * 1000]) for i in range(3)}))
+    m, received, acks = Member("bytes"), [], {}
+    for limit, n in (1, 1), (1500, 1), (2500, 2), (1 << 20, 2):
+        response = m.request("share_fetch", acks, wait=20000, max_bytes=limit)
+        records, acks = acquired(response), {}
+        assert len(records) == n and sum(len(p.records) for p in response.topics[0].partitions) < 1100 * n, limit
+        for index, offset, _, _ in records:
+            acks.setdefault(index, []).append((offset, offset, ACCEPT))
+        received += records
+    assert len(set(received)) == 6 and {r[3] for r in received} == {1}
+
+
+def dotted_name():
+    run("drmqctl topics create dot.ted --retention 1h; drmq-send dot.ted a b")
+    m = Member("dot.ted")
+    assert len(m.fetch()) == 2 and m.ack((0, 1, REJECT, ACCEPT), epoch=-1) == 0
+    until(lambda: run("drmq-recv dlq..1.dot.ted.dot.ted -e || true") == ["a"])
+    assert '"retention_forever":true' in "".join(run("drmqctl topics describe dlq..1.dot.ted.dot.ted --json"))
+    listed = json.loads("".join(run("drmqctl dlq list dot.ted --json")))
+    assert (listed["group"], listed["topic"]) == ("dot.ted", "dot.ted"), listed
+    run("drmqctl dlq redrive dot.ted dot.ted; drmqctl groups describe dot.ted")
+    assert run("drmq-recv dot.ted -g dot.ted -e") == ["a"]
+    run("drmqctl groups delete dot.ted --yes")
 
 
 def failover(directory):

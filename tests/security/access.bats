@@ -123,6 +123,23 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
         [ "$(all_of orders-out)" = one ]
 }
 
+@test "the dead letters of a group with a dot are not those of another group and topic" {
+        add_user dotted
+        add_user plain
+        drmqctl acl allow dotted read --topic sales --group shop.eu
+        drmqctl acl allow plain read --topic eu.sales --group shop
+        for pair in "dotted shop.eu sales" "plain shop eu.sales"; do
+                read -r user group topic <<<"$pair"
+                drmq-send "$topic" "for-$user"
+                as "$user" drmq-recv "$topic" -g "$group" -n 1 --tries 1 --exec false || true
+                wait_until sh -c "drmqctl dlq show $group $topic | grep -q for-$user"
+        done
+        [ "$(as dotted drmq-recv dlq..1.shop.eu.sales -e)" = for-dotted ]
+        [ "$(as plain drmq-recv dlq.shop.eu.sales -e)" = for-plain ]
+        denied plain 'User plain may not' drmq-recv dlq..1.shop.eu.sales -e
+        denied dotted 'User dotted may not' drmq-recv dlq.shop.eu.sales -e
+}
+
 @test "dead letters follow the rights on their group and their topic" {
         as billing drmq-send orders-bad poison
         as billing drmq-recv orders-bad -g billing -n 1 --tries 1 --exec false || true

@@ -181,25 +181,9 @@ bool conn_has_lost_rights(struct conn *c) {
         return kind == PRINCIPAL_ANONYMOUS && !g.is_admitted && !c->is_restricted;
 }
 
-/* If @name is dlq.GROUP.TOPIC, copies GROUP and returns TOPIC. A group's name has no dots. */
-static const char *split_dead_letter_topic(const char *name,
-                                           char group[static TOPIC_NAME_MAX + 1]) {
-        size_t n;
-
-        if (strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
-                return NULL;
-        name += strlen(DEAD_LETTER_PREFIX);
-        n = strcspn(name, ".");
-        if (name[n] != '.' || n > TOPIC_NAME_MAX)
-                return NULL;
-        memcpy(group, name, n);
-        group[n] = '\0';
-        return name + n + 1;
-}
-
 static unsigned dead_letter_rights(const struct access_user *u, const char *name) {
         char group[TOPIC_NAME_MAX + 1];
-        const char *topic = split_dead_letter_topic(name, group);
+        const char *topic = dead_letter_split(name, group);
 
         if (!topic || !(access_rule_rights(u, RESOURCE_TOPIC, topic) & RIGHT_READ))
                 return 0;
@@ -220,8 +204,7 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
 unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic) {
         unsigned rights = grants_rights(g, RESOURCE_GROUP, group);
         char owner[TOPIC_NAME_MAX + 1];
-        const char *origin =
-                streq(group, REDRIVE_GROUP) ? split_dead_letter_topic(topic, owner) : NULL;
+        const char *origin = streq(group, REDRIVE_GROUP) ? dead_letter_split(topic, owner) : NULL;
 
         if (!origin || !(grants_rights(g, RESOURCE_TOPIC, topic) & RIGHT_READ))
                 return rights;

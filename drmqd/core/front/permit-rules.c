@@ -299,8 +299,19 @@ void check_group_leave(struct check *k, const void *message) {
 void check_group_change(struct check *k, const void *message) {
         const Drmq__Proto__GroupChangeRequest *q = message;
 
-        for (size_t i = 0; i < q->n_partition; i++)
+        for (size_t i = 0; i < q->n_partition; i++) {
                 need_group(k, RIGHT_MANAGE, q->group, q->partition[i]->partition_id);
+                /* A new group holds back the cleanup of a topic, as a consumer does. */
+                if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_START)
+                        need_partition(k, RIGHT_READ, q->partition[i]->partition_id);
+        }
+}
+
+void check_group_config(struct check *k, const void *message) {
+        need(k,
+             RIGHT_MANAGE,
+             RESOURCE_GROUP,
+             ((const Drmq__Proto__GroupConfigRequest *) message)->group);
 }
 
 void check_group_why(struct check *k, const void *message) {
@@ -447,7 +458,7 @@ static const char *word_of(const char *const *words, size_t n_words, int value) 
 }
 
 void describe_group_change(const struct broker *b, const void *message, char *dest, size_t n) {
-        static const char *const verbs[] = { "pause", "resume", "delete", "reset" };
+        static const char *const verbs[] = { "pause", "resume", "delete", "reset", "reset" };
         const Drmq__Proto__GroupChangeRequest *q = message;
 
         if (q->n_partition > 0)
@@ -457,6 +468,13 @@ void describe_group_change(const struct broker *b, const void *message, char *de
                                 word_of(verbs, ELEMENTSOF(verbs), (int) q->change),
                                 q->group,
                                 topic_of(b, q->partition[0]->partition_id));
+}
+
+void describe_group_config(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__GroupConfigRequest *q = message;
+
+        (void) b;
+        (void) snprintf(dest, n, "change the configs of group \"%.249s\"", q->group);
 }
 
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {

@@ -120,6 +120,11 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "change groups", .role = ROLE_USER, .is_change = true,
                 .descriptor = MESSAGE(group_change), .check = check_group_change,
                 .describe = describe_group_change },
+        [FRAME_GROUP_CONFIG] = {
+                .name = "group_config", .client = handle_group_config, .is_forwarded = true,
+                .what = "configure groups", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(group_config), .check = check_group_config,
+                .describe = describe_group_config },
         [FRAME_GROUP_WHY] = {
                 .name = "group_why", .client = handle_group_why,
                 .what = "describe groups", .role = ROLE_USER,

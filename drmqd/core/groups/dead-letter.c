@@ -126,6 +126,7 @@ static void on_no_room(struct dead_letters *d, struct group *g) {
         const usec_t now = io_now(d->broker->io);
         const struct topic_partition *source =
                 state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
+        char name[DEAD_LETTER_NAME_SIZE];
 
         g->lacks_topic = true;
         if (!source || (d->told_usec > 0 && usec_sub(now, d->told_usec) < TOLD_USEC))
@@ -137,12 +138,11 @@ static void on_no_room(struct dead_letters *d, struct group *g) {
               FIELDS(FIELD_SHARD(d->shard->number),
                      FIELD_TOPIC(source->topic->name),
                      FIELD_GROUP(g->name)),
-              "Dead letters of group %s from topic %s are waiting: topic " DEAD_LETTER_PREFIX
-              "%s.%s cannot be created because the partition limit is reached (limits.partitions)",
+              "Dead letters of group %s from topic %s are waiting: topic "
+              "%s cannot be created because the partition limit is reached (limits.partitions)",
               g->name,
               source->topic->name,
-              g->name,
-              source->topic->name);
+              dead_letter_name(g->name, source->topic->name, name));
 }
 
 /* Whether it is there now is seen by the retry. */
@@ -199,13 +199,12 @@ static uint64_t
 find_partition(struct dead_letters *d, const char *group, uint64_t partition_id, struct group *g) {
         const struct state *metadata = broker_metadata(d->broker)->state;
         const struct topic_partition *source = state_topic_partition(metadata, partition_id);
-        char name[TOPIC_NAME_MAX + 1];
+        char name[DEAD_LETTER_NAME_SIZE];
         const struct topic *t;
 
         if (!source)
                 return 0; /* it is being deleted */
-        (void) snprintf(name, sizeof(name), DEAD_LETTER_PREFIX "%s.%s", group, source->topic->name);
-        t = state_topic(metadata, name);
+        t = state_topic(metadata, dead_letter_name(group, source->topic->name, name));
         for (uint32_t i = 0; t && i < t->n_partitions; i++) {
                 const struct topic_partition *tp =
                         t->partitions[(source->number + i) % t->n_partitions];

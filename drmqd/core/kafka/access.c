@@ -48,14 +48,14 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [29] = { FOR_USERS, 0, 0, 0 },                             /* DescribeAcls: checks the role */
         [30] = { FOR_USERS, 0, 0, 0 },                             /* CreateAcls: checks the role */
         [31] = { FOR_USERS, 0, 0, 0 },                             /* DeleteAcls: checks the role */
-        [32] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* DescribeConfigs */
-        [33] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* AlterConfigs */
+        [32] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* DescribeConfigs */
+        [33] = { FOR_USERS, RIGHT_MANAGE, RIGHT_MANAGE, 0 },       /* AlterConfigs */
         [35] = { FOR_USERS, 0, 0, 0 },                             /* DescribeLogDirs: checks the role */
         [36] = { FOR_ANYONE, 0, 0, 0 },                            /* SaslAuthenticate */
         [37] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* CreatePartitions */
         [42] = { FOR_USERS, 0, RIGHT_MANAGE, 0 },                  /* DeleteGroups */
         [43] = { FOR_USERS, 0, 0, 0 },                             /* ElectLeaders: checks the role */
-        [44] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* IncrementalAlterConfigs */
+        [44] = { FOR_USERS, RIGHT_MANAGE, RIGHT_MANAGE, 0 },       /* IncrementalAlterConfigs */
         [46] = { FOR_USERS, 0, 0, 0 },                             /* ListPartitionReassignments: checks the role */
         [47] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_MANAGE, 0 },     /* OffsetDelete */
         [48] = { FOR_USERS, 0, 0, 0 },                             /* DescribeClientQuotas: checks the role */
@@ -66,11 +66,15 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [60] = { FOR_USERS, 0, 0, 0 },                             /* DescribeCluster */
         [68] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ConsumerGroupHeartbeat */
         [69] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* ConsumerGroupDescribe */
+        [74] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* ListConfigResources: filtered */
         [75] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* DescribeTopicPartitions */
         [76] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ShareGroupHeartbeat */
         [77] = { FOR_USERS, 0, RIGHT_DESCRIBE, 0 },                /* ShareGroupDescribe: topics are filtered */
         [78] = { FOR_USERS, RIGHT_READ, RIGHT_READ, CONSUMES },    /* ShareFetch */
         [79] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ShareAcknowledge */
+        [90] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* DescribeShareGroupOffsets */
+        [91] = { FOR_USERS, RIGHT_READ, RIGHT_MANAGE, 0 },         /* AlterShareGroupOffsets */
+        [92] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_MANAGE, 0 },     /* DeleteShareGroupOffsets */
 };
 /* clang-format on */
 

@@ -103,6 +103,8 @@ static const struct kafka_api *const areas[] = {
         kafka_delete_records_apis,
         kafka_share_apis,
         kafka_share_group_apis,
+        kafka_share_offset_apis,
+        kafka_config_resource_apis,
         kafka_metadata_apis,
         kafka_sasl_apis,
         kafka_acl_create_apis,

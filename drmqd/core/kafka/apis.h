@@ -19,6 +19,8 @@ extern const struct kafka_api kafka_config_apis[];
 extern const struct kafka_api kafka_delete_records_apis[];
 extern const struct kafka_api kafka_share_apis[];
 extern const struct kafka_api kafka_share_group_apis[];
+extern const struct kafka_api kafka_share_offset_apis[];
+extern const struct kafka_api kafka_config_resource_apis[];
 extern const struct kafka_api kafka_sasl_apis[];
 extern const struct kafka_api kafka_acl_create_apis[];
 extern const struct kafka_api kafka_acl_filter_apis[];

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* DescribeConfigs, AlterConfigs and IncrementalAlterConfigs, and DescribeCluster. */
 #include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/group-configs.h"
 #include "drmqd/core/kafka/topic-configs.h"
 
 #define RESOURCE_TOPIC 2
@@ -172,6 +173,8 @@ static void keep_wanted_configs(struct resource *r) {
 static int describe_resource(struct kafka_call *call, struct resource *r) {
         const struct topic *t;
 
+        if (r->item.type == KAFKA_RESOURCE_GROUP)
+                return kafka_describe_group_configs(call, &r->item, &r->configs, &r->n_configs);
         if (r->item.type == RESOURCE_BROKER && kafka_cluster_denial(call, ROLE_MONITOR)) {
                 kafka_item_fail(call,
                                 &r->item,
@@ -186,7 +189,7 @@ static int describe_resource(struct kafka_call *call, struct resource *r) {
                 kafka_item_fail(call,
                                 &r->item,
                                 KAFKA_INVALID_REQUEST,
-                                "Only topics and brokers have configs");
+                                "Only topics, groups and brokers have configs");
         if (!kafka_is_fresh(call->state))
                 kafka_item_fail(call,
                                 &r->item,
@@ -266,12 +269,19 @@ static int alter_resource(struct kafka_call *call, struct resource *r, bool vali
         struct kafka_topic_change change;
         const struct topic *t;
 
+        if (r->item.type == KAFKA_RESOURCE_GROUP)
+                return kafka_alter_group_configs(call,
+                                                 &r->item,
+                                                 r->configs,
+                                                 r->n_configs,
+                                                 call->header.key == KEY_INCREMENTAL_ALTER,
+                                                 validate_only);
         if (r->item.type != RESOURCE_TOPIC)
                 kafka_item_fail(call,
                                 &r->item,
                                 KAFKA_INVALID_REQUEST,
-                                "Only the configs of topics can be altered. For nodes, use: "
-                                "drmqctl config set");
+                                "Only the configs of topics and groups can be altered. For nodes, "
+                                "use: drmqctl config set");
         t = kafka_item_topic(call, &r->item);
         if (!t)
                 return 0;

@@ -12,11 +12,10 @@
 #include "base/alloc.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/classic.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/kafka/subscription.h"
 
 #define EPOCH_JOIN 0
-#define SESSION_MS 45000u
-#define INTERVAL_MS 2000
 #define MOVING_INTERVAL_MS 200 /* while partitions are on their way to or from the member */
 
 KAFKA_SCHEMA(kafka_assigned, KAFKA_FIELD(id), KAFKA_ARRAY(partitions))
@@ -73,6 +72,12 @@ static int fail(struct kafka_call *call, enum kafka_error error, const char *mes
         return kafka_respond(call, &(struct beat_response){ .error = error, .message = message });
 }
 
+static int32_t config(const struct kafka_call *call, enum group_config_key key) {
+        const struct beat *q = call->body;
+
+        return (int32_t) group_config_number(broker_metadata_state(call->broker), q->group, key);
+}
+
 static enum kafka_error member_error(enum drmq_error error) {
         switch (error) {
         case DRMQ_ERROR_UNKNOWN_MEMBER:
@@ -115,9 +120,9 @@ static int on_reply(struct kafka_call *call) {
 
         m->match_stamp = q->subscription.stamp ?: m->match_stamp;
         response.epoch = (int32_t) g->generation;
-        response.interval_ms = m->n_revoked > 0 || m->n_targeted != m->owned.n_nodes
-                                       ? MOVING_INTERVAL_MS
-                                       : INTERVAL_MS;
+        response.interval_ms = config(call, CONFIG_CONSUMER_HEARTBEAT);
+        if (m->n_revoked > 0 || m->n_targeted != m->owned.n_nodes)
+                response.interval_ms = MIN(response.interval_ms, MOVING_INTERVAL_MS);
         if (response.epoch == q->epoch && !q->owned)
                 return kafka_respond(call, &response);
 
@@ -159,7 +164,7 @@ static int ask_join(struct kafka_call *call, const struct kafka_member *details,
         message.action = DRMQ__PROTO__ORDERED_ACTION__ORDERED_JOIN;
         message.topic = (char **) q->subscription.topics;
         message.n_topic = q->subscription.n_topics;
-        message.session_ms = SESSION_MS;
+        message.session_ms = (uint32_t) config(call, CONFIG_CONSUMER_SESSION);
         message.details = (ProtobufCBinaryData){ w.size, w.data };
         return ask(call, &message, name);
 }
@@ -286,6 +291,12 @@ static int beat(struct kafka_call *call, const struct ordered_group *g, struct o
                 message.action = DRMQ__PROTO__ORDERED_ACTION__ORDERED_LEAVE;
         else if (q->subscription.stamp != 0 && has_changed(q, m))
                 return subscribe(call, details, m->name);
+        else if (!message.is_holding &&
+                 m->session_ms != (uint32_t) config(call, CONFIG_CONSUMER_SESSION)) {
+                q->subscription = (struct kafka_subscription){ .topics = (const char **) m->topics,
+                                                               .n_topics = m->n_topics };
+                return ask_join(call, &details, m->name);
+        }
         return ask(call, &message, m->name);
 }
 

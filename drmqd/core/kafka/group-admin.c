@@ -2,6 +2,7 @@
 /*
  * ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups. A group exists while it has
  * members or committed offsets. Without members it has no protocol, and is shown as classic.
+ * ListGroups and DeleteGroups also cover share groups.
  */
 #include <stdio.h>
 
@@ -14,6 +15,7 @@
 
 #define NO_OPERATIONS INT32_MIN
 #define FILTERS_MAX 32u
+#define KEY_LIST_GROUPS 16
 
 struct shown_member {
         const char *id;
@@ -49,6 +51,8 @@ struct groups_message {
 struct name {
         struct map_node node;
         const char *text;
+        bool is_consumer;        /* it has committed offsets, or members that could commit */
+        const char *share_state; /* NULL unless it is a share group */
 };
 
 struct survey {
@@ -60,19 +64,37 @@ static int name_compare(const void *key, const struct map_node *n) {
         return strcmp(key, CONTAINER_OF(n, struct name, node)->text);
 }
 
-static int note_name(struct kafka_call *call, const char *group, uint64_t partition_id) {
+static struct name *get_name(struct kafka_call *call, const char *group) {
         struct survey *s = call->state;
+        struct map_node *n = map_find(&s->names, group);
         struct name *name;
 
-        (void) partition_id;
-        if (map_find(&s->names, group))
-                return 0;
+        if (n)
+                return CONTAINER_OF(n, struct name, node);
         name = kafka_new(call, struct name, 1);
         if (name)
                 name->text = arena_string(&call->arena, group, strlen(group));
         if (!name || !name->text)
-                return -ENOMEM;
+                return NULL;
         (void) map_insert(&s->names, group, &name->node, NULL);
+        return name;
+}
+
+static int note_name(struct kafka_call *call, const char *group, _unused_ uint64_t partition_id) {
+        struct name *name = get_name(call, group);
+
+        if (!name)
+                return -ENOMEM;
+        name->is_consumer = true;
+        return 0;
+}
+
+static int note_share(struct kafka_call *call, const Drmq__Proto__GroupStatus *status) {
+        struct name *name = get_name(call, status->group);
+
+        if (!name)
+                return -ENOMEM;
+        name->share_state = status->n_members > 0 ? "Stable" : name->share_state ?: "Empty";
         return 0;
 }
 
@@ -85,6 +107,7 @@ static int survey(struct kafka_call *call, const char *group, kafka_step_t step)
         map_init(&s->names, name_compare);
         s->job.group = group;
         s->job.on_position = note_name;
+        s->job.on_share = call->header.key == KEY_LIST_GROUPS ? note_share : NULL;
         s->job.on_done = step;
         return group ? kafka_positions_list(call) : step(call);
 }
@@ -158,6 +181,10 @@ static bool passes(const char *const *filter, size_t n, const char *value) {
         return n == 0;
 }
 
+static bool is_wanted(const struct groups_message *q, const struct shown_group *g) {
+        return passes(q->states, q->n_states, g->state) && passes(q->types, q->n_types, g->type);
+}
+
 static int on_listed(struct kafka_call *call) {
         struct classic_coordinator *c = call->broker->classic;
         struct groups_message *q = call->body;
@@ -178,11 +205,16 @@ static int on_listed(struct kafka_call *call) {
         if (r < 0 || !q->groups)
                 return -ENOMEM;
         MAP_FOREACH(&s->names, n) {
-                const struct shown_group g =
-                        summarize(call, CONTAINER_OF(n, struct name, node)->text);
+                const struct name *name = CONTAINER_OF(n, struct name, node);
+                struct shown_group g = summarize(call, name->text);
 
+                /* A name can be of both types, on different topics. It is listed once. */
+                if (name->share_state && !(name->is_consumer && is_wanted(q, &g))) {
+                        g.state = name->share_state;
+                        g.type = g.protocol_type = "share";
+                }
                 if (conn_may(call->conn, RIGHT_DESCRIBE, RESOURCE_GROUP, g.name) &&
-                    passes(q->states, q->n_states, g.state) && passes(q->types, q->n_types, g.type))
+                    is_wanted(q, &g))
                         q->groups[q->n_groups++] = g;
         }
         return kafka_respond(call, q);
@@ -467,6 +499,12 @@ static int on_found(struct kafka_call *call) {
         return kafka_positions_run(call);
 }
 
+static int collect_share(struct kafka_call *call, const Drmq__Proto__GroupStatus *status) {
+        if (status->n_members > 0)
+                ((struct kafka_positions *) call->state)->error = KAFKA_NON_EMPTY_GROUP;
+        return kafka_positions_collect(call, status->group, status->partition_id);
+}
+
 static int delete_next(struct kafka_call *call) {
         struct kafka_positions *job = call->state;
         struct groups_message *q = call->body;
@@ -480,6 +518,7 @@ static int delete_next(struct kafka_call *call) {
                 return delete_end(call, error);
         job->n = 0;
         job->on_position = kafka_positions_collect;
+        job->on_share = collect_share;
         job->on_done = on_found;
         return kafka_positions_list(call);
 }
@@ -503,7 +542,13 @@ const struct kafka_api kafka_group_admin_apis[] = {
                     describe_response_schema },
           .handle = handle_describe,
           .is_read_only = true },
-        { .wire = { "ListGroups", 16, 0, 5, 3, list_request_schema, list_response_schema },
+        { .wire = { "ListGroups",
+                    KEY_LIST_GROUPS,
+                    0,
+                    5,
+                    3,
+                    list_request_schema,
+                    list_response_schema },
           .handle = handle_list,
           .is_read_only = true },
         { .wire = { "DeleteGroups", 42, 0, 3, 2, delete_request_schema, delete_response_schema },

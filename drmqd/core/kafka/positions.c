@@ -133,20 +133,27 @@ ask_commit(struct kafka_call *call, struct kafka_position *const *ps, size_t n) 
 }
 
 static const struct kafka_reply *
-ask_delete(struct kafka_call *call, struct kafka_position *const *ps, size_t n) {
+ask_change(struct kafka_call *call, struct kafka_position *const *ps, size_t n) {
         _cleanup_(mem_freep) Drmq__Proto__GroupChangePartition *rows =
                 new0(Drmq__Proto__GroupChangePartition, n);
         Drmq__Proto__GroupChangeRequest q = DRMQ__PROTO__GROUP_CHANGE_REQUEST__INIT;
         Drmq__Proto__GroupChangePartition *pointers[POSITIONS_PER_REQUEST];
+        const struct kafka_positions *job = call->state;
+        const bool is_start = job->op == KAFKA_POSITION_START;
 
         if (!rows)
                 return NULL;
+        if (is_start)
+                q.call = ps[0]->call ?: io_random_u64(call->broker->io);
         for (size_t i = 0; i < n; i++) {
+                ps[i]->call = q.call;
                 drmq__proto__group_change_partition__init(pointers[i] = rows + i);
                 rows[i].partition_id = ps[i]->id;
+                rows[i].offset = is_start ? (uint64_t) ps[i]->offset : 0;
         }
-        q.change = DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE;
-        q.group = (char *) ((struct kafka_positions *) call->state)->group;
+        q.change = is_start ? DRMQ__PROTO__GROUP_CHANGE__GROUP_START
+                            : DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE;
+        q.group = (char *) job->group;
         q.partition = pointers;
         q.n_partition = n;
         return ask_leader(call,
@@ -165,6 +172,10 @@ static enum kafka_error position_error(enum drmq_error error) {
                 return KAFKA_TOPIC_AUTHORIZATION_FAILED;
         case DRMQ_ERROR_OTHER_MODE:
                 return KAFKA_INCONSISTENT_GROUP_PROTOCOL;
+        case DRMQ_ERROR_INVALID_NAME:
+                return KAFKA_INVALID_GROUP_ID;
+        case DRMQ_ERROR_OFFSET_OUT_OF_RANGE:
+                return KAFKA_OFFSET_OUT_OF_RANGE;
         case DRMQ_ERROR_TOO_LARGE:
                 return KAFKA_OFFSET_METADATA_TOO_LARGE;
         case DRMQ_ERROR_TOO_MANY:
@@ -254,7 +265,7 @@ static int attempt(struct kafka_call *call) {
                         n++;
                 reply = job->op == KAFKA_POSITION_READ     ? ask_read(call, ps, n)
                         : job->op == KAFKA_POSITION_COMMIT ? ask_commit(call, ps, n)
-                                                           : ask_delete(call, ps, n);
+                                                           : ask_change(call, ps, n);
                 if (!reply)
                         return -ENOMEM;
                 for (size_t k = 0; k < n; k++) {
@@ -328,10 +339,20 @@ static int on_page(struct kafka_call *call) {
         for (size_t i = 0; i < m->n_position; i++)
                 if (job->on_position(call, m->position[i]->group, m->position[i]->partition_id) < 0)
                         return -ENOMEM;
+        for (size_t i = 0; i < m->n_group; i++)
+                if (job->on_share(call, m->group[i]) < 0)
+                        return -ENOMEM;
+        job->at_group_id = m->next_group_id;
+        job->at_member = m->next_member;
         job->at_partition = m->next_partition_id;
         job->at_group = arena_string(&call->arena, m->next_group, strlen(m->next_group));
-        if (job->at_partition == 0)
-                job->at_shard = shard_after(call, job->at_shard);
+        if (job->at_partition == 0 && job->at_group_id == 0) {
+                const bool is_done = job->is_at_shares || !job->on_share;
+
+                job->is_at_shares = !is_done || !job->on_position;
+                if (is_done)
+                        job->at_shard = shard_after(call, job->at_shard);
+        }
         kafka_free_replies(call);
         return job->at_group ? list_page(call) : -ENOMEM;
 }
@@ -344,7 +365,10 @@ static int list_page(struct kafka_call *call) {
                 return kafka_then(call, job->on_done, USEC_INFINITY);
         q.shard = job->at_shard;
         q.group = (char *) job->group;
-        q.positions = true;
+        q.positions = !job->is_at_shares;
+        q.members = job->with_members;
+        q.from_group_id = job->at_group_id;
+        q.from_member = job->at_member;
         q.from_partition_id = job->at_partition;
         q.from_group = (char *) job->at_group;
         job->reply = ask_leader(
@@ -357,7 +381,8 @@ int kafka_positions_list(struct kafka_call *call) {
 
         job->error = KAFKA_NONE;
         job->at_shard = shard_after(call, 0);
-        job->at_partition = 0;
+        job->at_partition = job->at_group_id = job->at_member = 0;
+        job->is_at_shares = !job->on_position;
         job->at_group = "";
         return list_page(call);
 }

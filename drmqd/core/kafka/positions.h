@@ -18,7 +18,8 @@
 enum kafka_position_op {
         KAFKA_POSITION_READ,
         KAFKA_POSITION_COMMIT,
-        KAFKA_POSITION_DELETE,
+        KAFKA_POSITION_DELETE, /* also deletes a share group */
+        KAFKA_POSITION_START,  /* creates or resets a share group */
 };
 
 struct kafka_position {
@@ -52,13 +53,16 @@ struct kafka_positions {
         const char *member;
         uint64_t generation;
 
-        /* For kafka_positions_list(). The callback returns 0 or -ENOMEM. */
+        /* For kafka_positions_list(). The callbacks may be NULL, and return 0 or -ENOMEM. */
         int (*on_position)(struct kafka_call *call, const char *group, uint64_t partition_id);
+        int (*on_share)(struct kafka_call *call, const Drmq__Proto__GroupStatus *status);
+        bool with_members; /* for on_share, which may then see a partition more than once */
         enum kafka_error error;
 
         /* Private. */
         const struct kafka_reply *reply;
-        uint64_t at_shard, at_partition;
+        uint64_t at_shard, at_partition, at_group_id, at_member;
+        bool is_at_shares; /* the shard's committed offsets have been listed */
         const char *at_group;
 };
 
@@ -73,5 +77,6 @@ int kafka_positions_collect(struct kafka_call *call, const char *group, uint64_t
 int kafka_positions_run(struct kafka_call *call);
 /* Brings this node's metadata up to date, sets error, and runs on_done. */
 int kafka_positions_refresh(struct kafka_call *call);
-/* Calls on_position for each committed offset of the group, sets error, and runs on_done. */
+/* Calls on_position for each committed offset of the group, and on_share for each partition on which it
+ * is a share group. Then sets error, and runs on_done. */
 int kafka_positions_list(struct kafka_call *call);

@@ -2,6 +2,7 @@
 /* Kafka's acknowledgements name only offsets. The lease that the member has on an offset supplies the
  * rest of the token. */
 #include "drmqd/core/kafka/share-call.h"
+#include "drmqd/core/node/route.h"
 
 /* Limits the work for one request, in which a range can span any number of leases. */
 #define STEPS_MAX (1u << 18)
@@ -34,6 +35,18 @@ static bool acks_are_valid(const struct share_partition *p, int16_t version) {
                 previous = a->last;
         }
         return true;
+}
+
+static bool has_forbidden_renewal(const struct kafka_call *call, const struct share_partition *p) {
+        const struct share_call *q = call->body;
+
+        for (const struct share_ack *a = p->acks; a < p->acks + p->n_acks; a++)
+                for (size_t i = 0; i < a->n_types; i++)
+                        if (settle_kinds[a->types[i]] == SETTLE_EXTEND)
+                                return !group_config_number(broker_metadata_state(call->broker),
+                                                            q->group,
+                                                            CONFIG_SHARE_RENEWAL);
+        return false;
 }
 
 /* Adds rows for the offsets from @at to @last that were sent to the member. Any other offset is an
@@ -105,7 +118,7 @@ int share_acks_settle(struct kafka_call *call, const struct shard *shard) {
                 m = share_find_member(&q->conn->session, shard, p->id);
                 if (!acks_are_valid(p, call->header.version))
                         p->ack_error = KAFKA_INVALID_REQUEST;
-                else if (!m)
+                else if (!m || has_forbidden_renewal(call, p))
                         p->ack_error = KAFKA_INVALID_RECORD_STATE;
                 else
                         add_partition(&s, p, m);

@@ -27,8 +27,13 @@ struct share_partition {
         struct shard *shard; /* NULL if this node does not lead it; valid within one step */
         bool is_named;       /* by the request, so the response lists it */
         bool is_forgotten;   /* it is not in the session after this call */
+        bool is_joining;     /* the native join that is being built names it */
         bool is_fetched;     /* the native fetch names it */
+        uint64_t start;      /* of the group, if it does not exist yet */
+        uint64_t backlog;    /* messages that the member could acquire now */
+        uint32_t window;
         const struct kafka_reply *settled, *joined;
+        size_t search_row;        /* in the response of searched, plus 1; 0: none */
         size_t first_row, n_rows; /* in the table of settled */
 
         enum kafka_error error, ack_error;
@@ -58,7 +63,7 @@ struct share_call {
         size_t n_all;
         uint64_t *ids; /* scratch space for n_all ids */
         usec_t deadline_usec;
-        const struct kafka_reply *fetched;
+        const struct kafka_reply *searched, *fetched;
 };
 
 #define SHARE_FOREACH(q, p)                                                                        \
@@ -69,6 +74,12 @@ struct share_call {
 int share_acks_settle(struct kafka_call *call, const struct shard *shard);
 void share_acks_on_settled(struct share_partition *p);
 
+/* Applies share.auto.offset.reset. It sets searched only if it has to search by time. */
+int share_find_starts(struct kafka_call *call);
+void share_take_start(const struct share_call *q, struct share_partition *p);
+
+/* Call share_size_windows() once before the joins. */
+void share_size_windows(const struct share_call *q);
 int share_join(struct kafka_call *call, const struct shard *shard);
 void share_take_join(struct share_partition *p);
 

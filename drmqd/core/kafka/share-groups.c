@@ -2,19 +2,19 @@
 /* ShareGroupHeartbeat and ShareGroupDescribe. Every member is assigned all partitions of its topics,
  * so there is nothing to coordinate: any node can respond, and only the connection remembers the
  * subscription. Membership is kept by the partitions' shards, from the first ShareFetch on. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/positions.h"
 #include "drmqd/core/kafka/share-session.h"
 #include "drmqd/core/node/route.h"
+#include "state/dead-letter.h"
 
 #define MEMBER_EPOCH 1
-#define HEARTBEAT_MS 3000
 #define MISSING_TOPIC_HEARTBEAT_MS 500
-#define LIST_USEC (2 * USEC_PER_SEC)
-#define DESCRIBED_GROUPS_MAX 1000u
 
 struct assigned_topic {
         struct kafka_uuid id;
@@ -48,6 +48,8 @@ struct heartbeat_request {
         int32_t epoch;       /* 0: join; negative: leave */
         const char **topics; /* NULL: unchanged */
         size_t n_topics;
+
+        const char *conflict; /* a topic that a consumer group of the same name reads */
 };
 KAFKA_SCHEMA(heartbeat_request,
              KAFKA_FIELD(group),
@@ -107,7 +109,9 @@ static bool subscribe(struct share_conn *c, const struct heartbeat_request *q) {
 }
 
 static int assign(struct kafka_call *call) {
-        const struct share_conn *c = call->state;
+        const struct share_conn *c = share_conn_get(call);
+        const int32_t interval_ms = (int32_t) group_config_number(
+                broker_metadata_state(call->broker), c->subscription, CONFIG_SHARE_HEARTBEAT);
         const char *first = next_string(next_string(c->subscription));
         const char *end = c->subscription + c->subscription_bytes;
         struct assignment a = {};
@@ -129,9 +133,71 @@ static int assign(struct kafka_call *call) {
                 &(struct heartbeat_response){
                         .member_id = next_string(c->subscription),
                         .epoch = MEMBER_EPOCH,
-                        .interval_ms = a.n_topics < n ? MISSING_TOPIC_HEARTBEAT_MS : HEARTBEAT_MS,
+                        .interval_ms = a.n_topics < n ? MIN(interval_ms, MISSING_TOPIC_HEARTBEAT_MS)
+                                                      : interval_ms,
                         .assignment = &a,
                 });
+}
+
+static int
+note_conflict(struct kafka_call *call, _unused_ const char *group, uint64_t partition_id) {
+        const struct topic_partition *p =
+                state_topic_partition(broker_metadata_state(call->broker), partition_id);
+        struct heartbeat_request *q = call->body;
+        const char *const *found =
+                p ? bsearch(&p->topic->name, q->topics, q->n_topics, sizeof(char *), name_compare)
+                  : NULL;
+
+        if (found)
+                q->conflict = *found;
+        return 0;
+}
+
+/* A ShareFetch has no way to tell a client why it cannot join, so the heartbeat does. */
+static int check_subscription(struct kafka_call *call) {
+        const struct ordered_group *g;
+        struct heartbeat_request *q = call->body;
+        char name[DEAD_LETTER_NAME_SIZE], text[2 * DEAD_LETTER_NAME_SIZE];
+
+        if (strchr(q->group, '.') &&
+            broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_SHARE_GROUPS)
+                return fail(
+                        call,
+                        KAFKA_INVALID_GROUP_ID,
+                        "The name of a share group may have dots only when every node runs this version");
+        g = kafka_find_group(call, q->group);
+        for (size_t i = 0; i < q->n_topics; i++) {
+                if (g && ordered_is_subscribed(g, q->topics[i]))
+                        q->conflict = q->topics[i];
+                if (topic_name_is_valid(q->topics[i]) &&
+                    strlen(dead_letter_name(q->group, q->topics[i], name)) > TOPIC_NAME_MAX) {
+                        (void) snprintf(
+                                text, sizeof(text), DEAD_LETTER_NAME_ERROR, name, TOPIC_NAME_MAX);
+                        return fail(call, KAFKA_INVALID_GROUP_ID, text);
+                }
+        }
+        if (!q->conflict)
+                return assign(call);
+        (void) snprintf(
+                text,
+                sizeof(text),
+                "Group %s is not a share group: it has members or committed offsets for topic %.249s",
+                q->group,
+                q->conflict);
+        return fail(call, KAFKA_GROUP_ID_NOT_FOUND, text);
+}
+
+static int find_conflicts(struct kafka_call *call) {
+        struct kafka_positions *job = kafka_positions_begin(call, sizeof(*job));
+
+        if (!job)
+                return -ENOMEM;
+        job->deadline_usec =
+                0; /* a shard without a leader must not keep the member from the others */
+        job->group = ((const struct heartbeat_request *) call->body)->group;
+        job->on_position = note_conflict;
+        job->on_done = check_subscription;
+        return kafka_positions_list(call);
 }
 
 static int handle_heartbeat(struct kafka_call *call) {
@@ -154,9 +220,8 @@ static int handle_heartbeat(struct kafka_call *call) {
                                      &(struct heartbeat_response){ .member_id = q->member_id,
                                                                    .epoch = q->epoch });
 
-        call->state = c;
         if (q->topics)
-                return subscribe(c, q) ? kafka_refresh_then(call, assign)
+                return subscribe(c, q) ? kafka_refresh_then(call, find_conflicts)
                                        : fail(call,
                                               KAFKA_COORDINATOR_LOAD_IN_PROGRESS,
                                               "limits.poll_bytes is exhausted");
@@ -178,7 +243,7 @@ struct described_member {
 
 /* A member's use of one topic. */
 struct usage {
-        struct usage *next;
+        struct map_node node;
         uint64_t member;
         const char *name;
         const char *topic;
@@ -186,27 +251,25 @@ struct usage {
 
 struct described_group {
         enum kafka_error error;
-        const char *name, *state, *assignor;
+        const char *message, *name, *state, *assignor;
         struct described_member *members;
         size_t n_members;
-        struct usage *usages;
-        size_t n_usages;
+        int32_t operations;
 };
 
 struct description {
         const char **names;
         size_t n_names;
+        bool with_operations;
         struct described_group *groups;
-        size_t n_groups;                 /* that are complete */
-        Drmq__Proto__GroupsRequest page; /* of the next group */
-        unsigned n_failures;             /* of this page */
-        const struct kafka_reply *reply;
+        size_t n_groups; /* that are complete */
+
+        /* Of the next group. */
+        bool exists;
+        struct map usages;
 };
 
-KAFKA_SCHEMA_OF(describe_request,
-                description,
-                KAFKA_ARRAY(names),
-                KAFKA_FIXED(KAFKA_BOOL, false)) /* include operations */
+KAFKA_SCHEMA_OF(describe_request, description, KAFKA_ARRAY(names), KAFKA_FIELD(with_operations))
 
 KAFKA_SCHEMA_OF(
         named_topic, assigned_topic, KAFKA_FIELD(id), KAFKA_FIELD(name), KAFKA_ARRAY(partitions))
@@ -221,18 +284,18 @@ KAFKA_SCHEMA(described_member,
              KAFKA_STRUCT(assignment, named_assignment))
 KAFKA_SCHEMA(described_group,
              KAFKA_FIELD(error),
-             KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* message */
+             KAFKA_FIELD(message, .is_nullable = true),
              KAFKA_FIELD(name),
              KAFKA_FIELD(state),
              KAFKA_FIXED(KAFKA_INT32, MEMBER_EPOCH), /* group epoch */
              KAFKA_FIXED(KAFKA_INT32, MEMBER_EPOCH), /* assignment epoch */
              KAFKA_FIELD(assignor),
              KAFKA_STRUCTS(members, described_member),
-             KAFKA_FIXED(KAFKA_INT32, INT32_MIN)) /* operations: unknown */
+             KAFKA_FIELD(operations))
 KAFKA_SCHEMA(description, KAFKA_THROTTLE(), KAFKA_STRUCTS(groups, described_group))
 
-static int usage_compare(const void *a, const void *b) {
-        const struct usage *x = a, *y = b;
+static int usage_compare(const void *key, const struct map_node *n) {
+        const struct usage *x = key, *y = CONTAINER_OF(n, struct usage, node);
 
         return CMP(x->member, y->member) ?: strcmp(x->topic, y->topic);
 }
@@ -253,7 +316,7 @@ static int describe_member(struct kafka_call *call,
         for (size_t i = 0; i < n; i++) {
                 const struct topic *t = kafka_find_topic(call, u[i].topic, /* id= */ NULL);
 
-                if (!t || (i > 0 && streq(u[i - 1].topic, u[i].topic)))
+                if (!t)
                         continue;
                 m->topics[m->n_topics++] = u[i].topic;
                 if (assign_topic(call, t, &m->assignment) < 0)
@@ -262,16 +325,16 @@ static int describe_member(struct kafka_call *call,
         return 0;
 }
 
-static int describe_members(struct kafka_call *call, struct described_group *g) {
-        struct usage *sorted = kafka_new(call, struct usage, g->n_usages);
+static int
+describe_members(struct kafka_call *call, const struct map *usages, struct described_group *g) {
+        struct usage *sorted = kafka_new(call, struct usage, usages->n_nodes);
         size_t n = 0;
 
-        g->members = kafka_new(call, struct described_member, g->n_usages);
+        g->members = kafka_new(call, struct described_member, usages->n_nodes);
         if (!sorted || !g->members)
                 return -ENOMEM;
-        for (const struct usage *u = g->usages; u; u = u->next)
-                sorted[n++] = *u;
-        qsort(sorted, n, sizeof(sorted[0]), usage_compare);
+        MAP_FOREACH(usages, i)
+                sorted[n++] = *CONTAINER_OF(i, struct usage, node);
 
         for (size_t i = 0, end = 0; i < n; i = end) {
                 while (end < n && sorted[end].member == sorted[i].member)
@@ -284,103 +347,79 @@ static int describe_members(struct kafka_call *call, struct described_group *g) 
         return 0;
 }
 
-static int
-add_usages(struct kafka_call *call, struct described_group *g, const Drmq__Proto__GroupStatus *s) {
+static int add_usages(struct kafka_call *call, const Drmq__Proto__GroupStatus *s) {
         const struct topic_partition *p =
                 state_topic_partition(broker_metadata_state(call->broker), s->partition_id);
-        const char *topic =
-                p ? arena_string(&call->arena, p->topic->name, strlen(p->topic->name)) : "";
-        struct usage *u = kafka_new(call, struct usage, s->n_member_row);
+        struct description *q = call->body;
 
-        if (!topic || !u)
-                return -ENOMEM;
-        g->error = KAFKA_NONE;
-        for (size_t i = 0; i < s->n_member_row; i++) {
-                u[i] = (struct usage){
-                        g->usages, s->member_row[i]->member, s->member_row[i]->name, topic
-                };
-                g->usages = u + i;
-                g->n_usages++;
+        q->exists = true;
+        for (size_t i = 0; p && i < s->n_member_row; i++) {
+                const Drmq__Proto__GroupMember *m = s->member_row[i];
+                struct usage *u;
+
+                if (map_find(&q->usages,
+                             &(struct usage){ .member = m->member, .topic = p->topic->name }))
+                        continue;
+                u = kafka_new(call, struct usage, 1);
+                if (!u)
+                        return -ENOMEM;
+                u->member = m->member;
+                u->name = arena_string(&call->arena, m->name, strlen(m->name));
+                u->topic = arena_string(&call->arena, p->topic->name, strlen(p->topic->name));
+                if (!u->name || !u->topic)
+                        return -ENOMEM;
+                (void) map_insert(&q->usages, u, &u->node, NULL);
         }
         return 0;
 }
 
-/* Advances to the group's next shard. Returns false after the last one. */
-static bool next_shard(const struct broker *b, Drmq__Proto__GroupsRequest *page) {
-        const struct map *shards = &broker_metadata_state(b)->cluster.shards;
-        const uint64_t number = page->shard + 1;
-        const struct map_node *n = map_find_ge(shards, &number);
+static int describe_next(struct kafka_call *call);
 
-        page->shard = n ? CONTAINER_OF(n, struct cluster_shard, by_number)->number : number;
-        return n || broker_find_shard(b, number); /* the first data format lists no shards */
-}
-
-/* A node without a replica of the shard does not know its leader, and tries each replica. */
-static uint64_t node_to_ask(const struct broker *b, const struct description *q) {
-        const struct cluster_shard *s =
-                cluster_shard(&broker_metadata_state(b)->cluster, q->page.shard);
-        const char *address;
-
-        return broker_leader(b, q->page.shard, &address)
-                       ?: s && s->n_nodes > 0 ? s->nodes[q->n_failures % s->n_nodes]
-                                              : 0;
-}
-
-/* Takes one page of one shard's listing for the current group, and asks for the next. */
-static int describe(struct kafka_call *call) {
+static int on_listed(struct kafka_call *call) {
+        const struct kafka_positions *job = call->state;
         struct description *q = call->body;
-        struct described_group *g = q->groups + q->n_groups;
-        const Drmq__Proto__GroupsResponse *native = q->reply ? q->reply->message : NULL;
+        struct described_group *g = q->groups + q->n_groups++;
+
+        *g = (struct described_group){ .error = job->error,
+                                       .name = job->group,
+                                       .operations = INT32_MIN };
+        if (!g->error && !q->exists) {
+                g->error = KAFKA_GROUP_ID_NOT_FOUND;
+                g->message = SHARE_GROUP_NOT_FOUND;
+        }
+        if (!g->error && describe_members(call, &q->usages, g) < 0)
+                return -ENOMEM;
+        if (!g->error && q->with_operations)
+                g->operations = kafka_group_operations(call, g->name);
+        return kafka_then(call, describe_next, USEC_INFINITY);
+}
+
+static int describe_next(struct kafka_call *call) {
+        struct kafka_positions *job = call->state;
+        struct description *q = call->body;
 
         if (q->n_groups == q->n_names)
                 return kafka_respond(call, q);
-        if (!q->reply) {
-                *g = (struct described_group){ .error = KAFKA_GROUP_ID_NOT_FOUND,
-                                               .name = q->names[q->n_groups] };
-                drmq__proto__groups_request__init(&q->page);
-                q->page.group = (char *) g->name;
-                q->page.members = true;
-        }
-        for (size_t i = 0; native && i < native->n_group; i++)
-                if (add_usages(call, g, native->group[i]) < 0)
-                        return -ENOMEM;
-        if (native) {
-                q->page.from_group_id = native->next_group_id;
-                q->page.from_member = native->next_member;
-        }
-        q->n_failures = q->reply && !native ? q->n_failures + 1 : 0;
-
-        if (!group_name_is_valid(g->name))
-                g->error = KAFKA_INVALID_GROUP_ID;
-        else if (kafka_group_denial(call, g->name))
-                g->error = KAFKA_GROUP_AUTHORIZATION_FAILED;
-        else if (q->n_failures >= SHARD_REPLICAS_MAX)
-                g->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
-        else if (q->n_failures > 0 || q->page.from_group_id != 0 ||
-                 next_shard(call->broker, &q->page)) {
-                q->reply = kafka_ask(call,
-                                     &(struct kafka_ask){
-                                             .type = FRAME_GROUPS,
-                                             .message = &q->page,
-                                             .response = &drmq__proto__groups_response__descriptor,
-                                             .node_id = node_to_ask(call->broker, q),
-                                     });
-                return kafka_then(call, describe, LIST_USEC);
-        }
-        if (g->error == KAFKA_NONE && describe_members(call, g) < 0)
-                return -ENOMEM;
-        q->n_groups++;
-        q->reply = NULL;
-        return kafka_sleep(call, describe, 0);
+        q->exists = false;
+        map_init(&q->usages, usage_compare);
+        job->group = q->names[q->n_groups];
+        job->error = share_group_error(call, job->group);
+        return job->error ? on_listed(call) : kafka_positions_list(call);
 }
 
 static int handle_describe(struct kafka_call *call) {
+        struct kafka_positions *job = kafka_positions_begin(call, sizeof(*job));
         struct description *q = call->body;
 
-        if (q->n_names > DESCRIBED_GROUPS_MAX)
+        if (q->n_names > SHARE_DESCRIBED_MAX)
                 return -E2BIG;
         q->groups = kafka_new(call, struct described_group, q->n_names);
-        return q->groups ? kafka_refresh_then(call, describe) : -ENOMEM;
+        if (!job || !q->groups)
+                return -ENOMEM;
+        job->with_members = true;
+        job->on_share = add_usages;
+        job->on_done = on_listed;
+        return kafka_refresh_then(call, describe_next);
 }
 
 const struct kafka_api kafka_share_group_apis[] = {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/parse.h"
 #include "drmqd/core/front/dispatch.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/hooks.h"
@@ -45,6 +46,11 @@ bool share_recharge(struct share_conn *c, size_t *charged, size_t n_bytes) {
                 return false;
         *charged = n_bytes;
         return true;
+}
+
+enum kafka_error share_group_error(struct kafka_call *call, const char *group) {
+        return group_name_is_valid(group) ? kafka_group_denial(call, group)
+                                          : KAFKA_INVALID_GROUP_ID;
 }
 
 uint64_t share_member_id(const char *member_id) {
@@ -91,7 +97,20 @@ share_find_member(const struct share_session *s, const struct shard *shard, uint
         return g ? group_find_member(g, s->member) : NULL;
 }
 
-int share_make_join(const struct share_session *s,
+static uint32_t setting(const struct share_conn *c, enum group_config_key key) {
+        const struct state *s = broker_metadata_state(c->conn->broker);
+
+        return group_config_text(s, c->session.group, key)
+                       ? (uint32_t) group_config_number(s, c->session.group, key)
+                       : 0;
+}
+
+struct group_settings share_settings(const struct share_conn *c) {
+        return (struct group_settings){ .lease_ms = setting(c, CONFIG_SHARE_LEASE),
+                                        .tries = setting(c, CONFIG_SHARE_TRIES) };
+}
+
+int share_make_join(const struct share_conn *c,
                     struct arena *arena,
                     const uint64_t *ids,
                     size_t n,
@@ -99,15 +118,23 @@ int share_make_join(const struct share_session *s,
                     Drmq__Proto__GroupJoinRequest *ret) {
         Drmq__Proto__GroupJoinPartition *rows = arena_alloc(arena, n, sizeof(*rows));
         Drmq__Proto__GroupJoinPartition **pointers = arena_alloc(arena, n, sizeof(*pointers));
+        Drmq__Proto__GroupSettings *settings = arena_alloc(arena, 1, sizeof(*settings));
+        const struct group_settings configured = share_settings(c);
+        const struct share_session *s = &c->session;
 
-        if (!rows || !pointers)
+        if (!rows || !pointers || !settings)
                 return -ENOMEM;
         for (size_t i = 0; i < n; i++) {
                 pointers[i] = rows + i;
                 drmq__proto__group_join_partition__init(rows + i);
-                rows[i].partition_id = ids[i]; /* a new group begins at the first message */
+                rows[i].partition_id = ids[i];
         }
+        drmq__proto__group_settings__init(settings);
+        settings->lease_ms = configured.lease_ms;
+        settings->tries = configured.tries;
         drmq__proto__group_join_request__init(ret);
+        ret->settings = settings;
+        ret->is_share = true;
         ret->group = s->group;
         ret->member = s->member;
         ret->name = (char *) s->name;
@@ -135,7 +162,7 @@ static void close_window(struct share_conn *c, const uint64_t *ids, size_t n) {
         Drmq__Proto__GroupJoinRequest join;
         struct request *r;
 
-        if (share_make_join(&c->session, &arena, ids, n, /* window= */ 0, &join) < 0 ||
+        if (share_make_join(c, &arena, ids, n, /* window= */ 0, &join) < 0 ||
             message_pack(&join, &w) < 0)
                 return;
         b = buf_new(w.size);

@@ -17,6 +17,8 @@
 #include "drmqd/core/kafka/lookup.h"
 
 #define SHARE_PARTITIONS_MAX 16384u
+#define SHARE_DESCRIBED_MAX 1000u /* groups in one request */
+#define SHARE_GROUP_NOT_FOUND "There is no share group of this name"
 #define SHARE_GROUP_NAME_ERROR "The name of the share group is not valid: " GROUP_NAME_RULE
 
 struct share_session {
@@ -48,6 +50,9 @@ void share_conn_free(struct share_conn *c);
 /* I2. Changes the charge *@charged to @n_bytes. Returns false if the budget is exhausted. */
 bool share_recharge(struct share_conn *c, size_t *charged, size_t n_bytes);
 
+/* For the administrative APIs: whether the client has its rights, and the name can be that of a share group. */
+enum kafka_error share_group_error(struct kafka_call *call, const char *group);
+
 /* The native id for a Kafka member id. It is the same on every node, so a member keeps its leases
  * when it follows a new leader. */
 uint64_t share_member_id(const char *member_id);
@@ -62,8 +67,10 @@ void share_session_close(struct share_conn *c);
 struct member *
 share_find_member(const struct share_session *s, const struct shard *shard, uint64_t partition_id);
 
+/* The lease and the tries that the group's configs set; 0 for one that is not set. */
+struct group_settings share_settings(const struct share_conn *c);
 /* Builds a join request for partitions of one shard. Returns 0 or -ENOMEM. */
-int share_make_join(const struct share_session *s,
+int share_make_join(const struct share_conn *c,
                     struct arena *arena,
                     const uint64_t *ids,
                     size_t n,

@@ -225,7 +225,10 @@ static int commit(struct kafka_call *call) {
         SHARE_FOREACH(q, p) {
                 if (p->n_acks > 0 && !p->shard)
                         p->ack_error = p->error;
+                share_take_start(q, p);
         }
+        if (is_fetching(call))
+                share_size_windows(q);
         for (size_t i = 1; r >= 0 && i < b->n_shards; i++) {
                 r = share_acks_settle(call, b->shards[i]);
                 leave(call, b->shards[i]);
@@ -351,7 +354,12 @@ static int update_session(struct kafka_call *call) {
                         "The session has too many partitions, or limits.poll_bytes is exhausted");
         }
         q->conn->session.epoch = q->epoch == INT32_MAX ? 1 : q->epoch + 1;
-        return commit(call);
+        if (is_fetching(call)) {
+                route(call);
+                if (share_find_starts(call) < 0)
+                        return -ENOMEM;
+        }
+        return q->searched ? kafka_then(call, commit, USEC_INFINITY) : commit(call);
 }
 
 /* A connection has one session. The member of an earlier one leaves. */

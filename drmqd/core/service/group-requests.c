@@ -102,6 +102,25 @@ bool groups_are_known(struct request *r) {
         return false;
 }
 
+static bool has_share_level(const struct request *r) {
+        return broker_metadata_state(r->broker)->cluster.feature_level >=
+               FEATURE_LEVEL_SHARE_GROUPS;
+}
+
+bool share_groups_are_known(struct request *r,
+                            const char *what,
+                            void (*handler)(struct request *r)) {
+        if (has_share_level(r))
+                return true;
+        if (!request_await_metadata(r, handler))
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "%s are not available until every node of the cluster runs this version (see drmqctl nodes)",
+                        what);
+        return false;
+}
+
 /* ---- Join ---- */
 
 static const char *join_error_text(enum drmq_error error) {
@@ -202,6 +221,21 @@ static void join_on_done(struct group_ask *ask, int error, const uint8_t *result
                 answer_join(call, results);
 }
 
+/* Whether the shard has room for a group on @n_new more partitions. If not, the request is answered. */
+static bool has_room_for_groups(struct request *r, const struct shard *s, size_t n_new) {
+        const size_t n = s->state->groups.by_id.n_nodes + s->state->positions.n_nodes;
+
+        if (n_new == 0 || n + n_new <= r->broker->positions_max)
+                return true;
+        request_fail(r,
+                     DRMQ_ERROR_TOO_MANY,
+                     "The node has %zu groups and committed offsets; the limit is %" PRIu64
+                     " (limits.positions)",
+                     n,
+                     r->broker->positions_max);
+        return false;
+}
+
 /* Return: whether the shard has room for what joins, the first @n; the request is answered otherwise. */
 static bool join_has_room(struct request *r,
                           const struct shard *s,
@@ -235,36 +269,23 @@ static bool join_has_room(struct request *r,
                              r->broker->positions_max);
                 return false;
         }
-        if (n_new == 0 ||
-            gs->by_id.n_nodes + s->state->positions.n_nodes + n_new <= r->broker->positions_max)
-                return true;
-        request_fail(r,
-                     DRMQ_ERROR_TOO_MANY,
-                     "The node has %zu groups and committed offsets; the limit is %" PRIu64
-                     " (limits.positions)",
-                     gs->by_id.n_nodes + s->state->positions.n_nodes,
-                     r->broker->positions_max);
-        return false;
+        return has_room_for_groups(r, s, n_new);
 }
 
 /* Dead letters need a name. Return: whether there is one; the request is answered otherwise. */
-static bool join_has_names(struct request *r, const Drmq__Proto__GroupJoinRequest *q) {
-        if (streq(q->group, REDRIVE_GROUP))
-                return true;
-        for (size_t i = 0; i < q->n_partition; i++) {
-                const struct topic_partition *tp = state_topic_partition(
-                        broker_metadata(r->broker)->state, q->partition[i]->partition_id);
+static bool
+has_dead_letter_names(struct request *r, const char *group, const uint64_t *ids, size_t n) {
+        char name[DEAD_LETTER_NAME_SIZE];
 
-                if (tp &&
-                    strlen(DEAD_LETTER_PREFIX) + strlen(q->group) + 1 + strlen(tp->topic->name) >
-                            TOPIC_NAME_MAX) {
+        for (size_t i = 0; i < n && !streq(group, REDRIVE_GROUP); i++) {
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(r->broker), ids[i]);
+
+                if (tp && strlen(dead_letter_name(group, tp->topic->name, name)) > TOPIC_NAME_MAX) {
                         request_fail(r,
                                      DRMQ_ERROR_INVALID_NAME,
-                                     "The dead-letter topic name " DEAD_LETTER_PREFIX
-                                     "%s.%s would be longer than %u characters; use a shorter "
-                                     "group name",
-                                     q->group,
-                                     tp->topic->name,
+                                     DEAD_LETTER_NAME_ERROR,
+                                     name,
                                      TOPIC_NAME_MAX);
                         return false;
                 }
@@ -272,14 +293,49 @@ static bool join_has_names(struct request *r, const Drmq__Proto__GroupJoinReques
         return true;
 }
 
-static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest *q) {
-        if (!group_name_is_valid(q->group)) {
-                request_fail(r,
-                             DRMQ_ERROR_INVALID_NAME,
-                             "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
-                             q->group);
-                return false;
+static bool has_valid_name(struct request *r, const char *group) {
+        if (group_name_is_valid(group))
+                return true;
+        request_fail(r,
+                     DRMQ_ERROR_INVALID_NAME,
+                     "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
+                     group);
+        return false;
+}
+
+bool group_may_start(struct request *r,
+                     const struct shard *s,
+                     const Drmq__Proto__GroupChangeRequest *q,
+                     const uint64_t *ids) {
+        size_t n_new = 0;
+
+        for (size_t i = 0; i < q->n_partition; i++) {
+                const struct partition *p = state_partition(s->state, ids[i]);
+                uint64_t offset;
+
+                if (state_position(s->state, q->group, ids[i], &offset)) {
+                        ordered_fail_committed(r, q->group, ids[i]);
+                        return false;
+                }
+                if (q->partition[i]->offset > (p ? p->next_offset : 0)) {
+                        request_fail(r,
+                                     DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
+                                     "Offset %" PRIu64 " is past the end of the partition",
+                                     q->partition[i]->offset);
+                        return false;
+                }
+                n_new += !groups_find(&s->state->groups, ids[i], q->group);
         }
+        return has_valid_name(r, q->group) &&
+               share_groups_are_known(r, "Groups without a first member", handle_group_change) &&
+               ordered_name_is_free(r, q->group, ids, q->n_partition, handle_group_change) &&
+               has_dead_letter_names(r, q->group, ids, q->n_partition) &&
+               has_room_for_groups(r, s, n_new);
+}
+
+static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest *q) {
+        if (!has_valid_name(r, q->group))
+                return false;
         if (q->n_partition == 0 || q->n_partition > JOIN_PARTITIONS_MAX || q->member == 0 ||
             strlen(q->name) > MEMBER_NAME_MAX || q->window > GROUP_WINDOW_MAX) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The join request is malformed");
@@ -291,7 +347,9 @@ static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest
                 request_fail(r, DRMQ_ERROR_TOO_LARGE, "The join request names too many partitions");
                 return false;
         }
-        return groups_are_known(r);
+        return groups_are_known(r) &&
+               (!strchr(q->group, '.') ||
+                share_groups_are_known(r, "Group names with a dot", handle_group_join));
 }
 
 /* Members that are there stay until it is answered. Who takes no more: what has not been sent to him goes to
@@ -409,8 +467,9 @@ void handle_group_join(struct request *r) {
         for (size_t i = 0; i < call->n; i++)
                 ids[i] = q->partition[i]->partition_id;
         if (!group_route(r, ids, call->n, handle_group_join, &call->shard) ||
-            !ordered_name_is_free(r, q->group, ids, call->n) || !join_sort_single(r, call) ||
-            !join_has_names(r, q) || !join_has_room(r, call->shard, q, call->n))
+            !ordered_name_is_free(r, q->group, ids, call->n, handle_group_join) ||
+            !join_sort_single(r, call) || !has_dead_letter_names(r, q->group, ids, call->n_known) ||
+            !join_has_room(r, call->shard, q, call->n))
                 return;
         if (call->n == 0) {
                 answer_join(call, /* results= */ NULL);
@@ -431,16 +490,18 @@ void handle_group_join(struct request *r) {
         call->coordinator = c = call->shard->coordinator;
         coordinator_ask(c, &call->ask, join_on_done);
         for (size_t i = 0; i < call->n; i++)
-                group_write_join(coordinator_write(c),
-                                 &(struct group_join){
-                                         .group = q->group,
-                                         .partition_id = q->partition[i]->partition_id,
-                                         .offset = q->partition[i]->offset,
-                                         .member = q->member,
-                                         .name = q->name,
-                                         .window = q->window,
-                                         .settings = settings,
-                                 });
+                group_write_join(
+                        coordinator_write(c),
+                        &(struct group_join){
+                                .group = q->group,
+                                .partition_id = q->partition[i]->partition_id,
+                                .offset = q->partition[i]->offset,
+                                .member = q->member,
+                                .name = q->name,
+                                .window = q->window > 0 ? q->partition[i]->window ?: q->window : 0,
+                                .settings = settings,
+                                .is_share = q->is_share && has_share_level(r),
+                        });
         join_note_members(TAKE_PTR(call));
 }
 

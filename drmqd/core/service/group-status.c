@@ -333,7 +333,8 @@ void handle_groups(struct request *r) {
 static_assert((int) DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE == (int) GROUP_CHANGE_PAUSE &&
                       (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME == (int) GROUP_CHANGE_RESUME &&
                       (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE == (int) GROUP_CHANGE_DELETE &&
-                      (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET == (int) GROUP_CHANGE_RESET,
+                      (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET == (int) GROUP_CHANGE_RESET &&
+                      (int) DRMQ__PROTO__GROUP_CHANGE__GROUP_START == (int) GROUP_CHANGE_START,
               "the wire has the numbers of the log");
 
 static void fail_unknown_group(struct request *r, const char *group) {
@@ -409,6 +410,7 @@ group_is_there(const struct shard *s, const Drmq__Proto__GroupChangeRequest *q, 
                 const uint64_t id = q->partition[i]->partition_id;
 
                 if (groups_find(&s->state->groups, id, q->group) ||
+                    q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_START ||
                     (is_delete && state_position(s->state, q->group, id, &offset)))
                         return true;
         }
@@ -454,7 +456,7 @@ void handle_group_change(struct request *r) {
                 return;
         q = call->message;
         if (q->n_partition == 0 || q->n_partition > CHANGE_PARTITIONS_MAX ||
-            (unsigned) q->change > GROUP_CHANGE_RESET) {
+            (unsigned) q->change > GROUP_CHANGE_START) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
                 return;
         }
@@ -466,6 +468,9 @@ void handle_group_change(struct request *r) {
         for (size_t i = 0; i < q->n_partition; i++)
                 ids[i] = q->partition[i]->partition_id;
         if (!group_route(r, ids, q->n_partition, handle_group_change, &call->shard))
+                return;
+        if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_START &&
+            !group_may_start(r, call->shard, q, ids))
                 return;
         call->n = change_sort_past(call->shard, q);
         /* What came behind it counts. */

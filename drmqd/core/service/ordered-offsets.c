@@ -64,7 +64,11 @@ void ordered_fail_committed(struct request *r, const char *group, uint64_t id) {
                 request_fail(r, DRMQ_ERROR_OTHER_MODE, GROUP_READS_ALONE);
 }
 
-bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *ids, size_t n) {
+bool ordered_name_is_free(struct request *r,
+                          const char *group,
+                          const uint64_t *ids,
+                          size_t n,
+                          void (*handler)(struct request *r)) {
         const struct ordered_group *g = group_of(r, group);
         const struct topic *checked = NULL;
 
@@ -76,7 +80,7 @@ bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *
                 checked = tp->topic;
                 if (!ordered_is_subscribed(g, checked->name))
                         continue;
-                if (!request_await_metadata(r, handle_group_join))
+                if (!request_await_metadata(r, handler))
                         fail_ordered(r, group, checked->name);
                 return false;
         }

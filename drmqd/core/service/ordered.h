@@ -18,9 +18,13 @@ void handle_ordered_offsets(struct request *r);
 bool ordered_may_commit(struct request *r, const Drmq__Proto__PositionCommitRequest *q);
 /* Like ordered_may_commit(), for handle_ordered_reject(). Returns the partition's shard, or NULL. */
 struct shard *ordered_may_reject(struct request *r, const Drmq__Proto__OrderedRejectRequest *q);
-/* For handle_group_join(): returns whether no ordered group of that name reads the topics of the
- * partitions. If one does, the request is answered or deferred. */
-bool ordered_name_is_free(struct request *r, const char *group, const uint64_t *ids, size_t n);
+/* For a lease group: returns whether no ordered group of that name reads the topics of the
+ * partitions. If one does, the request is answered, or deferred to @handler. */
+bool ordered_name_is_free(struct request *r,
+                          const char *group,
+                          const uint64_t *ids,
+                          size_t n,
+                          void (*handler)(struct request *r));
 /* Fails a request because a lease group of the same name reads the topic. */
 void ordered_fail_leased(struct request *r, const char *group, const char *topic);
 /* Rejects a group with leases, because its name has a committed offset for partition @id. */

@@ -60,6 +60,17 @@ bool groups_are_known(struct request *r);
         "consumer group cannot use it"
 /* Whether it asks to join over another connection than it is at. */
 bool member_moves(const struct member *m);
+/* Whether the cluster has FEATURE_LEVEL_SHARE_GROUPS. If not, the request is answered, or deferred to
+ * @handler. @what: a plural, for the error message. */
+bool share_groups_are_known(struct request *r,
+                            const char *what,
+                            void (*handler)(struct request *r));
+/* Whether GROUP_START may create the group on these partitions. If not, the request is answered or deferred. */
+bool group_may_start(struct request *r,
+                     const struct shard *s,
+                     const Drmq__Proto__GroupChangeRequest *q,
+                     const uint64_t *ids);
+void handle_group_config(struct request *r);
 void handle_group_join(struct request *r);
 void handle_group_settle(struct request *r);
 void handle_group_leave(struct request *r);

@@ -88,13 +88,10 @@ static bool is_redrive(const struct broker *b, uint64_t acked_id, uint64_t targe
         const struct state *metadata = broker_metadata_state(b);
         const struct topic_partition *from = state_topic_partition(metadata, acked_id),
                                      *to = state_topic_partition(metadata, target_id);
-        const char *dot;
+        char group[TOPIC_NAME_MAX + 1];
+        const char *origin = from && to ? dead_letter_split(from->topic->name, group) : NULL;
 
-        if (!from || !to ||
-            strncmp(from->topic->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
-                return false;
-        dot = strchr(from->topic->name + strlen(DEAD_LETTER_PREFIX), '.');
-        return from->topic == to->topic || (dot && streq(dot + 1, to->topic->name));
+        return origin && (from->topic == to->topic || streq(origin, to->topic->name));
 }
 
 enum drmq_error policy_check_batch(struct request *r,

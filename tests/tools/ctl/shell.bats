@@ -159,7 +159,7 @@ END
         wrong "send $topic" "'send' needs TOPIC MESSAGE"
         wrong 'send a/b x' "'a/b' is not a valid topic name"
         wrong 'subscribe' "'subscribe' needs TOPIC"
-        wrong "subscribe $topic in a.b" "'a.b' is not a valid group name"
+        wrong "subscribe $topic in a:b" "'a:b' is not a valid group name"
         wrong 'poll x' "Unexpected argument 'x': poll takes a message count"
         wrong 'poll 5s 5' "poll takes a message count"
         wrong 'seek x 1 2' "unexpected argument '2'"

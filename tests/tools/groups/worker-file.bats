@@ -51,7 +51,7 @@ topic=a\n\ntopic=b|:3: topic is already set in line 1
 topic=t\ngroup=g\ncommand=|:3: command has no value
 topic=,\ngroup=g\ncommand=true|:1: topic has no value
 topic=a/b\ngroup=g\ncommand=true|:1: topic: 'a/b' is not a valid topic name
-topic=t\ngroup=a.b\ncommand=true|:2: group: 'a.b' is not a valid group name
+topic=t\ngroup=a:b\ncommand=true|:2: group: 'a:b' is not a valid group name
 topic=t\ngroup=g\ncommand=echo 'open|:3: command is not a valid shell command
 topic=t\ngroup=g\ncommand=true\nparallelism=0|:4: parallelism: '0' is not a number from 1 to
 topic=t\ngroup=g\ncommand=true\nbrokers=host:port|:4: brokers: 'host:port' is not a list of addresses

@@ -100,17 +100,17 @@ END
 @test "a rejected group name states the rule" {
         drmqctl topics create "$topic"
         export topic
-        rejects "not a valid group name: use 1 to 249 ASCII letters, digits, '_' or '-'" <<'END'
-drmq-recv "$topic" -g a.b
-drmqctl groups describe a.b
-drmqctl groups pause a.b
-drmqctl groups delete a.b --yes
-drmqctl groups commit a.b "$topic" 0
-drmqctl groups reset a.b "$topic" --to end
-drmqctl groups why a.b "$topic" 0
-drmqctl dlq list a.b
-drmqctl dlq redrive a.b "$topic"
-echo subscribe "$topic" in a.b | drmqctl shell
+        rejects "not a valid group name: use 1 to 249 ASCII letters, digits, '.', '_' or '-'" <<'END'
+drmq-recv "$topic" -g a:b
+drmqctl groups describe a:b
+drmqctl groups pause a:b
+drmqctl groups delete a:b --yes
+drmqctl groups commit a:b "$topic" 0
+drmqctl groups reset a:b "$topic" --to end
+drmqctl groups why a:b "$topic" 0
+drmqctl dlq list a:b
+drmqctl dlq redrive a:b "$topic"
+echo subscribe "$topic" in a:b | drmqctl shell
 END
 }
 

@@ -136,7 +136,7 @@ each_tool() {
         says 'cannot be used together'
         usage "$topic" -g me -e --no-commit
         says '-e cannot be used with --no-commit'
-        usage "$topic" --single -g a.b
+        usage "$topic" --single -g a:b
         usage "$topic" --commit-interval 1s
 
         drmqctl topics create "$topic" --partitions 2

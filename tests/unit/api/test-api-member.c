@@ -66,7 +66,7 @@ TEST(each_message_is_acknowledged_once) {
 
         server_start(&s);
         c = client_of(&s);
-        ASSERT_ERROR(drmq_member_new(c, "a.b", &m), EINVAL);
+        ASSERT_ERROR(drmq_member_new(c, "a:b", &m), EINVAL);
         send_numbers(c, "t", 0, 5000);
         m = member_of(c, "g", "t");
         ASSERT_ERROR(drmq_member_set_tries(m, 7), EBUSY);

@@ -415,7 +415,8 @@ TEST(names_of_topics_and_groups) {
         ASSERT_FALSE(topic_name_is_valid("ä"));
         ASSERT_FALSE(topic_name_is_valid("a\n"));
         ASSERT_TRUE(group_name_is_valid("workers_1-a"));
-        ASSERT_FALSE(group_name_is_valid("a.b"));
+        ASSERT_TRUE(group_name_is_valid("a.b"));
+        ASSERT_FALSE(group_name_is_valid(".."));
         ASSERT_FALSE(group_name_is_valid(""));
 
         memset(name, 'x', sizeof(name));

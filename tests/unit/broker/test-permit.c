@@ -150,6 +150,9 @@ static const struct operation operations[] = {
         { &native, FRAME_GROUPS, ROLE_USER, 0, D, REQUEST(Groups, groups, .shard = 1, .group = "g") },
         { &native, FRAME_GROUP_CHANGE, ROLE_USER, D, M, REQUEST(GroupChange, group_change, .group = "g",
           ONE(partition, GroupChangePartition, group_change_partition, .partition_id = ACCESS_PARTITION)) },
+        { &native, FRAME_GROUP_CHANGE, ROLE_USER, R, M, REQUEST(GroupChange, group_change, .group = "g", .change = DRMQ__PROTO__GROUP_CHANGE__GROUP_START,
+          ONE(partition, GroupChangePartition, group_change_partition, .partition_id = ACCESS_PARTITION, .offset = 1000)) },
+        { &native, FRAME_GROUP_CONFIG, ROLE_USER, 0, M, REQUEST(GroupConfig, group_config, .group = "g") },
         { &native, FRAME_GROUP_WHY, ROLE_USER, D, D, REQUEST(GroupWhy, group_why, .group = "g", .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_ORDERED_MEMBER, ROLE_USER, R, R, REQUEST(OrderedMember, ordered_member, .group = "g", NAMED(topic)) },
         { &native, FRAME_ORDERED_GROUPS, ROLE_USER, 0, D, REQUEST(OrderedGroups, ordered_groups, .group = "g") },
@@ -227,6 +230,13 @@ static const struct operation operations[] = {
         { &kafka, 77, ROLE_USER, 0, D, "b2 c:g b0 b0", .version = 1 }, /* ShareGroupDescribe */
         { &kafka, 78, ROLE_USER, R, R, "c:g c:m i0 i0 i1 i1000 i1 i0 b2 u b2 i0 b1 b0 b0 b1 b0", .version = 1 }, /* ShareFetch */
         { &kafka, 79, ROLE_USER, 0, R, "c:g c:m i1 b1 b0", .version = 1 }, /* ShareAcknowledge */
+        { &kafka, 32, ROLE_USER, 0, D, "i1 b32 s:g i-1", .version = 0 }, /* DescribeConfigs of a group */
+        { &kafka, 33, ROLE_USER, 0, M, "i1 b32 s:g i0 b1", .version = 0 }, /* AlterConfigs of a group */
+        { &kafka, 44, ROLE_USER, 0, M, "i1 b32 s:g i0 b0", .version = 0 }, /* IncrementalAlterConfigs of a group */
+        { &kafka, 74, ROLE_USER, 0, 0, "b1 b0", .version = 1 }, /* ListConfigResources */
+        { &kafka, 90, ROLE_USER, D, D, "b2 c:g b2 c:t b2 i0 b0 b0 b0", .version = 1 }, /* DescribeShareGroupOffsets */
+        { &kafka, 91, ROLE_USER, 0, M, "c:g b1 b0", .version = 0 }, /* AlterShareGroupOffsets */
+        { &kafka, 92, ROLE_USER, 0, M, "c:g b1 b0", .version = 0 }, /* DeleteShareGroupOffsets */
 };
 /* clang-format on */
 

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Stores Kafka's group configs (state/group-config.h). */
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
+
+struct config_change {
+        struct waiter waiter;
+        struct request *request;
+};
+
+static void on_stored(struct waiter *w, int error) {
+        _cleanup_(mem_freep) struct config_change *c =
+                CONTAINER_OF(w, struct config_change, waiter);
+        const Drmq__Proto__GroupConfigResponse response = DRMQ__PROTO__GROUP_CONFIG_RESPONSE__INIT;
+        const enum drmq_error code = drmq_error_from_errno(error);
+
+        if (error < 0)
+                request_fail_of(c->request,
+                                SHARD_METADATA,
+                                code,
+                                "The group configs were not committed: %s",
+                                drmq_error_text(code));
+        else
+                request_answer(c->request, &response, NULL, 0, NULL, 0);
+}
+
+/* Changes in flight are not counted, so they can exceed the limit by a little. */
+static bool change_is_valid(struct request *r,
+                            const struct state *s,
+                            const Drmq__Proto__GroupConfigRequest *q) {
+        bool is_valid = wide_name_is_valid(q->group) && q->n_config > 0 &&
+                        q->n_config <= _GROUP_CONFIG_KEY_MAX;
+        size_t n_new = 0;
+
+        for (size_t i = 0; is_valid && i < q->n_config; i++) {
+                const enum group_config_key key = group_config_find_key(q->config[i]->key);
+                const char *value = q->config[i]->value;
+                int64_t number;
+
+                is_valid = key < _GROUP_CONFIG_KEY_MAX &&
+                           (!value[0] || group_config_parse(key, value, &number));
+                n_new += is_valid && value[0] && !group_config_text(s, q->group, key);
+        }
+        if (!is_valid)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "The group name or a group config is not valid");
+        else if (n_new > 0 && s->group_configs.n_nodes + n_new > GROUP_CONFIGS_MAX)
+                request_fail(r,
+                             DRMQ_ERROR_TOO_MANY,
+                             "The cluster has reached the limit of %u group configs",
+                             GROUP_CONFIGS_MAX);
+        else
+                return true;
+        return false;
+}
+
+void handle_group_config(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__GroupConfigRequest *q = NULL;
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
+        _cleanup_(mem_freep) struct config_change *c = new0(struct config_change, 1);
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct shard *s = broker_metadata(r->broker);
+        const enum drmq_error refusal = broker_refusal(r->broker, s);
+
+        if (refusal != DRMQ_ERROR_NONE) {
+                request_fail_of(r,
+                                SHARD_METADATA,
+                                refusal,
+                                "Cannot change group configs: %s",
+                                drmq_error_text(refusal));
+                return;
+        }
+        if (!request_unpack(r, &drmq__proto__group_config_request__descriptor, (void **) &q) ||
+            !share_groups_are_known(r, "Group configs", handle_group_config) ||
+            !change_is_valid(r, s->state, q))
+                return;
+
+        for (size_t i = 0; i < q->n_config; i++)
+                group_config_write(&w, q->group, q->config[i]->key, q->config[i]->value);
+        if (!p || !c || proposal_take_body(p, &w) < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        c->request = r;
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &TAKE_PTR(c)->waiter, on_stored);
+}
