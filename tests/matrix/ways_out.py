@@ -100,7 +100,7 @@ def pipeline(node, topic, n):
     return recv(node, f"to-{topic}", "-e")
 
 
-@way_out(is_group=True, fields=ALL[:3], expect=lambda m: m if m.key is not None and m.value != b"" else None)
+@way_out(is_group=True, fields=ALL[:3], expect=lambda m: m if m.key is not None else None)
 def pipeline_to_compacted(node, topic, n):
     target = f"compacted-{topic}"
     node.run("drmqctl", "topics", "create", target, "--with", topic, "--cleanup", "compact")

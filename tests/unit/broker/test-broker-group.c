@@ -2819,6 +2819,13 @@ TEST(what_is_settled_in_time_counts_though_there_was_no_room_to_read_it) {
 
 /* A message as long as one may be has no room for the headers that say why it is dead. */
 TEST(a_long_message_that_dies_keeps_no_other_from_its_topic) {
+        const size_t n_bytes = REQUEST_BYTES_MAX - 2000;
+        _cleanup_(mem_freep) uint8_t *value = new (uint8_t, n_bytes);
+        struct batch_seal seal = SEAL_INIT;
+        struct random random;
+        struct builder b;
+        struct slice batch;
+        uint64_t offset;
         struct broker_fixture f;
         struct broker_client c;
         uint64_t id, group;
@@ -2828,7 +2835,16 @@ TEST(a_long_message_that_dies_keeps_no_other_from_its_topic) {
 
         begin(&f, &c, 1);
         id = broker_client_topic(&c, "t", 1);
-        (void) broker_client_produce(&c, id, 1, REQUEST_BYTES_MAX - 200);
+        /* Only a compressed batch can hold so long a message. Random bytes keep the batch long too. */
+        random_init(&random, 1);
+        for (size_t i = 0; i < n_bytes; i++)
+                value[i] = i < 8000 ? 0 : (uint8_t) random_between(&random, 0, 255);
+        builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
+        ASSERT_OK(builder_append(&b, NULL, 0, value, n_bytes, NULL, 0, 1700000000000));
+        seal.codec = CODEC_ZSTD;
+        ASSERT_OK(builder_seal(&b, &seal, &batch));
+        builder_done(&b);
+        ASSERT_EQ(broker_client_try(&c, id, batch, &offset), DRMQ_ERROR_NONE);
         (void) broker_client_produce(&c, id, 1, 10);
         ASSERT_EQ(join(&c, "g", id, 7, 16, &group), DRMQ_ERROR_NONE);
         for (unsigned n = 0; n < 2; n += (unsigned) got.n) {
@@ -2903,8 +2919,8 @@ TEST(large_batches_behind_each_other_can_be_read) {
         a = broker_client_topic(&c, "a", 1);
         b = broker_client_topic(&c, "b", 1);
         for (unsigned i = 0; i < 2; i++)
-                (void) broker_client_produce(&c, a, 1, 15 << 20);
-        (void) broker_client_produce(&c, b, 1, 15 << 20);
+                (void) broker_client_produce(&c, a, 2, 15 << 19);
+        (void) broker_client_produce(&c, b, 2, 15 << 19);
         fetch_two(&c, a, a);
         fetch_two(&c, b, a);
         done(&f, &c);
