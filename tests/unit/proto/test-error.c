@@ -29,7 +29,8 @@ TEST(codes_are_what_they_were) {
         ASSERT_EQ(DRMQ_ERROR_DELAY_TOO_LONG, 40);
         ASSERT_EQ(DRMQ_ERROR_KEY_REQUIRED, 41);
         ASSERT_EQ(DRMQ_ERROR_COMPACTED, 42);
-        ASSERT_EQ(_DRMQ_ERROR_MAX, 48);
+        ASSERT_EQ(DRMQ_ERROR_BAD_TIMESTAMP, 48);
+        ASSERT_EQ(_DRMQ_ERROR_MAX, 49);
 }
 
 TEST(each_code_has_name_words_and_errno) {
