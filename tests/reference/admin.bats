@@ -118,16 +118,20 @@ logs_in() { # USER BITS PASSWORD
         election='{"TopicPartitions":[{"Topic":"orders","Partitions":[0]}]}'
         cluster_until 30 ask ElectLeaders 2 "$election" '.ReplicaElectionResults[0].PartitionResult[0].ErrorCode == 80'
 
-        # The replica cannot move to a node that is paused.
+        # The rate limit keeps the move going for as long as the test needs.
+        drmqctl -b "$TCP" config set cluster.catch_up_bytes_per_second 1M
+        head -c 30000000 /dev/urandom | base64 -w 10000 | drmq-send -b "$TCP" orders
         cluster_add_node 4
         drmqctl -b "$TCP" node add 4 "$(cluster_address 4)" --timeout 2s || true
         cluster_node_start 4 --join "$TCP"
         cluster_until 30 drmqctl -b "$(cluster_address 4)" topics describe orders
-        cluster_pause 4
-        drmqctl -b "$TCP" node remove "$preferred" --yes --timeout 2s || true
-        cluster_until 30 ask ListPartitionReassignments 0 '{}' \
-                ".Topics[0].Partitions[0] | .AddingReplicas == [4] and .RemovingReplicas == [$preferred]"
-        cluster_continue 4
+        is_moving() {
+                drmqctl -b "$TCP" node remove "$preferred" --yes --timeout 1s || true
+                ask ListPartitionReassignments 0 '{}' \
+                        ".Topics[0].Partitions[0] | .AddingReplicas == [4] and .RemovingReplicas == [$preferred]"
+        }
+        cluster_until 30 is_moving
+        drmqctl -b "$TCP" config set cluster.catch_up_bytes_per_second 1G
         cluster_until 60 ask ListPartitionReassignments 0 '{}' '.Topics == []'
         ask ElectLeaders 2 "$election" '.ReplicaElectionResults[0].PartitionResult[0].ErrorCode | IN(0, 84)'
 }
