@@ -19,7 +19,8 @@ group_wire.APIS["produce_one"] = (
 CONFIGS = {
     "cleanup.policy": "compact", "retention.ms": "1000", "retention.bytes": "-1", "min.compaction.lag.ms": "86400000",
     "max.compaction.lag.ms": "9223372036854775807", "max.message.bytes": "1048588", "min.insync.replicas": "1",
-    "message.timestamp.type": "CreateTime", "message.timestamp.after.max.ms": "0", "segment.bytes": "52428800",
+    "message.timestamp.type": "CreateTime", "message.timestamp.after.max.ms": "60000",
+    "segment.bytes": "52428800",
     "min.cleanable.dirty.ratio": "1.0E-4", "compression.type": "zstd", "preallocate": "true",
     "leader.replication.throttled.replicas": "0:1,1:2",
 }
