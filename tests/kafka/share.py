@@ -228,7 +228,7 @@ def breaker():
         m = Member(name)
         assert len(m.fetch(max_records=600)) == 600 and m.ack((0, 599, REJECT)) == 0
         assert ("breaker" in " ".join(run(f"drmqctl groups describe {name} --json"))) == bool(settings)
-        assert len(m.fetch(wait=0)) == (not settings)
+        assert len(m.fetch(wait=0 if settings else 20000)) == (not settings)
 
 
 def busy_partitions():

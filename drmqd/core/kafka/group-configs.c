@@ -21,6 +21,14 @@ static bool permit(struct kafka_call *call, struct kafka_item *item) {
         return item->error == KAFKA_NONE;
 }
 
+static int8_t type_of(enum group_config_key k) {
+        if (group_config_types[k].max > 0)
+                return KAFKA_CONFIG_INT;
+        if (k == CONFIG_SHARE_RENEWAL)
+                return KAFKA_CONFIG_BOOLEAN;
+        return KAFKA_CONFIG_STRING;
+}
+
 int kafka_describe_group_configs(struct kafka_call *call,
                                  struct kafka_item *item,
                                  struct kafka_config **ret,
@@ -44,9 +52,7 @@ int kafka_describe_group_configs(struct kafka_call *call,
                         .name = t->key,
                         .value = text ?: t->fallback,
                         .source = text ? SOURCE_GROUP : KAFKA_SOURCE_DEFAULT,
-                        .type = t->max > 0                  ? KAFKA_CONFIG_INT
-                                : k == CONFIG_SHARE_RENEWAL ? KAFKA_CONFIG_BOOLEAN
-                                                            : KAFKA_CONFIG_STRING,
+                        .type = type_of(k),
                         .is_default = !text,
                 };
         }
