@@ -298,6 +298,8 @@ static int elect(struct kafka_call *call) {
                 q->error = KAFKA_INVALID_REQUEST;
                 q->n_topics = 0;
         }
+        if (q->error && call->header.version == 0)
+                return -EACCES; /* that version has no field for the error */
         return q->error ? respond(call) : find_leaders(call);
 }
 

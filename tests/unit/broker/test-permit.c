@@ -237,6 +237,18 @@ static const struct operation operations[] = {
         { &kafka, 90, ROLE_USER, D, D, "b2 c:g b2 c:t b2 i0 b0 b0 b0", .version = 1 }, /* DescribeShareGroupOffsets */
         { &kafka, 91, ROLE_USER, 0, M, "c:g b1 b0", .version = 0 }, /* AlterShareGroupOffsets */
         { &kafka, 92, ROLE_USER, 0, M, "c:g b1 b0", .version = 0 }, /* DeleteShareGroupOffsets */
+        { &kafka, 29, ROLE_ADMIN, 0, 0, "b1 h-1 b1 h-1 h-1 b1 b1", .version = 1 }, /* DescribeAcls */
+        { &kafka, 30, ROLE_ADMIN, 0, 0, "i1 b2 s:t b3 s:User:new s:* b3 b3", .version = 1 }, /* CreateAcls */
+        { &kafka, 31, ROLE_ADMIN, 0, 0, "i1 b2 s:none b3 h-1 h-1 b1 b1", .version = 1 }, /* DeleteAcls */
+        { &kafka, 35, ROLE_MONITOR, 0, 0, "b0 b0", .version = 3 }, /* DescribeLogDirs */
+        { &kafka, 43, ROLE_ADMIN, 0, 0, "b0 i-1 i0", .version = 1 }, /* ElectLeaders */
+        { &kafka, 46, ROLE_MONITOR, 0, 0, "i0 b0 b0", .version = 0 }, /* ListPartitionReassignments */
+        { &kafka, 48, ROLE_ADMIN, 0, 0, "i0 b0", .version = 0 }, /* DescribeClientQuotas */
+        { &kafka, 49, ROLE_ADMIN, 0, 0, "i1 i1 s:user s:new i0 b0", .version = 0 }, /* AlterClientQuotas */
+        { &kafka, 50, ROLE_ADMIN, 0, 0, "b0 b0", .version = 0 }, /* DescribeUserScramCredentials */
+        { &kafka, 51, ROLE_ADMIN, 0, 0, "b2 c:new b1 b0 b1 b0", .version = 0 }, /* AlterUserScramCredentials */
+        { &kafka, 55, ROLE_MONITOR, 0, 0, "b1 b0", .version = 0 }, /* DescribeQuorum */
+        { &kafka, 75, ROLE_USER, D, 0, "b2 c:t b0 i1 b-1 b0", .version = 0 }, /* DescribeTopicPartitions */
 };
 /* clang-format on */
 
@@ -306,7 +318,7 @@ static void cross(const struct operation *o) {
         access_fixture_done(&f);
 }
 
-TEST(every_operation_needs_exactly_its_rights) {
+TEST(every_operation_needs_exactly_its_rights, .timeout_sec = 120) {
         for (size_t i = 0; i < ELEMENTSOF(operations); i++)
                 cross(operations + i);
 }
