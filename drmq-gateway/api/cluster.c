@@ -102,7 +102,25 @@ static int get_status(struct http_request *q, drmq_client *c) {
                                          shortfalls));
 }
 
-/* Asks one node only, so that a load balancer may call it often. */
+/* For the shards that the responding node has no replica of, and therefore knows no leader for. */
+static int check_all_leaders(struct http_request *q, drmq_client *c) {
+        json_auto_t *shards = NULL;
+
+        if (replicas_load(q, c, &shards) < 0)
+                return http_fail(q, 503, "No broker is available: %s", drmq_client_error(c));
+        for (size_t i = 0; i < json_array_size(shards); i++) {
+                const json_t *s = json_array_get(shards, i);
+
+                if (json_is_null(json_object_get(s, "leader")))
+                        return http_fail(q,
+                                         503,
+                                         "Shard %" JSON_INTEGER_FORMAT " has no leader.",
+                                         json_integer_value(json_object_get(s, "shard")));
+        }
+        return http_reply_json(q, 200, json_pack("{ss}", "status", "ok"));
+}
+
+/* Asks one node only if it can, so that a load balancer may call it often. */
 static int check_health(struct http_request *q, drmq_client *c) {
         const struct drmq_shard_view *shards;
         size_t n;
@@ -118,8 +136,11 @@ static int check_health(struct http_request *q, drmq_client *c) {
                 return http_fail(q, 503, "The cluster has not been formed yet.");
         for (size_t i = 0; i < n; i++)
                 if (shards[i].leader == 0 && !shards[i].is_being_made)
-                        return http_fail(
-                                q, 503, "Shard %" PRIu64 " has no leader.", shards[i].shard);
+                        return shards[i].role[0] ? http_fail(q,
+                                                             503,
+                                                             "Shard %" PRIu64 " has no leader.",
+                                                             shards[i].shard)
+                                                 : check_all_leaders(q, c);
         return http_reply_json(q, 200, json_pack("{ss}", "status", "ok"));
 }
 

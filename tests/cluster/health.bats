@@ -175,3 +175,16 @@ feed_shows() { jq -eRn "[inputs | fromjson? | select(.type == \"$1\")] | last //
         [[ $output == *'differ in age: old.tar.zst is '*' older than log.tar.zst'* ]]
         [[ $output == *'1 topic(s) require more than one replica'* && $output != *'No archive has'* ]]
 }
+
+@test "the gateway is healthy if each shard has a leader, also on another node than the one that it asks" {
+        cluster_start 3
+        drmqctl topics create single --replicas 1 --partitions 3
+        start_gateway
+        is_healthy() { http GET /health && [ "$code" = 200 ]; }
+        wait_until is_healthy
+
+        read -r leader _ < <(place_of single)
+        cluster_kill "$leader"
+        is_down() { http GET /health && [ "$code" = 503 ] && [[ $body == *'has no leader'* ]]; }
+        wait_until is_down
+}
