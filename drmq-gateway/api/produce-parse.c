@@ -165,10 +165,11 @@ static int add_with_headers(struct parser *s, struct drmq_outgoing m) {
 /* ---- JSON ---- */
 
 static bool is_message_field(struct json_text name) {
-        static const char *const names[] = { "value",      "key",       "headers",   "value_base64",
-                                             "key_base64", "partition", "timestamp", "topic",
-                                             "offset",     "delay_ms",  "ttl_ms",    "deliver_at",
-                                             "expires_at" };
+        static const char *const names[] = { "value",        "key",        "headers",
+                                             "value_base64", "key_base64", "partition",
+                                             "timestamp",    "topic",      "offset",
+                                             "delay_ms",     "ttl_ms",     "deliver_at_ms",
+                                             "expires_at_ms" };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
                 if (json_text_equals(name, names[i]))
@@ -186,7 +187,7 @@ static int check_fields(struct parser *s, struct json_text object) {
                         (void) snprintf(
                                 why,
                                 sizeof(why),
-                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at expires_at",
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms",
                                 (int) MIN(name.n, (size_t) 64),
                                 name.p);
                         return fail_message(s, 400, why);

@@ -307,11 +307,11 @@ static void print_header_list(struct writer *w, const struct shown *m) {
 
 void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t expires_at_ms) {
         if (deliver_at_ms > 0) {
-                writer_put_string(w, ",\"deliver_at\":");
+                writer_put_string(w, ",\"deliver_at_ms\":");
                 writer_put_int(w, deliver_at_ms);
         }
         if (expires_at_ms > 0) {
-                writer_put_string(w, ",\"expires_at\":");
+                writer_put_string(w, ",\"expires_at_ms\":");
                 writer_put_int(w, expires_at_ms);
         }
 }

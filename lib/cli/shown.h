@@ -86,7 +86,7 @@ void format_done(struct format *f);
  * values of a repeated name form an array. Running out of memory becomes the writer's error. */
 void shown_print_headers_json(struct writer *w, const struct shown *m);
 
-/* Prints the JSON fields "deliver_at" and "expires_at", each after a comma, unless its time is 0. */
+/* Prints the JSON fields "deliver_at_ms" and "expires_at_ms", each after a comma, unless it is 0. */
 void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t expires_at_ms);
 
 /* Whether headers are shown at all. */

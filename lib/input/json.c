@@ -54,9 +54,9 @@ static const char *const field_names[N_FIELDS] = {
         [FIELD_VALUE] = "value",
         [FIELD_VALUE_BASE64] = "value_base64",
         [FIELD_HEADERS] = "headers",
-        [FIELD_DELIVER_AT] = "deliver_at",
+        [FIELD_DELIVER_AT] = "deliver_at_ms",
         [FIELD_DELAY_MS] = "delay_ms",
-        [FIELD_EXPIRES_AT] = "expires_at",
+        [FIELD_EXPIRES_AT] = "expires_at_ms",
         [FIELD_TTL_MS] = "ttl_ms",
         [FIELD_PAYLOAD] = "payload",
         [FIELD_TS] = "ts",
@@ -468,7 +468,16 @@ static int read_times(struct json_message *m, const struct fields *f) {
         /* A message that is already due is like any other: a compacted topic accepts it. */
         if (is_set(f->of[FIELD_DELIVER_AT]) && t->deliver_at_ms <= now_wall_ms())
                 *t = m->default_times;
-        return read_time_pair(m, f, FIELD_EXPIRES_AT, FIELD_TTL_MS, &t->expires_at_ms, &t->ttl_ms);
+        r = read_time_pair(m, f, FIELD_EXPIRES_AT, FIELD_TTL_MS, &t->expires_at_ms, &t->ttl_ms);
+        if (r >= 0 && t->expires_at_ms > 0 && !m->has_warned_of_time &&
+            t->expires_at_ms <= now_wall_ms()) {
+                m->has_warned_of_time = true;
+                (void) snprintf(
+                        m->time_warning,
+                        sizeof(m->time_warning),
+                        "\"expires_at_ms\" is in the past, so nobody will receive the message");
+        }
+        return r;
 }
 
 /* ---- Ignored fields ---- */

@@ -14,15 +14,15 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
 }
 
-times_of() { drmq-recv "$1" -e --json | jq -c '[.deliver_at, .expires_at]'; }
+times_of() { drmq-recv "$1" -e --json | jq -c '[.deliver_at_ms, .expires_at_ms]'; }
 
 @test "consume shows the times that produce sets and accepts" {
         http POST "$produce?delay_ms=60000&ttl_ms=5000" -H 'Content-Type: application/octet-stream' -d raw
         replies 200 'has("warning") | not'
         http POST "$produce?delay_ms=60000" -d '{"value":"own","delay_ms":0,"ttl_ms":60000}'
         http GET "/topics/$topic/partitions/0/consume?offset=0"
-        replies 200 '.messages | .[0].expires_at - .[0].deliver_at == 5000 and (.[0].deliver_at - .[0].timestamp - 60000 | fabs < 30000)'
-        replies 200 '.messages[1] | has("expires_at") and (has("deliver_at") | not)'
+        replies 200 '.messages | .[0].expires_at_ms - .[0].deliver_at_ms == 5000 and (.[0].deliver_at_ms - .[0].timestamp - 60000 | fabs < 30000)'
+        replies 200 '.messages[1] | has("expires_at_ms") and (has("deliver_at_ms") | not)'
 
         jq -c '.messages[]' <<<"$body" >objects
         http POST "/topics/$topic-http/produce" --data-binary @objects

@@ -26,7 +26,7 @@ own_daemon() {
 
 reject_all() { run_timeout drmq-recv "$topic" -g g -e --exec 'echo why >&2; exit 100' "$@"; }
 has_letters() { [ "$(drmqctl dlq list g "$topic" --json | jq .messages)" = "$1" ]; }
-contents() { drmq-recv "$topic" --json "$@" | jq -c '[.timestamp, .key, .key_base64, .value, .headers, has("expires_at")]'; }
+contents() { drmq-recv "$topic" --json "$@" | jq -c '[.timestamp, .key, .key_base64, .value, .headers, has("expires_at_ms")]'; }
 
 redrive_keeps_messages() { # [OPTION]...
         drmq-send "$topic" --json <<'JSON'
@@ -49,7 +49,7 @@ JSON
         expect 0
         silent
         contents -e --from 5 | cmp original -
-        drmq-recv "$topic" --from 7 -n 1 --json | jq -e '.expires_at / 1000 - now - 3600 | fabs < 120'
+        drmq-recv "$topic" --from 7 -n 1 --json | jq -e '.expires_at_ms / 1000 - now - 3600 | fabs < 120'
         has_letters 0
 }
 

@@ -10,7 +10,7 @@ setup_file() { start_drmqd; }
 teardown_file() { stop_drmqd; }
 setup() { cd "$BATS_TEST_TMPDIR" || return; }
 
-times_of() { drmq-recv "$@" --json | jq -c '[.value, .deliver_at, .expires_at]'; }
+times_of() { drmq-recv "$@" --json | jq -c '[.value, .deliver_at_ms, .expires_at_ms]'; }
 files_match() { times_of "$topic" -e --dir "$(drmqd_dir)/data" | diff original -; }
 
 @test "a copy through JSON is due and expires when the original does" {
@@ -35,8 +35,8 @@ files_match() { times_of "$topic" -e --dir "$(drmqd_dir)/data" | diff original -
         run_timeout drmq-send "$topic" --json --delay 1h --ttl 1s <<'JSON'
 {"value":"c","delay_ms":7200000,"ttl_ms":5000}
 {"value":"d","delay_ms":0,"ttl_ms":0}
-{"value":"e","deliver_at":"2100-01-01T00:00:00Z","expires_at":4102444809000}
-{"value":"f","deliver_at":"2001-01-01T00:00:00Z","ttl_ms":null}
+{"value":"e","deliver_at_ms":"2100-01-01T00:00:00Z","expires_at_ms":4102444809000}
+{"value":"f","deliver_at_ms":"2001-01-01T00:00:00Z","ttl_ms":null}
 JSON
         expect 0
         silent
@@ -46,7 +46,7 @@ JSON
 
 @test "a message that is already due can be copied to a compacted topic" {
         drmqctl topics create "$topic" --cleanup compact
-        drmq-send "$topic" --json <<<'{"key":"k","value":"v","deliver_at":1000000000000}'
+        drmq-send "$topic" --json <<<'{"key":"k","value":"v","deliver_at_ms":1000000000000}'
         [ "$(times_of "$topic" -e)" = '["v",null,null]' ]
 }
 
@@ -60,10 +60,10 @@ milliseconds "delay_ms":-1
 milliseconds "delay_ms":"5s"
 milliseconds "ttl_ms":1.5
 milliseconds "ttl_ms":315360000001
-range "deliver_at":4102444800
-range "expires_at":60000
-together "delay_ms":1,"deliver_at":4102444800000
-together "ttl_ms":1,"expires_at":4102444800000
+range "deliver_at_ms":4102444800
+range "expires_at_ms":60000
+together "delay_ms":1,"deliver_at_ms":4102444800000
+together "ttl_ms":1,"expires_at_ms":4102444800000
 CASES
 }
 
@@ -84,4 +84,14 @@ CASES
         run_timeout drmq-send "$topic" --delay 5000ms --linger 0 --timeout 30 m
         expect 0
         silent
+}
+
+@test "an application's own field expires_at is ignored, and an expiry in the past gets a warning" {
+        run_timeout drmq-send "$topic" --json <<<'{"value":"kept","expires_at":"2001-01-01T00:00:00Z"}'
+        expect 0
+        says 'ignoring fields.*expires_at'
+        run_timeout drmq-send "$topic" --json <<<'{"value":"gone","expires_at_ms":1000000000000}'
+        expect 0
+        says 'in the past'
+        [ "$(all_of "$topic")" = kept ]
 }
