@@ -152,7 +152,8 @@ help:
 	@echo 'make check-kafka          real Kafka clients against real nodes'
 	@echo 'make check-matrix         every kind of message, in and out by every way'
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
-	@echo 'make check-interop        the same with clients that are large or slow to install; needs micromamba'
+	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker and Flink; needs Go 1.26;'
+	@echo '                          lint-interop only compiles and vets its Java and Go programs'
 	@echo 'make check-upgrade        data, tools and a cluster of each release against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
@@ -180,7 +181,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-matrix check-reference check-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -389,11 +390,14 @@ kafka-jars: deps-kafka
 check-reference: kafka-jars product
 	$(call run_tests,tests/reference/differential.py $(sort $(wildcard tests/reference/*.bats)))
 
-.PHONY: check-interop
-check-interop: deps-kafka all
+.PHONY: check-interop lint-interop
+lint-interop: kafka-jars
+	@tests/interop/compile.sh
+# Each suite runs several JVMs.
+check-interop: PROVE_JOBS = 1
+check-interop: lint-interop product
 	@tests/lib/deps.sh interop
-	@tests/interop/build-librdkafka.sh build/interop
-	@tests/interop/fetch-clients.sh build/interop
+	@tests/interop/install.sh
 	$(call run_tests,$(sort $(wildcard tests/interop/*.bats)))
 
 .PHONY: check-storage

@@ -1,45 +1,68 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154 # scenario.bash sets $root
 #
-# The scenario of tests/kafka/clients.bats with the Java client, sarama and aiokafka.
+# The scenario of tests/kafka/clients.bats with the current versions of the client libraries.
 
 load ../lib/drmq
 load ../lib/cluster
 load ../kafka/scenario
+load interop
 
-export CLASSPATH="$root/build/interop/jars/*:$BATS_FILE_TMPDIR"
-
-setup_file() {
-        javac -d "$BATS_FILE_TMPDIR" "$BATS_TEST_DIRNAME/clients/Client.java"
-        GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$root/build/interop/go-cache \
-                go build -o "$BATS_FILE_TMPDIR/sarama" "$BATS_TEST_DIRNAME/clients/sarama.go"
-}
-
-# The Java producer is idempotent by default. That of sarama 1.22 does not recover once it has run out of retries.
-client_table() {
-        local python=$root/build/interop/aiokafka/bin/python dir=$BATS_TEST_DIRNAME/clients
-
-        cat <<END
-java                once           java Client
-sarama              at-least-once  "$BATS_FILE_TMPDIR/sarama"
-aiokafka            at-least-once  "$python" "$dir/aio.py"
-aiokafka-idempotent once           "$python" "$dir/aio.py"
+@test "the Java client and Spring Kafka continue while each node is killed in turn" {
+        client_table() {
+                cat <<END
+java-classic once ${kafka_java[*]@Q} Client classic
+java-848     once ${kafka_java[*]@Q} Client consumer
+spring       once ${jvm[*]@Q} -cp "$installed/spring/*:$installed/classes" SpringClient
 END
+        }
+        run_clients
 }
 
-@test "every client produces, and consumes in a group, on one node" {
-        run_on_one_node
+@test "the Python and Go clients continue while each node is killed in turn" {
+        client_table() {
+                cat <<END
+confluent-classic   at-least-once "$python" "$here/python/confluent.py" classic
+confluent-848       once          "$python" "$here/python/confluent.py" consumer
+kafka-python        once          "$python" "$root/tests/kafka/clients/kafka_python.py"
+aiokafka            at-least-once "$python" "$here/python/aio.py"
+aiokafka-idempotent once          "$python" "$here/python/aio.py"
+franz-go            once          "$installed/bin/franz"
+sarama              at-least-once "$installed/bin/sarama"
+sarama-idempotent   once          "$installed/bin/sarama"
+END
+        }
+        run_clients
 }
 
-@test "every client continues on three nodes when the leader and the coordinator are killed" {
-        run_with_failures 1 0
+has_read() { [ "$(sort -n a.out b.out)" = "$(seq "$1")" ]; }
+send_and_read() { # FIRST
+        for partition in 0 1 2 3; do drmq-send orders --partition "$partition" $(($1 + partition)); done
+        eventually has_read $(($1 + 3))
+        eventually group_is orders '.lag == 0'
+}
+
+@test "KIP-848 consumers share partitions, outlive the coordinator, and read each message once" {
+        drmqctl topics create orders --partitions 4
+        drmq-recv orders -g orders --ordered -e
+        start a "$python" "$here/python/confluent.py" consumer consume orders
+        touch b.out
+        send_and_read 1
+        start b "$python" "$here/python/confluent.py" consumer consume orders
+        eventually group_is orders '[.member_list[].partitions] == [2, 2]'
+        send_and_read 5
+        [ "$(wc -l <b.out)" = 2 ]
+
+        without_coordinator send_and_read 9
+        stop a
+        eventually group_is orders '[.member_list[].partitions] == [4]'
+        send_and_read 13
 }
 
 @test "the Java examples in docs/kafka.md" {
-        start_nodes 1
         example docs/kafka.md java 1 >Produce.java
         example docs/kafka.md java 2 >Consume.java
-        timeout 90 java Produce.java
-        check_consumer java Consume.java
+        sed -i 's/"bootstrap.servers"/"enable.metrics.push", false, &/' Produce.java Consume.java
+        timeout "$limit" "${kafka_java[@]}" Produce.java
+        check_consumer "${kafka_java[@]}" Consume.java
 }

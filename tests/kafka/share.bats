@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Share groups, request by request. Debian has no share consumer; tests/interop runs that of librdkafka.
+# Share groups, request by request. Debian has no share consumer; tests/interop runs those of Java and librdkafka.
 
 load ../lib/drmq
 load ../lib/cluster

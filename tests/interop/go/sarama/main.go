@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/Shopify/sarama"
+	"github.com/IBM/sarama"
 )
 
 func check(err error) {
@@ -63,7 +63,12 @@ func consume(brokers []string, name string, config *sarama.Config) {
 func main() {
 	brokers := strings.Split(os.Getenv("KAFKA"), ",")
 	config := sarama.NewConfig()
-	config.Version = sarama.V2_1_0_0 // The default is Kafka 0.8, which has neither groups nor message format 2.
+	if os.Getenv("IDEMPOTENT") != "" {
+		config.Producer.Idempotent = true
+		config.Producer.RequiredAcks = sarama.WaitForAll
+		config.Producer.Retry.Max = 600
+		config.Net.MaxOpenRequests = 1
+	}
 	if os.Args[1] == "produce" {
 		produce(brokers, os.Args[2], config)
 	} else {

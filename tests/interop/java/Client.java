@@ -1,18 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-// The Java client for scenario.py.
-import java.io.*;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
 import java.time.Duration;
-import java.util.*;
-import org.apache.kafka.clients.consumer.*;
-import org.apache.kafka.clients.producer.*;
-import org.apache.kafka.common.serialization.*;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 
-public class Client {
-    public static void main(String[] args) throws IOException {
-        String name = args[1];
-        var config = new HashMap<String, Object>(Map.of("bootstrap.servers", System.getenv("KAFKA")));
+/** The Java client for scenario.py. The arguments are the group protocol, the role and the name. */
+public final class Client {
+    public static void main(String[] args) {
+        String name = args[2];
+        var config = new HashMap<String, Object>(
+            Map.of("bootstrap.servers", System.getenv("KAFKA"), "enable.metrics.push", false));
 
-        if (args[0].equals("produce")) {
+        if (args[1].equals("produce")) {
             try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
                 new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line ->
                     producer.send(new ProducerRecord<>(name, line), (metadata, error) -> {
@@ -25,7 +31,7 @@ public class Client {
             return;
         }
 
-        config.put("group.id", name);
+        config.putAll(Map.of("group.id", name, "group.protocol", args[0]));
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(name));
         while (true)

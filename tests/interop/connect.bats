@@ -1,0 +1,99 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Kafka Connect in distributed mode, with Debezium reading PostgreSQL.
+
+load ../lib/drmq
+load ../lib/cluster
+load ../kafka/scenario
+load interop
+
+teardown() {
+        stop_all
+        [ -n "${database:-}" ] || return 0
+        postgres_tool pg_ctl stop -D "$database/data" -m immediate >/dev/null || true
+        rm -rf "$database"
+}
+
+# PostgreSQL does not run as root.
+postgres_tool() {
+        local versions=(/usr/lib/postgresql/*/bin) user=()
+
+        [ "$EUID" != 0 ] || user=(setpriv --reuid nobody --regid nogroup --clear-groups)
+        env -C "$database" "${user[@]}" "${versions[-1]}/$1" "${@:2}" 3>&-
+}
+
+start_postgres() {
+        database=$(mktemp -d)
+        PGPORT=$(cluster_ports 1) PGPASSWORD=$(openssl rand -hex 16)
+        export PGHOST=127.0.0.1 PGPORT PGUSER=shop PGPASSWORD PGDATABASE=postgres
+        echo "$PGPASSWORD" >"$database/password"
+        [ "$EUID" != 0 ] || chown -R nobody "$database"
+        postgres_tool initdb -D data -U shop -A scram-sha-256 --pwfile password --no-sync --no-locale -E UTF8 >/dev/null
+        postgres_tool pg_ctl start -D data -l log -t "$limit" \
+                -o "-c listen_addresses=127.0.0.1 -c unix_socket_directories= -c wal_level=logical -c fsync=off"
+}
+sql() { psql -X -q -A -t -v ON_ERROR_STOP=1 -c "$1"; }
+
+start_worker() {
+        cat >worker.properties <<END
+bootstrap.servers=$KAFKA
+group.id=connect
+listeners=http://$rest
+plugin.path=$installed/plugins
+plugin.discovery=service_load
+key.converter=org.apache.kafka.connect.json.JsonConverter
+value.converter=org.apache.kafka.connect.json.JsonConverter
+config.storage.topic=connect-configs
+offset.storage.topic=connect-offsets
+status.storage.topic=connect-status
+offset.flush.interval.ms=1000
+$(printf '%senable.metrics.push=false\n' '' producer. consumer. admin.)
+END
+        start worker "${kafka_java[@]}" org.apache.kafka.connect.cli.ConnectDistributed worker.properties
+}
+api() { curl -sS --fail-with-body --noproxy '*' -m 120 -H 'Content-Type: application/json' "http://$rest/$1" "${@:2}"; }
+is_running() { api connectors/shop/status | jq -e '[.connector.state, .tasks[].state] == ["RUNNING", "RUNNING"]'; }
+
+events() { drmq-recv shop.public.orders -e | jq -c .payload; }
+# Whether applying the events in order gives the table.
+matches_table() {
+        events | jq -rn 'reduce (inputs | values) as $e ({};
+                if $e.op == "d" then del(.["\($e.before.id)"]) else .["\($e.after.id)"] = $e.after.amount end) |
+                to_entries[] | "\(.key)|\(.value)"' | sort -n | diff - <(sql 'SELECT * FROM orders ORDER BY id')
+}
+change() { # FIRST
+        sql "INSERT INTO orders SELECT n, n FROM generate_series($1, $1 + 99) n;
+             UPDATE orders SET amount = amount + 1 WHERE id % 5 = 0;
+             DELETE FROM orders WHERE id = $1 - 1"
+}
+round() {
+        change "$1"
+        eventually matches_table
+}
+
+@test "Debezium follows a table while leaders are killed, and a new worker resumes from the stored offsets" {
+        start_postgres
+        sql 'CREATE TABLE orders (id integer PRIMARY KEY, amount integer)'
+        change 1
+        rest=127.0.0.1:$(cluster_ports 1)
+        start_worker
+        eventually api health
+        api connectors/shop/config -X PUT -d @- <<END
+{"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput", "topic.prefix": "shop",
+ "database.hostname": "$PGHOST", "database.port": "$PGPORT", "database.dbname": "$PGDATABASE",
+ "database.user": "$PGUSER", "database.password": "$PGPASSWORD",
+ "topic.creation.default.partitions": "3", "topic.creation.default.replication.factor": "3"}
+END
+        eventually matches_table
+        without_leader shop.public.orders round 101
+        without_coordinator round 201
+
+        stop worker
+        change 301
+        start_worker
+        eventually matches_table
+        eventually is_running
+        # A worker that had lost the offsets would have read the whole table again.
+        [ "$(events | jq -s 'map(select(.op == "r")) | length')" = 100 ]
+}

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, Debezium, and the Python and Go clients.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+tests/lib/fetch-jars.sh tests/interop/jars/mirror.pom.xml build/interop/mirror
+tests/lib/fetch-jars.sh tests/interop/jars/debezium.pom.xml build/interop/plugins/debezium
+
+if ! cmp -s {tests,build}/interop/python/requirements.txt; then
+        /usr/bin/python3 -m venv --clear build/interop/python
+        build/interop/python/bin/pip install --quiet --disable-pip-version-check -r tests/interop/python/requirements.txt
+        cp {tests,build}/interop/python/requirements.txt
+fi
+
+go build -C tests/interop/go -o "$PWD/build/interop/bin/" ./...
