@@ -367,6 +367,9 @@ _public_ int drmq_topics_usage(drmq_client *c,
 
 /* ---- Purge ---- */
 
+/* An append time that is further in the future came from a wrong clock. */
+#define APPEND_LEAD_MS_MAX INT64_C(10000)
+
 static int on_purged(int r, const ProtobufCMessage *answer, void *userdata) {
         if (r >= 0)
                 *(uint64_t *) userdata += ((const Drmq__Proto__PurgeResponse *) answer)->n_messages;
@@ -421,6 +424,25 @@ static int check_purge(drmq_client *c,
         return check_level(c);
 }
 
+/* Fails if a purge by time has stopped at a message whose age is unknown. @kept: the first message that it
+ * has kept. @end: the end of the partition before the purge, with the time of its last message. */
+static int check_kept(drmq_client *c,
+                      const struct drmq_offset_info *kept,
+                      const struct drmq_offset_info *end,
+                      uint64_t n_purged) {
+        if (kept->offset >= end->offset ||
+            (kept->append_time_ms ?: end->append_time_ms) <= io_wall_ms(c->io) + APPEND_LEAD_MS_MAX)
+                return 0;
+        client_say(c,
+                   "partition %" PRIu32 " was kept from offset %" PRIu64
+                   " on, because its append times are in the future: a clock is or was wrong. "
+                   "Purge it by offset. Messages purged: %" PRIu64,
+                   kept->partition,
+                   kept->offset,
+                   n_purged);
+        return -ETIME;
+}
+
 _public_ int drmq_topic_purge(drmq_client *c,
                               const char *name,
                               int32_t partition,
@@ -428,7 +450,7 @@ _public_ int drmq_topic_purge(drmq_client *c,
                               int64_t value,
                               uint64_t *ret_n_messages) {
         _cleanup_(mem_freep) bool *is_done = NULL;
-        struct drmq_offset_info *offsets;
+        struct drmq_offset_info *offsets, *ends = NULL;
         uint64_t n_messages = 0;
         struct topics ts;
         int r;
@@ -443,6 +465,8 @@ _public_ int drmq_topic_purge(drmq_client *c,
         r = client_ask_topics(c, name, &ts);
         if (r >= 0)
                 r = check_purge(c, ts.topics, partition, before);
+        if (r >= 0 && before == DRMQ_FROM_TIME)
+                r = client_topic_offsets(c, ts.topics, DRMQ_FROM_END, 0, &ends);
         if (r >= 0)
                 r = client_topic_offsets(c,
                                          ts.topics,
@@ -463,6 +487,9 @@ _public_ int drmq_topic_purge(drmq_client *c,
         for (size_t i = 0; i < ts.topics->n_partitions && r >= 0; i++)
                 if (!is_done[i])
                         r = purge_shard(c, ts.topics, offsets, i, is_done, &n_messages);
+        for (size_t i = 0; ends && i < ts.topics->n_partitions && r >= 0; i++)
+                if (partition < 0 || i == (size_t) partition)
+                        r = check_kept(c, offsets + i, ends + i, n_messages);
 
         if (ret_n_messages)
                 *ret_n_messages = n_messages;

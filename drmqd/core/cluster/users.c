@@ -168,7 +168,7 @@ static enum drmq_error create_token(const struct change *c) {
         struct access_token token = {
                 .user = c->user,
                 .id = q->token_id,
-                .created_ms = shard_append_time_ms(broker_metadata(c->broker)),
+                .created_ms = shard_now_ms(broker_metadata(c->broker)),
                 .label = q->label,
         };
         size_t n_all = 0, n_own = 0;

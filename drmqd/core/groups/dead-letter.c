@@ -250,7 +250,7 @@ static int pack_letter(const struct dead_letters *d,
                 .last_offset = (uint64_t) batch_last_offset(&d->view),
                 .n_deliveries = w->n_deliveries,
                 .n_failures = w->n_failures,
-                .time_ms = shard_append_time_ms(d->shard),
+                .time_ms = shard_now_ms(d->shard),
                 .source = log_read_slices(d->read, &n),
                 .failure = failures_find(&g->groups->failures, g, d->offset, w->n_deliveries),
         };
@@ -262,7 +262,7 @@ static int pack_letter(const struct dead_letters *d,
 static int make_raw_letter(struct dead_letters *d, const struct group *g, struct slice *ret) {
         const struct record record = {
                 .offset = MAX(d->view.base_offset, (int64_t) d->next_offset),
-                .timestamp_ms = shard_append_time_ms(d->shard),
+                .timestamp_ms = shard_now_ms(d->shard),
                 .value = d->view.data,
                 .value_size = d->view.size,
         };

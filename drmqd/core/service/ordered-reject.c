@@ -296,7 +296,7 @@ void handle_ordered_reject(struct request *r) {
         tp = state_topic_partition(broker_metadata_state(r->broker), q->partition_id);
         memcpy(j->topic, tp->topic->name, strlen(tp->topic->name) + 1);
         j->partition = tp->number;
-        j->time_ms = shard_append_time_ms(s);
+        j->time_ms = shard_now_ms(s);
         j->request = r;
         j->message = TAKE_PTR(q);
         j->job.run = make_letter;

@@ -195,6 +195,24 @@ serves_store() { # NODE
         done
 }
 
+@test "in a log that is ahead, dead letters have the right time, and a purge by time reports what it keeps" {
+        mkdir "$(drmqd_dir future)"
+        tar -C "$(drmqd_dir future)" -xzf "$golden/clock/stopped.tar.gz"
+        start_drmqd_as future
+        socket=unix:$(drmqd_dir future)/socket
+        drmq-recv -b "$socket" timed -g shared -n 1 --exec 'exit 100'
+        drmq-recv -b "$socket" timed -g ordered --ordered -n 1 --exec 'exit 100'
+        drmq-recv -b "$socket" dlq.shared.timed dlq.ordered.timed -e --json >letters.json
+        run drmqctl -b "$socket" topics purge timed --before 2060-01-01T00:00:00Z --yes
+        kept=$(drmq-recv -b "$socket" timed -e | xargs)
+        stop_drmqd future
+
+        jq -se 'map(.headers["drmq-dead-time-ms"] | tonumber / 1000 <= now) == [true, true]' letters.json
+        [ "$status" -eq 1 ]
+        [[ $output == *"kept from offset 1 on"*"in the future"*"Messages purged: 1" ]]
+        [ "$kept" = "ahead after in-2066" ]
+}
+
 @test "a directory whose log is ahead of the clock is read, and its delayed message waits" {
         mkdir "$(drmqd_dir ahead)"
         tar -C "$(drmqd_dir ahead)" -xzf "$golden/clock/stopped.tar.gz"

@@ -260,6 +260,41 @@ TEST(a_token_expires) {
         finish();
 }
 
+static void create_token(uint64_t id, uint64_t lifetime_ms, char token[static TOKEN_TEXT_BYTES]) {
+        static const uint8_t random[TOKEN_RANDOM_BYTES] = { 9 };
+        uint8_t hash[AUTH_PROOF_BYTES];
+
+        token_format(token, id, random);
+        ASSERT_OK(token_hash(token, strlen(token), hash));
+        ASSERT_EQ(access_call(&f.admin,
+                              FRAME_ACCESS_CHANGE,
+                              CHANGE(TOKEN_CREATE,
+                                     .user = "ann",
+                                     .token_id = id,
+                                     .lifetime_ms = lifetime_ms,
+                                     .token_hash = { sizeof(hash), hash })),
+                  DRMQ_ERROR_NONE);
+}
+
+TEST(tokens_expire_on_time_after_the_clock_was_ahead) {
+        const int64_t day_ms = USEC_PER_DAY / USEC_PER_MSEC;
+        char daily[TOKEN_TEXT_BYTES], brief[TOKEN_TEXT_BYTES];
+
+        start();
+        create_token(5, (uint64_t) day_ms, daily);
+        sim_process_shift_wall(f.node.process, 2 * day_ms);
+        ASSERT_EQ(access_call(&f.admin, FRAME_ACCESS_CHANGE, CHANGE(USER_ADD, .user = "later")),
+                  DRMQ_ERROR_NONE);
+        sim_process_shift_wall(f.node.process, -2 * day_ms);
+
+        create_token(6, 3000, brief);
+        broker_fixture_run(&f.node, 4 * USEC_PER_SEC);
+        reconnect();
+        ASSERT_EQ(access_log_in_with(&c, "TOKEN", brief, strlen(brief)), DRMQ_ERROR_LOGIN_FAILED);
+        ASSERT_EQ(access_log_in_with(&c, "TOKEN", daily, strlen(daily)), DRMQ_ERROR_NONE);
+        finish();
+}
+
 TEST(a_ticket_holds_for_its_own_name_and_time) {
         static const char *const names[] = { "ticket/owner/99999999999999/uid:0",
                                              "ticket/owner/1/uid:0" };
