@@ -118,6 +118,17 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
         problem 409 'with leases'
 }
 
+@test "a commit past the end of an acked topic is rejected, and changes nothing" {
+        drmqctl topics alter "$topic" --cleanup acked
+        commit 0 0
+        commit 0 5
+        problem 416 'past the end'
+        seq 7 | drmq-send "$topic" --partition 0
+        http GET "/consumer-groups/$group/topics/$topic/partitions/0/commit"
+        replies 200 '.offset == 0'
+        drmq-recv "$topic" -e | cmp - <(seq 7)
+}
+
 @test "members, revocations and offsets survive a killed leader and a restart of all nodes" {
         local first before node
 

@@ -126,6 +126,22 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         py_case messages largest_message "$topic"
 }
 
+@test "an offset that is past the end when a topic becomes acked deletes nothing" {
+        drmqctl topics create stale --partitions 3
+        echo unread | drmq-send stale --partition 1
+        echo read | drmq-send stale --partition 2
+        py_case messages store_past_the_end stale
+        drmqctl topics alter stale --cleanup acked
+        seq 7 | drmq-send stale --partition 0
+
+        is_deleted() { [ -z "$(drmq-recv stale --partition 2 -e)" ]; }
+        wait_until is_deleted
+        drmq-recv stale --partition 0 -e | cmp - <(seq 7)
+        [ "$(drmq-recv stale --partition 1 -e)" = unread ]
+        grep "Resetting offset 5 of group g to 0: it is past the end of stale/0" "$(drmqd_dir)/log"
+        grep "Resetting offset 5 of group g to 0: it is past the end of stale/1" "$(drmqd_dir)/log"
+}
+
 @test "a commit or a reset past the end of an acked topic changes nothing, and is logged" {
         drmqctl topics create queue --partitions 2 --cleanup acked
         py_case messages commit_past_the_end queue "$topic"

@@ -327,6 +327,10 @@ def behind_a_rejection(topic):
     assert [send("late", i) for i in (1, 0, 1)] == [3, 0, 0]
 
 
+def store_past_the_end(topic):
+    assert GroupConnection().commit("g", topic, {0: 5, 1: 5, 2: 1}) == [0, 0, 0]
+
+
 def commit_past_the_end(topic, other):
     c = GroupConnection()
     assert c.commit("g", topic, {0: 0, 1: 0}) == [0, 0]

@@ -122,3 +122,29 @@ void audit_commit_past_end(struct broker *b,
                       end_offset,
                       suffix);
 }
+
+void audit_reset_past_end(struct broker *b,
+                          const char *group,
+                          const struct topic_partition *tp,
+                          uint64_t offset,
+                          uint64_t first_offset) {
+        char name[TOPIC_NAME_MAX + 1], suffix[SUFFIX_MAX];
+
+        (void) printable(name, sizeof(name), group);
+        if (take_turn(b, &b->auth->commits_past_end, suffix))
+                trace(b->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_COMMIT_PAST_END,
+                      FIELDS(FIELD_TOPIC(tp->topic->name),
+                             FIELD_PARTITION(tp->number),
+                             FIELD_GROUP(name)),
+                      "Resetting offset %" PRIu64 " of group %s to %" PRIu64
+                      ": it is past the end of %s/%" PRIu32
+                      ", and the topic deletes acknowledged messages%s",
+                      offset,
+                      name,
+                      first_offset,
+                      tp->topic->name,
+                      tp->number,
+                      suffix);
+}

@@ -21,3 +21,9 @@ void audit_commit_past_end(struct broker *b,
                            const struct topic_partition *tp,
                            uint64_t offset,
                            uint64_t end_offset);
+/* A stored offset was past the end of such a partition, and is reset to @first_offset. */
+void audit_reset_past_end(struct broker *b,
+                          const char *group,
+                          const struct topic_partition *tp,
+                          uint64_t offset,
+                          uint64_t first_offset);

@@ -9,6 +9,7 @@
 #include "base/heap.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/service/trim.h"
 #include "drmqd/core/shard/compactor.h"
 
@@ -271,8 +272,11 @@ static size_t sync_topic(struct enforcer *e, const struct topic *t) {
                 const struct topic_partition *tp = t->partitions[i];
                 const struct partition *p = state_partition(e->shard->state, tp->id);
 
-                if (tp->shard != e->shard->number ||
-                    policy_equal(&t->policy.policy, p ? &p->policy.policy : &none))
+                if (tp->shard != e->shard->number)
+                        continue;
+                /* Without memory, the next produce request or deletion tries again. */
+                (void) policy_reset_offsets(e->broker, e->shard, tp->id);
+                if (policy_equal(&t->policy.policy, p ? &p->policy.policy : &none))
                         continue;
                 policy_write_partition(&e->ops, tp->id, &t->policy.policy);
                 n++;

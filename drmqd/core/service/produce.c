@@ -358,6 +358,9 @@ static enum drmq_error check_settings(const struct produce *p, unsigned i, struc
 
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
                 policy_prepare_expiry(b, j->shard);
+        if (error == DRMQ_ERROR_NONE &&
+            policy_reset_offsets(r->broker, j->shard, j->partition_id) < 0)
+                return DRMQ_ERROR_NO_MEMORY;
         if (error != DRMQ_ERROR_NONE &&
             head_judge(&j->shard->head, j->partition_id, &j->view, &j->duplicate, &j->ticket) ==
                     PRODUCER_DUPLICATE)

@@ -167,6 +167,47 @@ void policy_log_offset(struct broker *b,
                               next);
 }
 
+/* Return: 1; -ENOMEM. */
+static int
+reset_offset(struct broker *b, struct shard *s, const struct position *position, uint64_t first) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_GROUP, 0);
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        const uint64_t id = position->partition_id;
+
+        byte_writer_string(&w, position->group);
+        byte_writer_uleb(&w, id);
+        byte_writer_uleb(&w, first);
+        if (!p || proposal_take_body(p, &w) < 0)
+                return -ENOMEM;
+
+        audit_reset_past_end(b,
+                             position->group,
+                             state_topic_partition(broker_metadata_state(b), id),
+                             position->offset,
+                             first);
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), NULL, NULL);
+        return 1;
+}
+
+int policy_reset_offsets(struct broker *b, struct shard *s, uint64_t partition_id) {
+        const struct partition *p;
+        int r = 0;
+
+        if (topic_policy_of(b, partition_id)->values[POLICY_CLEANUP] != CLEANUP_ACKED)
+                return 0;
+        p = state_partition(s->state, partition_id);
+        for (struct map_node *n = state_position_from(s->state, partition_id, ""); n && r >= 0;
+             n = map_next(n)) {
+                const struct position *position = CONTAINER_OF(n, struct position, by_key);
+
+                if (position->partition_id != partition_id)
+                        break;
+                if (position->offset > (p ? p->next_offset : 0))
+                        r = reset_offset(b, s, position, p ? p->first_offset : 0);
+        }
+        return r;
+}
+
 /* ---- Purge ---- */
 
 struct purge {

@@ -34,3 +34,8 @@ void handle_purge(struct request *r);
 bool policy_forbids_offset(const struct broker *b, uint64_t partition_id, uint64_t offset);
 /* Logs such an offset. */
 void policy_log_offset(struct broker *b, const char *group, uint64_t partition_id, uint64_t offset);
+/* Proposes to reset such offsets, if any are stored, to the partition's first offset. They were committed
+ * before the topic had this setting, or by an older version. The leader calls it before it appends messages,
+ * which would hide them, and before it deletes messages.
+ * Return: 1 if there were any; 0; -ENOMEM. */
+int policy_reset_offsets(struct broker *b, struct shard *s, uint64_t partition_id);

@@ -6,6 +6,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/readers.h"
+#include "drmqd/core/service/topic-policy.h"
 
 /* Messages outlive their retention by at most 1% of it, within these bounds. */
 #define SEARCH_MS_MIN INT64_C(1000)
@@ -296,6 +297,10 @@ static enum step step_acked(struct trim *t,
 
         if (p->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED)
                 return STEP_DONE;
+        if (policy_reset_offsets(t->broker, t->shard, p->id) != 0) {
+                retry_later(task);
+                return STEP_DONE;
+        }
 
         n = find_acked(t->shard->state, p, task->end_offset, &offset, ranges);
         if (n > 0) {

@@ -2,6 +2,7 @@
 
 /* The leader's decisions that depend on time, which passes at no cost here. */
 
+#include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
@@ -70,6 +71,52 @@ TEST(messages_go_when_they_are_old_and_the_shard_is_otherwise_idle) {
         ASSERT_EQ(state_partition(data(&x), id)->first_offset, 3);
         broker_fixture_run(&x.f, 2 * USEC_PER_MINUTE);
         ASSERT_EQ(state_partition(data(&x), id)->first_offset, 5);
+        done(&x);
+}
+
+/* Stores an offset without the checks of a commit, as an older version did. */
+static void store_offset(struct fixture *x, uint64_t id, uint64_t offset) {
+        struct shard *s = broker_find_shard(x->f.broker, 1);
+        struct proposal *p = proposal_new(ENTRY_GROUP, 0);
+        struct byte_writer w = { 0 };
+
+        byte_writer_string(&w, "g");
+        byte_writer_uleb(&w, id);
+        byte_writer_uleb(&w, offset);
+        ASSERT_OK(proposal_take_body(p, &w));
+        (void) shard_propose(s, p, shard_append_time_ms(s), NULL, NULL);
+        broker_settle(x->f.broker);
+        broker_fixture_run(&x->f, 5 * USEC_PER_SEC);
+}
+
+static void assert_all_kept(struct fixture *x, uint64_t id) {
+        uint64_t offset;
+
+        broker_fixture_run(&x->f, USEC_PER_MINUTE);
+        ASSERT_TRUE(state_position(data(x), "g", id, &offset));
+        ASSERT_EQ(offset, 0);
+        ASSERT_EQ(state_partition(data(x), id)->first_offset, 0);
+}
+
+TEST(a_stored_offset_past_the_end_deletes_nothing) {
+        struct fixture x;
+        uint64_t id;
+
+        /* It is found when the setting takes effect, */
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        store_offset(&x, id, 5);
+        set(&x, "a", POLICY_CLEANUP, CLEANUP_ACKED);
+        assert_all_kept(&x, id);
+
+        /* before new messages hide it, */
+        store_offset(&x, id, 5);
+        (void) broker_client_produce(&x.c, id, 7, 10);
+        assert_all_kept(&x, id);
+
+        /* and before messages are deleted. */
+        store_offset(&x, id, 9);
+        assert_all_kept(&x, id);
         done(&x);
 }
 
