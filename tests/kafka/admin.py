@@ -150,7 +150,6 @@ def create_errors():
         (38, new_topic("zero", replicas=0)),
         (39, new_topic("placed", assigned=[dict(index=0, nodes=[1])])),
         (42, new_topic("twice")),
-        (42, new_topic("twice")),
         (0, new_topic("tuned", configs={"segment.bytes": "1000000", "min.insync.replicas": "2"})),
     ] + [(40, new_topic(f"config-{i}", configs=configs)) for i, configs in enumerate([
         {"unknown": "1"}, {"retention.ms": "soon"}, {"retention.ms": "-2"}, {"cleanup.policy": "shred"},
@@ -161,7 +160,8 @@ def create_errors():
         {"message.format.version": "3\nretention.ms=1"},
     ])]
     for validate in True, False:
-        results = c.ask("create_topics", topics=[topic for _, topic in cases], validate=validate).topics
+        results = c.ask("create_topics", topics=[topic for _, topic in cases] + [new_topic("twice")],
+                        validate=validate).topics
         for (error, topic), result in zip(cases, results, strict=True):
             assert result.error == error and bool(result.message) == bool(error), result
             assert (metadata(c, topic["name"]).error == 0) == (error == 0 and not validate)

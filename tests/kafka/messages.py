@@ -91,7 +91,8 @@ def bad_batches(topic):
     legacy.append(0, 1000, None, b"old")
     bad = [
         (2, good[:-1] + b"!"),
-        (2, good[:-1]),
+        (87, good[:-1]),
+        (87, batch([b"x"], count=2, last_delta=1)),
         (87, batch([b"x"], body=lambda b: b"\xff" * len(b))),
         (87, batch([PADDING], count=2, last_delta=1)),
         (87, batch([PADDING], codec="gzip", count=2**31 - 1, last_delta=2**31 - 2)),

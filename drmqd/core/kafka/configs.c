@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* DescribeConfigs, AlterConfigs and IncrementalAlterConfigs, and DescribeCluster. */
+/* DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/group-configs.h"
 #include "drmqd/core/kafka/topic-configs.h"
@@ -7,7 +7,6 @@
 #define RESOURCE_TOPIC 2
 #define RESOURCE_BROKER 4
 #define KEY_INCREMENTAL_ALTER 44
-#define ENDPOINT_BROKERS 1
 
 /* These two serve the requests and the responses of all three config APIs. */
 struct resource {
@@ -320,52 +319,6 @@ static int handle_alter(struct kafka_call *call) {
         return kafka_admin_begin(call, alter);
 }
 
-/* ---- DescribeCluster ---- */
-
-KAFKA_SCHEMA(kafka_node,
-             KAFKA_FIELD(id),
-             KAFKA_FIELD(host),
-             KAFKA_FIELD(port),
-             KAFKA_FIELD(rack, .is_nullable = true))
-
-struct cluster_info {
-        enum kafka_error error;
-        int8_t endpoint_type;
-        const char *id;
-        int32_t controller;
-        struct kafka_node *nodes;
-        size_t n_nodes;
-};
-KAFKA_SCHEMA_OF(cluster_request,
-                cluster_info,
-                KAFKA_FIXED(KAFKA_BOOL, false), /* include operations */
-                KAFKA_FIELD(endpoint_type, .since = 1, .value = ENDPOINT_BROKERS))
-KAFKA_SCHEMA(cluster_info,
-             KAFKA_THROTTLE(),
-             KAFKA_FIELD(error),
-             KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* message */
-             KAFKA_FIXED(KAFKA_INT8, ENDPOINT_BROKERS, .since = 1),
-             KAFKA_FIELD(id),
-             KAFKA_FIELD(controller),
-             KAFKA_STRUCTS(nodes, kafka_node),
-             KAFKA_FIXED(KAFKA_INT32, INT32_MIN)) /* operations: unknown */
-
-static int describe_cluster(struct kafka_call *call) {
-        struct cluster_info *c = call->body;
-
-        c->id = kafka_cluster_id(call);
-        c->controller = (int32_t) kafka_controller(call) ?: -1;
-        if (c->endpoint_type != ENDPOINT_BROKERS)
-                c->error = KAFKA_MISMATCHED_ENDPOINT_TYPE;
-        if (!c->id || kafka_list_nodes(call, &c->nodes, &c->n_nodes) < 0)
-                return -ENOMEM;
-        return kafka_respond(call, c);
-}
-
-static int handle_cluster(struct kafka_call *call) {
-        return kafka_refresh_then(call, describe_cluster);
-}
-
 const struct kafka_api kafka_config_apis[] = {
         { .wire = { "DescribeConfigs",
                     32,
@@ -386,8 +339,5 @@ const struct kafka_api kafka_config_apis[] = {
                     incremental_request_schema,
                     alter_response_schema },
           .handle = handle_alter },
-        { .wire = { "DescribeCluster", 60, 0, 1, 0, cluster_request_schema, cluster_info_schema },
-          .handle = handle_cluster,
-          .is_read_only = true },
         {},
 };

@@ -6,7 +6,7 @@
  */
 #include <stdio.h>
 
-#include "drmqd/core/kafka/admin.h"
+#include "drmqd/core/kafka/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/positions.h"
@@ -441,7 +441,7 @@ static int describe(struct kafka_call *call) {
                 if (describe_one(call, out) < 0)
                         return -ENOMEM;
                 out->operations = q->with_operations && !out->error
-                                          ? kafka_group_operations(call, out->name)
+                                          ? kafka_operations(call, RESOURCE_GROUP, out->name)
                                           : NO_OPERATIONS;
         }
         return kafka_respond(call, q);

@@ -213,7 +213,7 @@ static int add_resources(struct kafka_call *call, int types) {
         struct kafka_node *nodes;
         size_t n_nodes;
 
-        if (kafka_list_nodes(call, &nodes, &n_nodes) < 0)
+        if (kafka_list_nodes(call, /* with_down= */ false, &nodes, &n_nodes) < 0)
                 return -ENOMEM;
         q->all = kafka_new(call,
                            struct config_resource,

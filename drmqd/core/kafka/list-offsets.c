@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* ListOffsets: the first offset of a partition, its end, or the first message at or after a time. */
+#include <stdlib.h>
+
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/lookup.h"
 
@@ -21,6 +23,7 @@ struct offset_partition {
         enum kafka_error error;
         int64_t offset;
         const Drmq__Proto__OffsetQuery *query;
+        bool is_repeat;
 };
 
 struct offset_topic {
@@ -96,6 +99,36 @@ static Drmq__Proto__OffsetKind kind_of(int64_t time_ms) {
                                          : DRMQ__PROTO__OFFSET_KIND__OFFSET_BEGINNING;
 }
 
+static int index_compare(const void *a, const void *b) {
+        const struct offset_partition *x = *(struct offset_partition *const *) a;
+        const struct offset_partition *y = *(struct offset_partition *const *) b;
+
+        return CMP(x->index, y->index) ?: CMP(x, y);
+}
+
+/* A partition that is listed twice fails, and gets one result. Returns 0 or -ENOMEM. */
+static int merge_repeats(struct kafka_call *call, struct offset_topic *t) {
+        struct offset_partition **sorted =
+                kafka_new(call, struct offset_partition *, t->n_partitions);
+        size_t n = 0;
+
+        if (!sorted)
+                return -ENOMEM;
+        for (size_t i = 0; i < t->n_partitions; i++)
+                sorted[i] = t->partitions + i;
+        qsort(sorted, t->n_partitions, sizeof(sorted[0]), index_compare);
+        for (size_t i = 1; i < t->n_partitions; i++)
+                if (sorted[i - 1]->index == sorted[i]->index) {
+                        sorted[i - 1]->error = KAFKA_INVALID_REQUEST;
+                        sorted[i]->is_repeat = true;
+                }
+        for (size_t i = 0; i < t->n_partitions; i++)
+                if (!t->partitions[i].is_repeat)
+                        t->partitions[n++] = t->partitions[i];
+        t->n_partitions = n;
+        return 0;
+}
+
 static int submit(struct kafka_call *call) {
         Drmq__Proto__OffsetsRequest native = DRMQ__PROTO__OFFSETS_REQUEST__INIT;
         const struct offset_list *q = call->body;
@@ -116,6 +149,8 @@ static int submit(struct kafka_call *call) {
                 const enum kafka_error denial =
                         kafka_topic_denial(call, q->topics[i].name, /* id= */ NULL);
 
+                if (merge_repeats(call, q->topics + i) < 0)
+                        return -ENOMEM;
                 for (size_t k = 0; k < q->topics[i].n_partitions; k++) {
                         struct offset_partition *p = q->topics[i].partitions + k;
                         Drmq__Proto__OffsetQuery *query = queries + native.n_query;
@@ -128,7 +163,7 @@ static int submit(struct kafka_call *call) {
                                 p->error = denial ?: KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
                         else if (p->time_ms < TIME_LATEST_TIERED)
                                 p->error = KAFKA_UNSUPPORTED_VERSION;
-                        else if (p->time_ms != TIME_LATEST_TIERED)
+                        else if (!p->error && p->time_ms != TIME_LATEST_TIERED)
                                 p->query = native.query[native.n_query++] = query;
                 }
         }

@@ -99,14 +99,16 @@ bool kafka_replica_is_in_sync(const struct kafka_call *call,
         return false;
 }
 
-int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node *ret) {
+static int
+find_node(struct kafka_call *call, uint64_t node_id, bool with_down, struct kafka_node *ret) {
         _cleanup_(address_done) struct address a = {};
         const struct broker *b = call->broker;
         const char *address = broker_client_address(b, call->conn->listener, node_id);
         const char *rack = kafka_node_rack(call, node_id);
+        const bool is_down = !peers_is_up(b->peers, node_id);
         int r;
 
-        if (!address || !peers_is_up(b->peers, node_id))
+        if (!address || (is_down && !with_down))
                 return -ENOENT;
         r = parse_address(address, KAFKA_PORT, &a);
         if (r < 0 || !a.host)
@@ -117,11 +119,19 @@ int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node
                 .host = arena_string(&call->arena, a.host, strlen(a.host)),
                 .port = a.port,
                 .rack = rack[0] ? arena_string(&call->arena, rack, strlen(rack)) : NULL,
+                .is_down = is_down,
         };
         return ret->host && (ret->rack || !rack[0]) ? 0 : -ENOMEM;
 }
 
-int kafka_list_nodes(struct kafka_call *call, struct kafka_node **ret, size_t *ret_n) {
+int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node *ret) {
+        return find_node(call, node_id, /* with_down= */ false, ret);
+}
+
+int kafka_list_nodes(struct kafka_call *call,
+                     bool with_down,
+                     struct kafka_node **ret,
+                     size_t *ret_n) {
         const struct map *all = &broker_metadata_state(call->broker)->cluster.nodes;
         struct kafka_node *nodes = kafka_new(call, struct kafka_node, all->n_nodes + 1);
         size_t n = 0;
@@ -130,8 +140,10 @@ int kafka_list_nodes(struct kafka_call *call, struct kafka_node **ret, size_t *r
         if (!nodes)
                 return -ENOMEM;
         MAP_FOREACH(all, i) {
-                r = kafka_find_node(
-                        call, CONTAINER_OF(i, struct cluster_node, by_id)->id, nodes + n);
+                r = find_node(call,
+                              CONTAINER_OF(i, struct cluster_node, by_id)->id,
+                              with_down,
+                              nodes + n);
                 if (r == -ENOMEM)
                         return r;
                 n += r >= 0;

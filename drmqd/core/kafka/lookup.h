@@ -32,6 +32,7 @@ struct kafka_node {
         const char *host;
         int32_t port;
         const char *rack; /* NULL: none */
+        bool is_down;
 };
 
 /* The rack of a node, or "" if it has none. The pointer is valid until the next event. */
@@ -44,8 +45,12 @@ bool kafka_replica_is_in_sync(const struct kafka_call *call,
 /* Where the client can reach a node. Returns 0, -ENOMEM, or -ENOENT if the node is unknown, is down,
  * or has no TCP address. */
 int kafka_find_node(struct kafka_call *call, uint64_t node_id, struct kafka_node *ret);
-/* All nodes that kafka_find_node() finds, by ascending id. Returns 0 or -ENOMEM. */
-int kafka_list_nodes(struct kafka_call *call, struct kafka_node **ret, size_t *ret_n);
+/* All nodes that kafka_find_node() finds, and with @with_down those that are down, by ascending id.
+ * Returns 0 or -ENOMEM. */
+int kafka_list_nodes(struct kafka_call *call,
+                     bool with_down,
+                     struct kafka_node **ret,
+                     size_t *ret_n);
 /* The leader of shard 0, or 0 if none is known. */
 uint64_t kafka_controller(const struct kafka_call *call);
 /* The cluster's id in hexadecimal, or NULL without memory. */

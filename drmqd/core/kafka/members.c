@@ -144,16 +144,6 @@ enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *gr
         return leads(call->broker) ? kafka_group_error(call, group) : KAFKA_NOT_COORDINATOR;
 }
 
-int32_t kafka_group_operations(const struct kafka_call *call, const char *group) {
-        enum { READ = 3, DELETE = 6, DESCRIBE = 8, DESCRIBE_CONFIGS = 10, ALTER_CONFIGS = 11 };
-        const struct grants g = conn_grants(call->conn);
-        const unsigned rights = grants_rights(&g, RESOURCE_GROUP, group);
-
-        return (rights & RIGHT_READ ? 1 << READ : 0) |
-               (rights & RIGHT_DESCRIBE ? 1 << DESCRIBE | 1 << DESCRIBE_CONFIGS : 0) |
-               (rights & RIGHT_MANAGE ? 1 << DELETE | 1 << ALTER_CONFIGS : 0);
-}
-
 bool kafka_is_coordinator(const struct kafka_call *call) {
         return leads(call->broker) && has_groups(call->broker);
 }

@@ -59,8 +59,6 @@ struct ordered_group *kafka_find_group(const struct kafka_call *call, const char
 enum kafka_error kafka_group_error(struct kafka_call *call, const char *group);
 /* The same, and whether this node is the coordinator. */
 enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group);
-/* The client's rights on a group, as Kafka's bit field of authorized operations. */
-int32_t kafka_group_operations(const struct kafka_call *call, const char *group);
 /* Whether this node can coordinate groups. */
 bool kafka_is_coordinator(const struct kafka_call *call);
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Metadata: nodes, topics and the leaders of their partitions. It also creates missing topics. */
+/* Metadata and DescribeCluster: nodes, topics and the leaders of their partitions. Metadata also creates
+ * missing topics. */
 #include <stdlib.h>
 
 #include "base/parse.h"
@@ -149,7 +150,8 @@ static int respond(struct kafka_call *call) {
         if (call->broker->stage != BROKER_SERVING)
                 return -ECANCELED; /* the client asks another node */
         if (!response.cluster_id ||
-            kafka_list_nodes(call, &response.nodes, &response.n_nodes) < 0 ||
+            kafka_list_nodes(call, /* with_down= */ false, &response.nodes, &response.n_nodes) <
+                    0 ||
             describe_topics(call, &response) < 0)
                 return -ENOMEM;
         return kafka_respond(call, &response);
@@ -252,9 +254,80 @@ static int handle_metadata(struct kafka_call *call) {
         return kafka_then(call, create_missing, KAFKA_REFRESH_USEC);
 }
 
+/* ---- DescribeCluster ---- */
+
+enum { ENDPOINT_BROKERS = 1, ENDPOINT_CONTROLLERS };
+
+struct cluster_request {
+        bool with_operations, with_down;
+        int8_t endpoint_type;
+};
+KAFKA_SCHEMA(cluster_request,
+             KAFKA_FIELD(with_operations),
+             KAFKA_FIELD(endpoint_type, .since = 1, .value = ENDPOINT_BROKERS),
+             KAFKA_FIELD(with_down, .since = 2))
+
+struct cluster_response {
+        enum kafka_error error;
+        const char *message, *id;
+        int32_t controller, operations;
+        struct kafka_node *nodes;
+        size_t n_nodes;
+};
+KAFKA_SCHEMA_OF(described_node,
+                kafka_node,
+                KAFKA_FIELD(id),
+                KAFKA_FIELD(host),
+                KAFKA_FIELD(port),
+                KAFKA_FIELD(rack, .is_nullable = true),
+                KAFKA_FIELD(is_down, .since = 2))
+KAFKA_SCHEMA(cluster_response,
+             KAFKA_THROTTLE(),
+             KAFKA_FIELD(error),
+             KAFKA_FIELD(message, .is_nullable = true),
+             KAFKA_FIXED(KAFKA_INT8, ENDPOINT_BROKERS, .since = 1),
+             KAFKA_FIELD(id),
+             KAFKA_FIELD(controller),
+             KAFKA_STRUCTS(nodes, described_node),
+             KAFKA_FIELD(operations))
+
+static int describe_cluster(struct kafka_call *call) {
+        const struct cluster_request *q = call->body;
+        struct cluster_response response = { .controller = -1, .operations = KAFKA_NO_OPERATIONS };
+
+        if (q->endpoint_type != ENDPOINT_BROKERS) {
+                response.error = q->endpoint_type == ENDPOINT_CONTROLLERS
+                                         ? KAFKA_MISMATCHED_ENDPOINT_TYPE
+                                         : KAFKA_UNSUPPORTED_ENDPOINT_TYPE;
+                response.message = "DRMQ has only broker endpoints";
+                return kafka_respond(call, &response);
+        }
+        response.id = kafka_cluster_id(call);
+        response.controller = (int32_t) kafka_controller(call) ?: -1;
+        if (q->with_operations)
+                response.operations = kafka_cluster_operations(call);
+        if (!response.id ||
+            kafka_list_nodes(call, q->with_down, &response.nodes, &response.n_nodes) < 0)
+                return -ENOMEM;
+        return kafka_respond(call, &response);
+}
+
+static int handle_cluster(struct kafka_call *call) {
+        return kafka_refresh_then(call, describe_cluster);
+}
+
 const struct kafka_api kafka_metadata_apis[] = {
         { .wire = { "Metadata", 3, 0, 13, 9, metadata_request_schema, metadata_response_schema },
           .handle = handle_metadata,
+          .is_read_only = true },
+        { .wire = { "DescribeCluster",
+                    60,
+                    0,
+                    2,
+                    0,
+                    cluster_request_schema,
+                    cluster_response_schema },
+          .handle = handle_cluster,
           .is_read_only = true },
         {},
 };

@@ -92,6 +92,17 @@ struct produce {
         const struct kafka_reply *reply;
 };
 
+/* Whether the producer has built the batch with an impossible number of records. The checksum is computed
+ * only then, to tell that from corruption on the way, after which a retry can succeed. */
+static bool has_wrong_count(const struct batch_view *v) {
+        if (v->n_records > 0 && v->last_offset_delta == v->n_records - 1 &&
+            v->size > BATCH_HEADER_BYTES &&
+            (batch_codec(v) != CODEC_NONE ||
+             (size_t) v->n_records <= (v->size - BATCH_HEADER_BYTES) / RECORD_BYTES_MIN))
+                return false;
+        return crc32c(0, v->data + BATCH_CHECKED_FROM, v->size - BATCH_CHECKED_FROM) == v->crc;
+}
+
 /* Rejects what the native request would not tell apart from a corrupt batch. As in Kafka, the size limit of
  * the topic applies to the whole batch. */
 static void check_partition(const struct kafka_call *call,
@@ -112,9 +123,16 @@ static void check_partition(const struct kafka_call *call,
                    (records->size > magic && records->data[magic] < BATCH_MAGIC)) {
                 result->error = KAFKA_UNSUPPORTED_FOR_MESSAGE_FORMAT;
                 result->message = "DRMQ accepts only message format 2 (Kafka 0.11 and later)";
-        } else if (records->size == 0 || batch_view_init(records->data, records->size, &v) > 0) {
+        } else if (records->size > magic && records->data[magic] > BATCH_MAGIC) {
+                result->error = KAFKA_CORRUPT_MESSAGE;
+                result->message = "The message format is unknown";
+        } else if (batch_view_init(records->data, records->size, &v) != 0) {
                 result->error = KAFKA_INVALID_RECORD;
-                result->message = "Send exactly one record batch per partition";
+                result->message = "Send exactly one complete record batch per partition";
+        } else if (has_wrong_count(&v)) {
+                result->error = KAFKA_INVALID_RECORD;
+                result->message =
+                        "The batch does not have the number of records that its header gives";
         } else if (max_bytes > 0 && records->size > max_bytes && result->error == KAFKA_NONE) {
                 result->error = KAFKA_MESSAGE_TOO_LARGE;
                 result->message = "The batch is larger than the topic's max.message.bytes";
@@ -318,12 +336,14 @@ static int handle_produce(struct kafka_call *call) {
 
 struct init_request {
         const char *transactional_id;
+        int64_t previous_id;
+        int16_t previous_epoch;
 };
 KAFKA_SCHEMA(init_request,
              KAFKA_FIELD(transactional_id, .is_nullable = true),
-             KAFKA_FIXED(KAFKA_INT32, 0),              /* transaction timeout */
-             KAFKA_FIXED(KAFKA_INT64, -1, .since = 3), /* previous id */
-             KAFKA_FIXED(KAFKA_INT16, -1, .since = 3)) /* previous epoch */
+             KAFKA_FIXED(KAFKA_INT32, 0), /* transaction timeout */
+             KAFKA_FIELD(previous_id, .since = 3, .value = -1),
+             KAFKA_FIELD(previous_epoch, .since = 3, .value = -1))
 
 struct init_response {
         enum kafka_error error;
@@ -337,7 +357,10 @@ static int handle_init(struct kafka_call *call) {
         const struct init_request *q = call->body;
         struct init_response response = { KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, -1, -1 };
 
-        if (!q->transactional_id || !q->transactional_id[0])
+        /* Unlike Kafka, take an empty transactional id for none: some old clients cannot send null. */
+        if ((q->previous_id == -1) != (q->previous_epoch == -1))
+                response.error = KAFKA_INVALID_REQUEST;
+        else if (!q->transactional_id || !q->transactional_id[0])
                 response = (struct init_response){ .id = producer_id_issue(call->broker) };
         return kafka_respond(call, &response);
 }

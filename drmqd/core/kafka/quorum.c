@@ -107,7 +107,7 @@ describe_members(struct kafka_call *call, const Drmq__Proto__ShardView *v, struc
 static int describe_nodes(struct kafka_call *call, struct quorums *q) {
         struct kafka_node *nodes;
 
-        if (kafka_list_nodes(call, &nodes, &q->n_nodes) < 0 ||
+        if (kafka_list_nodes(call, /* with_down= */ false, &nodes, &q->n_nodes) < 0 ||
             !(q->nodes = kafka_new(call, struct quorum_node, q->n_nodes)))
                 return -ENOMEM;
         for (size_t i = 0; i < q->n_nodes; i++) {

@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "drmqd/core/kafka/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/positions.h"
 #include "drmqd/core/kafka/share-session.h"
@@ -45,7 +46,7 @@ static int assign_topic(struct kafka_call *call, const struct topic *t, struct a
 
 struct heartbeat_request {
         const char *group, *member_id;
-        int32_t epoch;       /* 0: join; negative: leave */
+        int32_t epoch;       /* 0: join; -1: leave */
         const char **topics; /* NULL: unchanged */
         size_t n_topics;
 
@@ -215,6 +216,8 @@ static int handle_heartbeat(struct kafka_call *call) {
         if (!q->member_id[0] || (q->epoch == 0 && !q->topics))
                 return fail(
                         call, KAFKA_INVALID_REQUEST, "A member needs an id and a list of topics");
+        if (q->epoch < -1)
+                return fail(call, KAFKA_INVALID_REQUEST, "The member epoch must be at least -1");
         if (q->epoch < 0)
                 return kafka_respond(call,
                                      &(struct heartbeat_response){ .member_id = q->member_id,
@@ -382,7 +385,7 @@ static int on_listed(struct kafka_call *call) {
 
         *g = (struct described_group){ .error = job->error,
                                        .name = job->group,
-                                       .operations = INT32_MIN };
+                                       .operations = KAFKA_NO_OPERATIONS };
         if (!g->error && !q->exists) {
                 g->error = KAFKA_GROUP_ID_NOT_FOUND;
                 g->message = SHARE_GROUP_NOT_FOUND;
@@ -390,7 +393,7 @@ static int on_listed(struct kafka_call *call) {
         if (!g->error && describe_members(call, &q->usages, g) < 0)
                 return -ENOMEM;
         if (!g->error && q->with_operations)
-                g->operations = kafka_group_operations(call, g->name);
+                g->operations = kafka_operations(call, RESOURCE_GROUP, g->name);
         return kafka_then(call, describe_next, USEC_INFINITY);
 }
 

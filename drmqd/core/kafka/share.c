@@ -384,6 +384,14 @@ static int replace_session(struct kafka_call *call) {
         return kafka_then(call, update_session, KAFKA_REFRESH_USEC);
 }
 
+static bool has_acks(const struct share_call *q) {
+        for (size_t i = 0; i < q->n_topics; i++)
+                for (size_t k = 0; k < q->topics[i].n_partitions; k++)
+                        if (q->topics[i].partitions[k].n_acks > 0)
+                                return true;
+        return false;
+}
+
 static int handle_share(struct kafka_call *call) {
         struct share_call *q = call->body;
         const struct share_session *s;
@@ -401,7 +409,10 @@ static int handle_share(struct kafka_call *call) {
         if (!q->member_id[0])
                 return fail(call, KAFKA_INVALID_REQUEST, "The member id is empty");
         if (q->epoch == EPOCH_OPEN && call->header.key == KEY_SHARE_FETCH)
-                return replace_session(call);
+                return has_acks(q) ? fail(call,
+                                          KAFKA_INVALID_REQUEST,
+                                          "A new session has nothing to acknowledge")
+                                   : replace_session(call);
         if (q->epoch != EPOCH_OPEN &&
             (!s->group || !streq(s->group, q->group) || s->member != share_member_id(q->member_id)))
                 return fail(call, KAFKA_SHARE_SESSION_NOT_FOUND, /* message= */ NULL);

@@ -51,6 +51,15 @@ static void take_results(struct kafka_call *call, Drmq__Proto__TopicResult **res
         }
 }
 
+/* A topic that is named twice fails, and gets one result. */
+static int check_request(struct kafka_call *call, struct admin_topics *q) {
+        const int r = kafka_admin_check(call, q->all, q->n_all, sizeof(q->all[0]));
+
+        return r < 0 ? r
+                     : kafka_admin_merge_repeats(
+                               call, q->all, &q->n_all, sizeof(q->all[0]), KAFKA_INVALID_REQUEST);
+}
+
 static void check_partitions(struct kafka_call *call, struct admin_topic *t, uint32_t n_min) {
         if (t->n_assignments > 0)
                 kafka_item_fail(call,
@@ -192,8 +201,7 @@ static int create(struct kafka_call *call) {
         Drmq__Proto__NewTopic *topics = kafka_new(call, Drmq__Proto__NewTopic, q->n_all);
 
         native.topic = kafka_new(call, Drmq__Proto__NewTopic *, q->n_all);
-        if (!topics || !native.topic ||
-            kafka_admin_check(call, q->all, q->n_all, sizeof(q->all[0])) < 0)
+        if (!topics || !native.topic || check_request(call, q) < 0)
                 return -ENOMEM;
 
         FOREACH_TOPIC(q, t) {
@@ -265,17 +273,17 @@ static int on_deleted(struct kafka_call *call) {
 static int resolve_old_topic(struct kafka_call *call, struct admin_topic *t) {
         const struct topic *found = kafka_find_topic(call, t->item.name, &t->id);
 
+        if (!t->item.name == bytes_are_zero(&t->id, sizeof(t->id)))
+                kafka_item_fail(call,
+                                &t->item,
+                                KAFKA_INVALID_REQUEST,
+                                "Give either the topic's name or its id");
         kafka_item_permit(call, &t->item, &t->id);
         if (t->item.error != KAFKA_NONE)
                 return 0;
         if (!found) {
                 kafka_item_fail(
                         call, &t->item, kafka_not_found(found, &t->id), "The topic does not exist");
-                return 0;
-        }
-        if (t->item.name && !streq(t->item.name, found->name)) {
-                kafka_item_fail(
-                        call, &t->item, KAFKA_INVALID_REQUEST, "The id belongs to another topic");
                 return 0;
         }
         t->id = kafka_topic_id(found);
@@ -299,7 +307,7 @@ static int delete_topics(struct kafka_call *call) {
                         return -ENOMEM;
         }
         native.name = kafka_new(call, char *, q->n_all);
-        if (!native.name || kafka_admin_check(call, q->all, q->n_all, sizeof(q->all[0])) < 0)
+        if (!native.name || check_request(call, q) < 0)
                 return -ENOMEM;
 
         FOREACH_TOPIC(q, t) {
@@ -352,7 +360,7 @@ static int extend(struct kafka_call *call) {
         Drmq__Proto__TopicAlterRequest native = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
         struct admin_topics *q = call->body;
 
-        if (kafka_admin_check(call, q->all, q->n_all, sizeof(q->all[0])) < 0)
+        if (check_request(call, q) < 0)
                 return -ENOMEM;
         FOREACH_TOPIC(q, t) {
                 const struct topic *found = kafka_item_topic(call, &t->item);
