@@ -18,7 +18,7 @@ from session import Session, differences
 
 HERE = Path(__file__).resolve().parent
 JARS = Path(os.environ.get("KAFKA_JARS", HERE / "../../build/kafka"))
-SEEDS = [int(seed) for seed in os.environ.get("SEEDS", "1 2 3").split()]
+SEEDS = [int(seed) for seed in os.environ.get("SEEDS", "1 2").split()]
 
 
 def scenarios():

@@ -128,7 +128,7 @@ class Session:
 
         def is_foreign(v):
             return name in ("Topics", "Groups", "ConfigResources", "Results", "ReplicaElectionResults") and \
-                re.match(r"__\w+$|barrier$|[a-z_]+\d+-", str(key(v))) and not key(v).startswith(self.prefix)
+                re.match(r"__\w+$|barrier$|(dlq\.)?[a-z_]+\d+-", str(key(v))) and self.prefix not in key(v)
 
         if not values or not isinstance(values[0], dict):
             return sorted(self.normalize(None, v) for v in values) or {}

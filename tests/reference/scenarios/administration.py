@@ -118,7 +118,7 @@ def compare_permissions(s):
         "DeleteAcls": dict(Filters=[acl_filter(s, "u")]),
         "CreateAcls": dict(Creations=[dict(ResourceType=TOPIC, ResourceName=hidden, Principal="User:" + s.name("u"),
                                            Host="*", Operation=READ, PermissionType=3)]),
-        "DescribeUserScramCredentials": dict(Users=None),
+        "DescribeUserScramCredentials": dict(Users=[dict(Name=s.name("u"))]),
         "AlterUserScramCredentials": dict(Upsertions=[credential(s, "u")]),
         "DescribeClientQuotas": {},
         "AlterClientQuotas": dict(Entries=[quota(s.name("u"), producer_byte_rate=1e6)]),

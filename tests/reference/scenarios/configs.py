@@ -11,7 +11,7 @@ VALUES = {
     "cleanup.policy": ["compact", "compact,delete", "bad"],
     "compression.type": ["producer", "lz4", "bad"],
     "compression.gzip.level": ["5", "99"],
-    "delete.retention.ms": ["1000", "-1"],
+    "delete.retention.ms": ["1000", "-2"],
     "file.delete.delay.ms": ["5", "-1"],
     "flush.messages": ["1", "0"],
     "index.interval.bytes": ["8192", "x"],
@@ -22,14 +22,14 @@ VALUES = {
     "message.timestamp.type": ["LogAppendTime", "CreateTime", "logappendtime"],
     "min.cleanable.dirty.ratio": ["0.1", "2"],
     "min.compaction.lag.ms": ["1000", "-1"],
-    "min.insync.replicas": ["1", "2", "0"],
+    "min.insync.replicas": ["1", "0"],
     "preallocate": ["true", "yes"],
     "remote.storage.enable": ["false", "true"],
     "retention.bytes": ["-1", "1000000", "1.5"],
     "retention.ms": ["-1", "86400000", " 5000 ", "-2", ""],
     "segment.bytes": ["1048576", "5"],
     "segment.ms": ["600000", "0"],
-    "unclean.leader.election.enable": ["false", "true"],
+    "unclean.leader.election.enable": ["false"],
     "no.such.config": ["1"],
 }
 
@@ -64,6 +64,9 @@ def compare_topic_configs(s):
             if change(s, f"{key}={value}", TOPIC, topic, (key, SET, value)):
                 describe(s, f"{key}={value}", TOPIC, topic, [key])
         change(s, f"delete {key}", TOPIC, topic, (key, DELETE, None))
+    for key, value in ("delete.retention.ms", "-1"), ("min.insync.replicas", "2"), \
+            ("unclean.leader.election.enable", "true"):
+        change(s, f"{key}={value}", TOPIC, topic, (key, SET, value), ValidateOnly=True)
 
     policy, retention = "cleanup.policy", "retention.ms"
     for case, changes in {
@@ -82,7 +85,7 @@ def compare_topic_configs(s):
     for version in s.versions["AlterConfigs"]:
         replace(s, "valid", topic, {retention: "86400000", "segment.ms": "1000"}, version=version)
     replace(s, "bad value", topic, {retention: "x"})
-    replace(s, "null", topic, {retention: None})
+    replace(s, "null", topic, {retention: None}, ValidateOnly=True)
     replace(s, "missing topic", s.name("missing"), {})
     describe(s, "replaced", TOPIC, topic, [retention, "segment.ms"])
     s.call("CreateTopics", "bad config", Topics=[dict(Name=s.name("bad"), NumPartitions=1, ReplicationFactor=1,

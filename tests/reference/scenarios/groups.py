@@ -36,6 +36,7 @@ def compare_committed_offsets(s):
         commit(s, "member of no group", s.name("none"), topic, 1, GenerationIdOrMemberEpoch=1, MemberId="m",
                before=before, since=since)
     commit(s, "empty group name", "", topic, 1)
+    s.call("DeleteGroups", None, GroupsNames=[""])
     committed(s, "missing partition", group, topic, [2])
     committed(s, "missing topic", group, s.name("missing"))
     committed(s, "all", group)
@@ -240,7 +241,9 @@ def compare_consumer_group(s):
     settle(s, "one member", [a], [4])
     a.beat("stable")
     s.call("ConsumerGroupDescribe", "operations", GroupIds=[group], IncludeAuthorizedOperations=True)
-    show(s, "KIP-848", group)
+    for version in 5, 6:
+        s.call("DescribeGroups", "KIP-848", version=version, Groups=[group])
+    s.call("ListGroups", "KIP-848")
     a.commit("valid", topic)
     a.commit("future epoch", topic, GenerationIdOrMemberEpoch=99)
     a.commit("unknown member", topic, MemberId="m")

@@ -62,6 +62,7 @@ def compare_share_group(s):
         "no subscription": dict(SubscribedTopicNames=None), "no group": dict(MemberEpoch=1),
     }.items():
         m.beat(case, **values)
+    m.epoch = 0
     s.call("ShareGroupDescribe", "no group", GroupIds=[s.name("none")])
     offsets(s, "no group", s.name("none"), topic)
     forget(s, "no group", s.name("none"), topic)

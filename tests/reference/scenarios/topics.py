@@ -6,11 +6,12 @@ SOFTWARE = dict(ClientSoftwareName="test", ClientSoftwareVersion="1.0")
 
 
 def compare_cluster(s):
-    s.call("ApiVersions", "all", since=3, **SOFTWARE)
+    s.call("ApiVersions", "all", since=4, **SOFTWARE)
     s.call("ApiVersions", "bad software name", since=3, ClientSoftwareName="a b!", ClientSoftwareVersion="1")
     for version in s.versions["DescribeCluster"]:
         for operations in False, True:
             s.call("DescribeCluster", "brokers", version=version, IncludeClusterAuthorizedOperations=operations)
+    s.call("DescribeCluster", "with fenced brokers", since=2, IncludeFencedBrokers=True)
     for endpoint in 0, 2, 9:
         s.call("DescribeCluster", f"endpoint type {endpoint}", since=1, EndpointType=endpoint)
     for version in s.versions["FindCoordinator"]:
@@ -91,7 +92,8 @@ def compare_change_topics(s):
     for version in s.versions["DeleteTopics"]:
         delete(s, "valid", s.topic(f"v{version}"), version=version)
         delete(s, "missing", s.name(f"v{version}"), version=version)
-    delete(s, "twice", topic, topic)
+    for version in 5, 6:
+        delete(s, "twice", topic, topic, version=version)
     delete(s, "bad name", "bad name")
     for case, names in (("name and id", dict(Name=topic, TopicId=s.id(topic))), ("neither", {}),
                         ("by id", dict(TopicId=s.id(topic))), ("missing id", dict(TopicId=s.id(topic)))):
