@@ -42,3 +42,9 @@ teardown_file() { cluster_teardown; }
 @test "each node describes its configs and the cluster" {
         py_case admin brokers
 }
+
+@test "DescribeCluster lists a node that is down only on request, as fenced" {
+        cluster_kill 3 KILL
+        py_case admin fenced_node
+        cluster_node_start 3
+}

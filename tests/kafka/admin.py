@@ -35,6 +35,9 @@ group_wire.APIS.update({
     "cluster": (60, 1, ["operations:b", "type:b"],
                 ["throttle:i", "error:h", "message:S", "type:b", "id:S", "controller:i",
                  ("nodes", ["id:i", "host:S", "port:i", "rack:S"]), "operations:i"]),
+    "cluster_v2": (60, 2, ["operations:b", "type:b", "fenced:b"],
+                   ["throttle:i", "error:h", "message:S", "type:b", "id:S", "controller:i",
+                    ("nodes", ["id:i", "host:S", "port:i", "rack:S", "fenced:b"]), "operations:i"]),
 })
 
 
@@ -237,3 +240,12 @@ def brokers():
         assert cluster.nodes == expected.nodes
         assert [f"{n.host}:{n.port}" for n in cluster.nodes] == ADDRESSES
         assert c.ask("cluster", type=2).error == 114
+
+
+def fenced_node():
+    def nodes(fenced):
+        return [(n.id, n.fenced) for n in c.ask("cluster_v2", type=1, fenced=fenced).nodes]
+
+    c = Connection(ADDRESSES[0])
+    until(lambda: nodes(0) == [(1, 0), (2, 0)])
+    assert nodes(1) == [(1, 0), (2, 0), (3, 1)]
