@@ -49,7 +49,7 @@ static int none_there(const struct view *v, const char *group, const char *topic
                 return connect_error(v->client, r, "Cannot look for dead letters");
         if (r > 0)
                 return EXIT_DONE;
-        if (topic)
+        if (topic && group_has_consumed(v->client, group, /* topic= */ NULL) != 0)
                 log_error("Group %s has never consumed topic %s", group, topic);
         else
                 log_error("Group %s does not exist", group);

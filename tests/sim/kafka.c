@@ -316,7 +316,7 @@ static void on_fetched(struct sim_kafka *k, const struct part *p) {
                         VIOLATION(k, "a batch is corrupt or lies above the high watermark");
                         return;
                 }
-                while (batch_iterator_next(&it, &r) > 0)
+                while (!batch_is_control(&v) && batch_iterator_next(&it, &r) > 0)
                         if (r.offset >= k->next_offset) {
                                 advance_to(k, r.offset);
                                 sim_messages_on_read(k->all->messages,

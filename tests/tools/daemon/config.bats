@@ -400,10 +400,11 @@ secret_is_refused() {
         [ "$(drmqctl topics describe after --json | jq '.partitions | length')" = 5 ]
 
         # One connection there may be now: a second one is refused while a first one stays.
-        drmq-recv after 2>/dev/null >"$BATS_TEST_TMPDIR/out" 3>&- &
+        tcp=$(cat "$(drmqd_dir n)/address")
+        drmq-recv -b "$tcp" after 2>/dev/null >"$BATS_TEST_TMPDIR/out" 3>&- &
         reader=$!
         is_refused() {
-                drmqctl --timeout 200ms status >/dev/null 2>&1 || true
+                drmqctl -b "$tcp" --timeout 200ms status >/dev/null 2>&1 || true
                 log_has 'rejected: the limit of 1 is reached'
         }
         wait_until is_refused

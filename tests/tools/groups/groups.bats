@@ -340,7 +340,7 @@ give_up() {
                 # shellcheck disable=SC2086 # words
                 run_timeout drmqctl dlq $verb nobody "$topic"
                 expect 1
-                says 'there is no group nobody'
+                says 'Group nobody does not exist'
                 # shellcheck disable=SC2086
                 run_timeout drmqctl dlq $verb "$group" nothing
                 expect 1

@@ -539,7 +539,7 @@ TEST(positions_of_a_group_last) {
         send_numbers(c, "t", 0, 100);
         ASSERT_OK(drmq_consumer_new(c, &k));
         ASSERT_OK(drmq_consumer_set_group(k, "me"));
-        ASSERT_ERROR(drmq_consumer_set_group(k, "not.me"), EINVAL);
+        ASSERT_ERROR(drmq_consumer_set_group(k, "not me"), EINVAL);
         ASSERT_OK(drmq_consumer_subscribe(k, "t", NULL, 0, DRMQ_FROM_POSITION, 0));
         while (n < 42) {
                 int r = drmq_consumer_poll(k, (size_t) (42 - n), 10 * USEC_PER_SEC);
