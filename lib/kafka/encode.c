@@ -153,7 +153,7 @@ static bool has_tag(const struct encoder *e, const struct kafka_field *f, const 
         if (!f->is_tagged || f->is_fixed || !kafka_field_is_in(f, e->version))
                 return false;
         if (f->type <= KAFKA_ERROR_CODE && !f->is_array && f->value != 0)
-                return true; /* the receiver's default is not zero */
+                return load_integer(f->type, from + f->offset) != f->value; /* the default */
         return !bytes_are_zero(from + f->offset,
                                f->is_array || f->is_nullable ? sizeof(void *)
                                                              : kafka_field_size(f));

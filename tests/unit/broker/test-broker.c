@@ -988,7 +988,7 @@ TEST(positions_are_kept_by_group_and_partition) {
                 ASSERT_EQ(broker_client_commit(&c, "g", id + 1, 1), DRMQ_ERROR_OFFSET_OUT_OF_RANGE);
                 ASSERT_EQ(broker_client_commit(&c, "g", 4711, 0), DRMQ_ERROR_UNKNOWN_PARTITION);
                 ASSERT_EQ(broker_client_commit(&c, "", id, 0), DRMQ_ERROR_INVALID_NAME);
-                ASSERT_EQ(broker_client_commit(&c, "with.dot", id, 0), DRMQ_ERROR_INVALID_NAME);
+                ASSERT_EQ(broker_client_commit(&c, "with space", id, 0), DRMQ_ERROR_INVALID_NAME);
                 if (how > 0)
                         again(&f, &c, /* is_stopped= */ how == 1);
 
