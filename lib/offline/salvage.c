@@ -537,6 +537,23 @@ static int append_access(struct salvage *s, struct writer_log *l, const struct s
         return w.size > 0 ? append_admin(l, &w, /* time_ms= */ 0) : byte_writer_result(&w);
 }
 
+static int append_group_configs(struct writer_log *l, const struct state *topics) {
+        struct byte_writer w = {};
+
+        MAP_FOREACH(&topics->group_configs, n) {
+                const struct group_config *c = CONTAINER_OF(n, struct group_config, by_key);
+                int r;
+
+                group_config_write(&w, c->group, c->key, c->value);
+                if (w.size < ACCESS_BYTES && map_next(n))
+                        continue;
+                r = append_admin(l, &w, /* time_ms= */ 0);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
 static int append_settings(struct writer_log *l, const struct topic *t) {
         struct byte_writer w = {};
         struct topic_draft d;
@@ -623,6 +640,8 @@ static int salvage_topics(struct salvage *s,
                 r = append_topic(s, &l, sorted[i]);
         for (size_t i = 0; i < n_messages && r >= 0; i++)
                 r = append_nameless(s, &l, topics, numbers[i], messages[i]);
+        if (r >= 0)
+                r = append_group_configs(&l, topics);
         if (r >= 0)
                 r = append_access(s, &l, topics);
         return r < 0 ? r : writer_log_finish(&l);
@@ -915,10 +934,17 @@ static int append_positions(struct writer_log *l, const struct state *messages) 
 
         MAP_FOREACH(&messages->positions, n) {
                 const struct position *p = CONTAINER_OF(n, struct position, by_key);
+                const char *metadata = position_metadata(messages, p->group, p->partition_id);
 
                 byte_writer_string(&w, p->group);
                 byte_writer_uleb(&w, p->partition_id);
                 byte_writer_uleb(&w, p->offset);
+                if (metadata[0])
+                        position_metadata_write(&w, p->group, p->partition_id, metadata);
+                position_extras_write(&w,
+                                      p->group,
+                                      p->partition_id,
+                                      position_extras(messages, p->group, p->partition_id));
                 if (w.size < POSITIONS_BYTES && map_next(n))
                         continue;
                 r = byte_writer_result(&w);
@@ -985,6 +1011,7 @@ static int salvage_group(struct writer_log *l, struct group *was) {
                                  .name = "salvage",
                                  .window = GROUP_WINDOW_MAX,
                                  .settings = was->settings,
+                                 .is_share = was->flags & GROUP_NO_BREAKER,
                          });
         while ((r = append_operations(l, &w)) >= 0) {
                 const struct member *m;

@@ -187,3 +187,18 @@ def golden():
     response = m.request("share_fetch", wait=20000, max_records=599)
     assert (response.lease, len(acquired(response))) == (30000, 599)
     assert m.fetch({0: [(2, 600, REJECT)]}) == [(0, 601, "x", 1)]
+
+
+def store_group(topic):
+    a = Admin()
+    assert a.configure("stored", {START: "latest", TRIES: "2"}) == 0
+    response = a.ask("commit", group="stored", generation=-1, member="", topics=[
+        dict(name=topic, partitions=[dict(index=0, offset=-2, epoch=7, metadata="note")])])
+    assert response.topics[0].partitions[0].error == 0
+
+
+def check_stored_group(topic):
+    a = Admin()
+    assert a.configs("stored") == {START: "latest", TRIES: "2"}
+    p = a.ask("offsets", groups=[dict(group="stored", epoch=-1)]).groups[0].topics[0].partitions[0]
+    assert (p.offset, p.epoch, p.metadata) == (-2, 7, "note"), p

@@ -23,15 +23,17 @@ teardown() { [ ! -d "$(drmqd_dir copy)" ] || stop_drmqd copy; }
         py_case topic_configs bad_records "$topic"
 }
 
-@test "configs read back as they were set after a restore, a restart and a salvage" {
+@test "configs and committed offsets read back as they were set after a restore, a restart and a salvage" {
         local data
         data=$(drmqd_dir copy)/data
         check_copy() {
                 start_drmqd_as copy
                 KAFKA=$(cat "$(drmqd_dir copy)/address") py_case topic_configs check_stored "$topic"
+                KAFKA=$(cat "$(drmqd_dir copy)/address") py_case share_admin check_stored_group "$topic"
                 stop_drmqd copy
         }
         py_case topic_configs create_stored "$topic"
+        py_case share_admin store_group "$topic"
         drmq-snapshot create --to "$BATS_TEST_TMPDIR/backup.tar.zst"
         mkdir -p "$(drmqd_dir copy)"
         drmq-snapshot restore "$BATS_TEST_TMPDIR/backup.tar.zst" --data-dir "$data"
