@@ -9,6 +9,7 @@
 #include "drmq-gateway/server/server.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <sys/socket.h>
 
 #include "base/alloc.h"
@@ -203,7 +204,8 @@ void server_uncharge(struct http_request *q, size_t n) {
 static bool on_decompress(int64_t n_bytes, void *userdata) {
         struct gateway *g = userdata;
         const uint64_t max = g->config.max_memory;
-        const uint64_t n_buffered = g->n_buffered += (uint64_t) n_bytes;
+        const uint64_t n_buffered =
+                atomic_fetch_add(&g->n_buffered, (uint64_t) n_bytes) + (uint64_t) n_bytes;
 
         if (n_bytes <= FREE_BYTES ||
             n_buffered <= (n_bytes > LARGE_BATCH_BYTES ? max / 4 * 3 : max))

@@ -230,8 +230,9 @@ static int respond_deleted(struct kafka_call *call) {
                 const struct revocation *r = call->state;
 
                 for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++) {
-                        while (r->principal != a->principal)
+                        while (r && r->principal != a->principal)
                                 r = r->next;
+                        assert(r);
                         a->item = r->item;
                 }
         }

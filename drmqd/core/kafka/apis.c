@@ -42,10 +42,9 @@ KAFKA_SCHEMA(versions_response,
 
 static int handle_versions(struct kafka_call *call) {
         struct version_range ranges[METRICS_KAFKA_KEYS];
+        const struct broker *b = call->broker;
         const int16_t level =
-                call->broker->n_shards > 0
-                        ? (int16_t) broker_metadata_state(call->broker)->cluster.feature_level
-                        : 0;
+                (int16_t) (b->n_shards > 0 ? broker_metadata_state(b)->cluster.feature_level : 0);
         /* KIP-848 groups and share groups exist from the level of ordered groups on. */
         struct feature supported[] = {
                 { "drmq.feature.level", FEATURE_LEVEL_MIN, FEATURE_LEVEL_MAX },

@@ -52,7 +52,7 @@ KAFKA_SCHEMA_OF(wanted, rows, KAFKA_FIELD(name), KAFKA_ARRAY(wanted))
 
 #define FOREACH_ROW(q, p)                                                                          \
         for (struct rows *t_ = (q)->topics; t_ < (q)->topics + (q)->n_topics; t_++)                \
-                for (struct row *p = t_->all; p < t_->all + t_->n_all; p++)
+                for (struct row * (p) = t_->all; (p) < t_->all + t_->n_all; (p)++)
 
 static int make_rows(struct kafka_call *call, struct rows *rows, bool is_for_all) {
         const struct topic *t = kafka_find_topic(call, rows->name, /* id= */ NULL);
