@@ -131,7 +131,7 @@ memory_is_back() { # MIB
 @test "a connection over the limit is refused; that is counted, and told of once" {
         refused=$(metric drmq_connections_refused_total)
         crowd_comes $((crowd - 10)) idle
-        [ "$(hostile extra 110 0.4)" = 'refused 100' ]
+        [ "$(hostile extra 110 0.4 greet)" = 'refused 100' ]
         crowd_goes $((crowd - 10))
         [ $(($(metric drmq_connections_refused_total) - refused)) -eq 100 ]
         [ "$(grep -c " rejected: the limit of $crowd is reached" "$(drmqd_dir)/log")" -eq 1 ]

@@ -8,7 +8,7 @@
 #                                               with half an HTTP request; of a member of group "crowd" that is leased one
 #                                               message and says nothing. Prints "ready N", waits for a line on standard
 #                                               input, prints how many still stand.
-#     extra N [SECONDS]                         N connections more: how many of them end within so long
+#     extra N [SECONDS [greet]]                 N connections more: how many of them end within so long
 #     lies                                      frames whose lengths lie, each on a connection of its own
 #     drip frame|http|greeting                  a byte each 20 ms: how long it is listened to, in ms
 #     bytes                                     what is on standard input, as it is; prints nothing but "ended MS"
@@ -217,9 +217,11 @@ my %verbs = (
                 print 'stood ', scalar(grep { stands($_) } @crowd), "\n";
         },
         extra => sub {
-                my ($n, $seconds) = @_;
+                my ($n, $seconds, $greets) = @_;
                 my @extra = map { dial() } 1 .. $n;
 
+                # Only its first bytes tell a client from a node or a health check.
+                syswrite $_, GREETING for $greets ? @extra : ();
                 print 'refused ', scalar(grep { has_ended($_, $seconds // PATIENCE) } @extra), "\n";
         },
         lies => sub {
