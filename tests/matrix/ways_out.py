@@ -162,7 +162,7 @@ def kafka_group(node, topic, n):
         assert not any(m.error() for m in found), [m.error() for m in found]
         return [Message(m.key(), m.value(), tuple(m.headers() or ()), m.timestamp()[1]) for m in found]
 
-    consumer = confluent_kafka.Consumer({"bootstrap.servers": node.address, "group.id": "kafka", "check.crcs": True,
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": node.address, "group.id": "classic", "check.crcs": True,
                                          "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50})
     try:
         consumer.subscribe([topic])
@@ -180,6 +180,7 @@ def kafka_share_group(node, topic, n):
         assert response.error == 0, response.message
         found, acks[:] = [], []
         for p in (p for t in response.topics for p in t.partitions):
+            assert p.error == 0, p.message
             batches, records = MemoryRecords(p.records), {}
             while batches.has_next():
                 records |= {r.offset: r for r in batches.next_batch()}
