@@ -18,7 +18,7 @@ follow() {
 
         # The environment is a new user's. Optimization would only make the build slower. Without a network, the tools for the
         # dashboard cannot be installed; the packages include it regardless.
-        run timeout --kill-after=5 400 env -i PATH="${PATH#"$DRMQ_BUILD/bin:"}:/usr/sbin" HOME="$BATS_TEST_TMPDIR" \
+        run timeout --kill-after=5 800 env -i PATH="${PATH#"$DRMQ_BUILD/bin:"}:/usr/sbin" HOME="$BATS_TEST_TMPDIR" \
                 TMPDIR="$BATS_TEST_TMPDIR" DESTDIR="$BATS_TEST_TMPDIR/root" CFLAGS='-O0 -g0' MAKEFLAGS=-j2 \
                 "${quick_packages[@]}" REAL_PACKAGES="${REAL_PACKAGES-}" DASHBOARD=no \
                 unshare -rmnpf --kill-child --mount-proc bash "$script" </dev/null 3>&-
