@@ -17,7 +17,7 @@
 #define CALL_ARENA_BYTES_MAX ((size_t) 128 << 20)
 /* How far calls and responses that are already in memory may take a budget past its limit. */
 #define OVERDRAFT_BYTES_MAX ((size_t) 64 << 20)
-/* A call yields to the event loop after so many steps, or when they have allocated so much. */
+/* A call yields to the event loop at these limits on its steps and their allocations. */
 #define STEPS_PER_TURN 64u
 #define BYTES_PER_TURN ((size_t) 4 << 20)
 

@@ -35,7 +35,7 @@ int kafka_find_leaders(struct kafka_call *call, kafka_step_t next);
 
 /* Returns the leader of a shard, or 0 if none is known or it is down. */
 uint64_t kafka_shard_leader(const struct kafka_call *call, uint64_t shard);
-/* What all partitions of a shard have in common. Returns NULL without memory. */
+/* The fields that all partitions of a shard share. Returns NULL without memory. */
 const struct partition_info *kafka_describe_shard(struct kafka_call *call, uint64_t shard);
 /* Returns 0 or -ENOMEM. */
 int kafka_describe_topic(struct kafka_call *call, const struct topic *t, struct topic_info *ret);

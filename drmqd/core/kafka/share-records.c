@@ -303,7 +303,7 @@ static void withhold(const struct share_call *q,
         }
 }
 
-/* What the response still has room for. */
+/* The room that is left in the response. */
 struct room {
         uint64_t n_records;
         size_t n_bytes;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What the APIs for ACLs, SCRAM credentials and quotas have in common. They are for administrators, read the
+/* Shared code of the APIs for ACLs, SCRAM credentials and quotas. They are for administrators, read the
  * users from this node's replica of shard 0, and send changes to its leader. Kafka has no list of users, so
  * a change adds the user that it names. */
 

@@ -4,7 +4,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/node/hooks.h"
 
-/* What one job may decompress: this much, plus a multiple of the request's size. */
+/* One job may decompress this many bytes, plus a multiple of the request's size. */
 #define UNPACKED_BYTES_BASE ((size_t) 256 << 20)
 #define UNPACKED_RATIO 64u
 

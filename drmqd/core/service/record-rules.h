@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What the settings of a topic require of each message that is produced. */
+/* The rules that the settings of a topic impose on each produced message. */
 
 #include "drmqd/core/conn/request.h"
 

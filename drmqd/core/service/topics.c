@@ -32,7 +32,7 @@
 /* A partition takes at least so many bytes of an answer: two for itself, and two each for its id
  * and its shard. */
 #define PARTITION_ANSWER_BYTES_MIN 6u
-/* What a metadata response may list beyond all partitions, because its request repeats names. */
+/* The extra partitions that a metadata response may list if its request repeats names. */
 #define REPEATED_PARTITIONS_MAX 65536u
 
 /* How many topics of one request are named in the journal; the rest are counted. */
