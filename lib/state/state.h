@@ -152,6 +152,11 @@ struct partition {
         struct partition_policy policy;
 };
 
+/* The last stable offset. Readers of committed data, and all groups, stop before it. */
+static inline uint64_t partition_stable_offset(const struct partition *p) {
+        return p->next_offset;
+}
+
 /* The last batches of one producer in one partition, oldest first. */
 struct producer_window {
         int16_t epoch;
