@@ -575,6 +575,32 @@ static void describe_extras(struct byte_reader *b, char *line, size_t n_line) {
                 (void) snprintf(line, n_line, "with leader epoch %" PRIi32, epoch);
 }
 
+static void describe_limits(struct byte_reader *b, char *line, size_t n_line) {
+        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
+        struct group_rules r;
+
+        if (!group_rules_read(b, &r)) {
+                b->failed = true;
+                return;
+        }
+        (void) snprintf(line,
+                        n_line,
+                        "settings of group %s: lease %u ms, tries %u, back-off %u to %u ms, "
+                        "breaker %u, per key %u, concurrency %u, %u/%u of a rate of %u in %u ms",
+                        group,
+                        r.lease_ms,
+                        r.tries,
+                        r.backoff_min_ms,
+                        r.backoff_max_ms,
+                        r.breaker,
+                        r.per_key,
+                        r.concurrency,
+                        r.weight,
+                        r.total_weight,
+                        r.rate,
+                        r.period_ms);
+}
+
 static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
@@ -661,6 +687,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                                 n_line,
                                 "the log is %" PRIu64 " ms ahead of the clock",
                                 byte_reader_uleb(b));
+                break;
+        case GROUP_OP_LIMITS:
+                describe_limits(b, line, n_line);
                 break;
         case GROUP_OP_INDEX_DELAYS:
                 (void) snprintf(line, n_line, "enable the delay index");

@@ -1295,6 +1295,50 @@ int drmq_group_why(drmq_client *c,
                    uint64_t offset,
                    struct drmq_group_why *ret);
 
+/* The settings that the cluster stores for a group; see drmq_group_alter(3). */
+enum drmq_group_key {
+        DRMQ_GROUP_LEASE,   /* value: ms, 1 s to 12 h */
+        DRMQ_GROUP_TRIES,   /* value: 1 or more */
+        DRMQ_GROUP_BACKOFF, /* value: the minimum in ms; second: the maximum, up to a day */
+        DRMQ_GROUP_BREAKER, /* value: 1 for on, or DRMQ_GROUP_OFF */
+        DRMQ_GROUP_PER_KEY, /* value: 1 to 65536, or DRMQ_GROUP_OFF */
+        DRMQ_GROUP_RATE, /* value: 1 to 10,000,000, or DRMQ_GROUP_OFF; second: the period in ms */
+        DRMQ_GROUP_CONCURRENCY, /* value: 1 or more, or DRMQ_GROUP_OFF */
+};
+#define DRMQ_GROUP_KEYS 7u
+#define DRMQ_GROUP_OFF UINT32_MAX
+enum drmq_group_source {
+        DRMQ_GROUP_NOT_SET,
+        DRMQ_GROUP_BY_ADMIN,
+        DRMQ_GROUP_BY_WORKER,
+        DRMQ_GROUP_BY_KAFKA, /* a group config, which Kafka share consumers apply when they join */
+};
+struct drmq_group_setting {
+        enum drmq_group_key key;
+        uint32_t value, second;        /* a value of 0 removes the setting */
+        enum drmq_group_source source; /* in results only */
+};
+/* Changes @n settings of a group, which need not exist. They hold on all partitions when it returns. @by:
+ * DRMQ_GROUP_BY_ADMIN, or DRMQ_GROUP_BY_WORKER, which sets only the last three keys and leaves an
+ * administrator's values as they are. Return: 0; -EINVAL; -EOPNOTSUPP or -EPERM a node is too old. */
+int drmq_group_alter(drmq_client *c,
+                     const char *group,
+                     enum drmq_group_source by,
+                     const struct drmq_group_setting *settings,
+                     size_t n);
+/* Stores the setting with key i in @ret[i], for each i below @n. */
+int drmq_group_settings(drmq_client *c,
+                        const char *group,
+                        struct drmq_group_setting *ret,
+                        size_t n);
+/* Return: 1 if the limit *@ret keeps the group from leasing a message of the partition now; 0 if none does;
+ * as drmq_group_why(). */
+int drmq_group_throttle(drmq_client *c,
+                        const char *group,
+                        const char *topic,
+                        uint32_t partition,
+                        enum drmq_group_key *ret);
+
 /* A range of messages that one member holds. */
 struct drmq_lease_info {
         const char *topic;

@@ -75,6 +75,8 @@
 /* Lease groups may have dots in their names and flags (state/group.h), and group configs are logged
  * (state/group-config.h). */
 #define FEATURE_LEVEL_SHARE_GROUPS 8u
+/* Lease groups have stored settings and limits (state/group-limits.h). */
+#define FEATURE_LEVEL_GROUP_LIMITS 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

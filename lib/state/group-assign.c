@@ -25,8 +25,8 @@ static int group_skip(struct group *g, struct offsets *pending) {
 }
 
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
-static int group_serve(struct groups *gs, struct group *g, struct member *m) {
-        const uint64_t room = m->window - m->n_leased;
+static int group_serve(struct groups *gs, struct group *g, struct member *m, uint64_t n_max) {
+        const uint64_t room = MIN(m->window - m->n_leased, n_max);
         struct waiting *w = group_first_in_state(g, WAITING_READY);
         struct offsets *pending = delays_pending(&gs->delays, g->partition->id);
         const uint64_t due = offsets_next(&g->due, g->first_offset);
@@ -77,6 +77,15 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m) {
         return 1;
 }
 
+/* Leases up to @n_max messages to the member whose turn it is. Returns as group_serve(). */
+static int group_serve_turn(struct groups *gs, struct group *g, uint64_t n_max) {
+        const int r = group_serve(gs, g, list_first(&g->turns, struct member, in_turns), n_max);
+
+        if (r == 0)
+                list_append(&g->partition->hungry_groups, &g->hungry);
+        return r;
+}
+
 int groups_assign(struct groups *gs, int64_t time_ms) {
         struct member *gone;
         struct group *g;
@@ -88,20 +97,14 @@ int groups_assign(struct groups *gs, int64_t time_ms) {
         if (r < 0)
                 return r;
         while ((g = list_pop(&gs->touched, struct group, touched))) {
-                struct member *m;
-
                 group_make_ready(g, time_ms);
                 list_remove(&g->hungry);
-                while (g->pause == GROUP_RUNS &&
-                       (m = list_first(&g->turns, struct member, in_turns))) {
-                        r = group_serve(gs, g, m);
-                        if (r < 0)
-                                return r;
-                        if (r == 0) {
-                                list_append(&g->partition->hungry_groups, &g->hungry);
-                                break;
-                        }
-                }
+                if (group_limits_defer(g))
+                        continue;
+                for (r = 1; r > 0 && g->pause == GROUP_RUNS && !list_is_empty(&g->turns);)
+                        r = group_serve_turn(gs, g, UINT64_MAX);
+                if (r < 0)
+                        return r;
         }
-        return 0;
+        return group_pools_serve(gs, time_ms, group_serve_turn);
 }

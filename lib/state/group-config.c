@@ -165,6 +165,7 @@ int group_config_apply(struct state *s, struct byte_reader *b) {
         if (b->failed)
                 return byte_reader_result(b);
 
+        s->n_group_config_changes++;
         old = map_find(&s->group_configs, c);
         if (old)
                 config_remove(&s->group_configs, old);

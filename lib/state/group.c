@@ -68,6 +68,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->tripped);
         list_init(&gs->trimmed);
         delays_init(&gs->delays);
+        group_pools_init(&gs->pools);
         failures_init(&gs->failures);
 }
 
@@ -151,7 +152,7 @@ int64_t group_due_ms(const struct group *g) {
 }
 
 int64_t groups_due_ms(const struct groups *gs) {
-        return MIN(gs->due_ms, gs->delays.due_ms);
+        return MIN(MIN(gs->due_ms, gs->pools.due_ms), gs->delays.due_ms);
 }
 
 uint64_t groups_n_delayed(const struct groups *gs) {
@@ -465,6 +466,7 @@ static void group_clear(struct group *g) {
 }
 
 static void group_free(struct groups *gs, struct group *g) {
+        group_limits_detach(g);
         group_clear(g);
         MAP_FOREACH(&g->members, n)
                 member_free(CONTAINER_OF(n, struct member, by_id));
@@ -523,6 +525,7 @@ int group_new(
                 mem_free(g);
                 return -EBADMSG;
         }
+        group_limits_attach(g);
         *ret = g;
         return 0;
 }
@@ -533,6 +536,7 @@ void groups_done(struct groups *gs) {
         MAP_FOREACH(&gs->by_id, n)
                 group_free(gs, CONTAINER_OF(n, struct group, by_id));
         delays_done(&gs->delays);
+        group_pools_done(&gs->pools);
         failures_clear(&gs->failures);
         gs->results = mem_free(gs->results);
         gs->n_allocated = gs->n_results = 0;
@@ -597,7 +601,7 @@ static void group_count_recent(struct group *g, uint64_t n, bool is_dead) {
         g->n_recent += (unsigned) n;
         g->n_recent_dead += is_dead ? (unsigned) n : 0;
         if (g->n_recent_dead > GROUP_BREAKER_MESSAGES / 2 && g->pause == GROUP_RUNS &&
-            !(g->flags & GROUP_NO_BREAKER)) {
+            group_has_breaker(g)) {
                 g->pause = GROUP_TRIPPED;
                 list_append(&g->groups->tripped, &g->tripped);
         }
@@ -665,6 +669,8 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
 
         m->n_leased -= n_held;
         g->n_leased -= n_held;
+        if (q->outcome >= OUTCOME_RECALL && q->outcome <= OUTCOME_EXPIRE)
+                group_limits_refund(g, n_held);
         if (q->outcome == OUTCOME_ACK || q->outcome == OUTCOME_EXPIRE) {
                 l->n_held -= n_held;
                 if (l->n_held == 0)
@@ -910,6 +916,7 @@ static int apply_join(struct state *s, struct byte_reader *b, bool is_share) {
         g->settings.tries = setting(tries, g->settings.tries, UINT32_MAX);
         g->settings.backoff_min_ms = setting(min_ms, g->settings.backoff_min_ms, UINT32_MAX);
         g->settings.backoff_max_ms = setting(max_ms, g->settings.backoff_max_ms, UINT32_MAX);
+        group_limits_impose(g);
         member_check_turn(m);
         group_touch(gs, g);
         return groups_tell(gs, result);
@@ -1260,6 +1267,8 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return position_extras_apply(s, b);
         case GROUP_OP_CLOCK:
                 return timer_clock_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_LIMITS:
+                return group_limits_apply(s, b) ?: groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:

@@ -58,6 +58,7 @@
 #include "base/time.h"
 #include "state/delays.h"
 #include "state/failures.h"
+#include "state/group-limits.h"
 #include "state/offsets.h"
 
 #define GROUP_LEASE_MS_DEFAULT 30000u
@@ -91,7 +92,8 @@ enum group_op {
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
         GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
         GROUP_OP_SHARE = 13,
-        GROUP_OP_CLOCK = 16, /* state/timer-clock.h */
+        GROUP_OP_CLOCK = 16,  /* state/timer-clock.h */
+        GROUP_OP_LIMITS = 26, /* state/group-limits.h */
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -235,6 +237,7 @@ struct group {
         uint32_t n_resets;
         struct group_settings settings;
         unsigned flags; /* enum group_flag */
+        struct group_limits limits;
         enum group_pause pause;
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
@@ -271,6 +274,7 @@ struct groups {
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
         struct delays delays;
+        struct group_pools pools;
         int64_t lead_ms;     /* of the append time over the timer clock */
         uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
         uint64_t n_failed, n_failing; /* the sum of group.n_failed, and the groups that have any */

@@ -220,6 +220,7 @@ struct state {
         struct policies policies;
         struct access access;
         struct map group_configs;
+        uint64_t n_group_config_changes; /* not stored */
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
         uint64_t calls[CALLS_MAX];
