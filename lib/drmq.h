@@ -1462,6 +1462,65 @@ int drmq_ordered_members(drmq_client *c,
                          const struct drmq_ordered_member **ret,
                          size_t *ret_n);
 
+/* ---- Schedules: messages that the cluster appends at recurring times. See drmq_schedule(3). ---- */
+
+struct drmq_schedule {
+        const char *name; /* unique in the cluster */
+        const char *topic;
+        uint32_t partition; /* DRMQ_PARTITION_ANY: by key, or else by name */
+        /* Either a cron expression, with a time zone such as "Europe/Berlin" (NULL: UTC), or an interval. */
+        const char *cron, *zone;
+        uint64_t every_usec;
+        const void *key; /* NULL: none */
+        size_t key_size;
+        const void *value; /* NULL: none */
+        size_t value_size;
+        const struct drmq_header *headers;
+        size_t n_headers;
+        uint32_t priority; /* 0 to 3 */
+};
+
+enum drmq_schedule_state {
+        DRMQ_SCHEDULE_ACTIVE,
+        DRMQ_SCHEDULE_PAUSED,
+        DRMQ_SCHEDULE_BLOCKED,   /* its message cannot be appended */
+        DRMQ_SCHEDULE_SUSPENDED, /* its owner may no longer write to the topic */
+        DRMQ_SCHEDULE_UNKNOWN,   /* its partition's leader did not respond */
+};
+
+struct drmq_schedule_info {
+        struct drmq_schedule schedule;
+        bool is_message_hidden; /* the caller may not read the key, value and headers */
+        const char *owner;
+        int64_t created_ms;
+        enum drmq_schedule_state state;
+        const char *problem;  /* why it is blocked, suspended or unknown; otherwise NULL */
+        int64_t next_ms;      /* 0: none */
+        int64_t last_ms;      /* the last occurrence that was appended; 0: none */
+        uint64_t last_offset; /* of its message */
+        uint64_t n_fired, n_missed;
+        int64_t missed_ms; /* the first of the occurrences that were missed last; 0: none */
+};
+
+/* @ret_next_ms may be NULL. Return: 0; -EEXIST the name is in use; -EINVAL the error names the field;
+ * -EMSGSIZE; -ENOBUFS the cluster's limit is reached; -ENOENT no such topic; -EOPNOTSUPP. */
+int drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_next_ms);
+/* Lists the schedule @name, or all if it is NULL, by name. This and the following functions return -ENOENT if
+ * there is no schedule of that name. */
+int drmq_schedules_list(drmq_client *c,
+                        const char *name,
+                        const struct drmq_schedule_info **ret,
+                        size_t *ret_n);
+/* No occurrence is appended after a pause or a removal has returned 0. */
+int drmq_schedule_pause(drmq_client *c, const char *name);
+int drmq_schedule_resume(drmq_client *c, const char *name);
+int drmq_schedule_remove(drmq_client *c, const char *name);
+/* Appends the message once now, also if the schedule is paused. The results may be NULL. */
+int drmq_schedule_run(drmq_client *c,
+                      const char *name,
+                      uint32_t *ret_partition,
+                      uint64_t *ret_offset);
+
 /* ---- Operations: sending with an idempotency key, and receiving without staying a member ---- */
 
 /* The functions that start an operation never wait. They copy their arguments, and fail only with -EINVAL,

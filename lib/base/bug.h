@@ -49,6 +49,7 @@
         X(RETAIN_HALF, "retain-half")       /* messages are deleted at half of their retention */  \
         X(SKIP_TOMBSTONE, "skip-tombstone") /* a tombstone supersedes nothing */                   \
         X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
+        X(FIRE_APART, "fire-apart")         /* an occurrence and its progress are two entries */   \
         X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
 
 enum bug {

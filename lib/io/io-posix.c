@@ -26,6 +26,7 @@
 #include "base/fs.h"
 #include "io/fd-cache.h"
 #include "io/storage.h"
+#include "io/zone-file.h"
 
 #define FILE_MODE 0640
 #define FOLDER_MODE 0750
@@ -569,6 +570,7 @@ static const struct io_ops base_ops = {
         .now = posix_now,
         .wall_ms = posix_wall_ms,
         .random = posix_random,
+        .read_zone = zone_file_read,
         .open = posix_open,
         .close = posix_close,
         .pread = posix_pread,

@@ -3,6 +3,7 @@
 #include "io/io.h"
 
 #include "base/alloc.h"
+#include "base/zone.h"
 
 usec_t io_now(struct io *io) {
         return io->ops->now(io);
@@ -21,6 +22,17 @@ uint64_t io_random_u64(struct io *io) {
 
         io_random(io, &v, sizeof(v));
         return v;
+}
+
+int io_read_zone(struct io *io, const char *name, struct zone **ret) {
+        _cleanup_(mem_freep) char *file = NULL;
+        size_t n;
+        int r;
+
+        r = zone_name_is_valid(name) ? io->ops->read_zone(io, name, &file, &n) : -EINVAL;
+        if (r >= 0)
+                r = zone_decode((const uint8_t *) file, n, ret);
+        return r == -EBADMSG ? -ENOENT : r;
 }
 
 int io_open(struct io *io, const char *path, unsigned flags, struct io_file **ret) {

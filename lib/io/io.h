@@ -39,6 +39,7 @@ struct io_job;
 struct io_stream;
 struct io_timer;
 struct address;
+struct zone;
 
 #define IO_SECTOR_BYTES 512u
 #define IO_SECTOR_BYTES_MAX 4096u
@@ -150,6 +151,8 @@ struct io_ops {
         usec_t (*now)(struct io *io);
         int64_t (*wall_ms)(struct io *io);
         void (*random)(struct io *io, void *p, size_t n);
+        /* Returns the TZif file of a valid zone name; free it with mem_free(). */
+        int (*read_zone)(struct io *io, const char *name, char **ret, size_t *ret_n);
 
         int (*open)(struct io *io, const char *path, unsigned flags, struct io_file **ret);
         void (*close)(struct io_file *f);
@@ -205,6 +208,10 @@ usec_t io_now(struct io *io);      /* monotonic */
 int64_t io_wall_ms(struct io *io); /* wall clock, milliseconds since 1970; may jump */
 void io_random(struct io *io, void *p, size_t n);
 uint64_t io_random_u64(struct io *io);
+/* Loads a time zone such as "Europe/Berlin" (base/zone.h). It reads one small file, which C3 permits on the
+ * loop if the caller keeps the result. Return: 0; -EINVAL not a zone name; -ENOENT no such zone; -ENOMEM; the
+ * error of the read. */
+int io_read_zone(struct io *io, const char *name, struct zone **ret);
 
 /* Files. Negative errno as the system calls give them; -EIO, -ENOSPC, -EMFILE, -ENOENT mean what
  * they say. */

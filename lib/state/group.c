@@ -1269,6 +1269,10 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return timer_clock_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_LIMITS:
                 return group_limits_apply(s, b) ?: groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_SCHEDULE:
+                return schedule_apply_status(s, b);
+        case GROUP_OP_UNSCHEDULE:
+                return schedule_apply_forget(s, b);
         case GROUP_OP_CALL:
                 return apply_call(s, b);
         default:

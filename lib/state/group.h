@@ -92,7 +92,9 @@ enum group_op {
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
         GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
         GROUP_OP_SHARE = 13,
-        GROUP_OP_CLOCK = 16,  /* state/timer-clock.h */
+        GROUP_OP_CLOCK = 16,    /* state/timer-clock.h */
+        GROUP_OP_SCHEDULE = 24, /* state/schedules.h */
+        GROUP_OP_UNSCHEDULE = 25,
         GROUP_OP_LIMITS = 26, /* state/group-limits.h */
 };
 

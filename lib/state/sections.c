@@ -33,6 +33,7 @@ static const struct section sections[] = {
         { 12, group_configs_are_used, group_configs_encode, group_configs_decode },
         { 13, topic_configs_are_used, topic_configs_encode, topic_configs_decode },
         { 16, timer_clock_is_used, timer_clock_encode, timer_clock_decode },
+        { 22, schedules_are_used, schedules_encode, schedules_decode },
         { 23, group_limits_are_used, group_limits_encode, group_limits_decode },
         { 0 },
 };

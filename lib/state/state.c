@@ -90,6 +90,7 @@ int state_new(struct state **ret) {
         policies_init(&s->policies);
         access_init(&s->access);
         group_configs_init(&s->group_configs);
+        schedules_init(&s->schedules);
 
         *ret = s;
         return 0;
@@ -601,6 +602,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return access_apply(&s->access, b);
         if (op == ADMIN_GROUP_CONFIG)
                 return group_config_apply(s, b);
+        if (op == ADMIN_SCHEDULE)
+                return schedule_apply(s, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -665,6 +668,7 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                         return -EBADMSG;
                 s->topic_deleted_ms[name_slot(name)] = time_ms;
                 topic_free(s, t);
+                schedules_on_topic_gone(s);
                 return 0;
 
         default:
@@ -1166,6 +1170,7 @@ struct state *state_free(struct state *s) {
         policies_done(&s->policies);
         access_done(&s->access);
         group_configs_done(&s->group_configs);
+        schedules_done(&s->schedules);
         cluster_done(&s->cluster);
         mem_free(s->membership);
         return mem_free(s);

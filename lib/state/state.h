@@ -62,6 +62,7 @@
  *                   node labels, shard class: see state/placement.h
  *                   balancing: see state/balancing.h
  *                   group config: see state/group-config.h
+ *                   schedule: see state/schedules.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -80,6 +81,7 @@
 #include "state/ordered.h"
 #include "state/policy.h"
 #include "state/position-metadata.h"
+#include "state/schedules.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
 #define PRODUCER_BATCHES 5u
@@ -117,6 +119,7 @@ enum admin_op {
         ADMIN_ACCESS = 19,
         ADMIN_BALANCING = 20,
         ADMIN_GROUP_CONFIG = 21,
+        ADMIN_SCHEDULE = 23,
 };
 
 struct topic {
@@ -220,6 +223,7 @@ struct state {
         struct policies policies;
         struct access access;
         struct map group_configs;
+        struct schedules schedules;
         uint64_t n_group_config_changes; /* not stored */
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */

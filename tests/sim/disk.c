@@ -50,6 +50,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "tests/sim/image.h"
+#include "tests/sim/zones.h"
 
 #define MILLION 1000000u
 #define UNLIMITED_BYTES (UINT64_C(1) << 40)
@@ -1265,7 +1266,7 @@ static uint32_t disk_sector_size(struct io_file *file) {
         .size = disk_size, .lock = disk_lock, .stat = disk_stat, .rename = disk_rename,            \
         .link = disk_link, .unlink = disk_unlink, .mkdir = disk_mkdir, .rmdir = disk_rmdir,        \
         .list = disk_list, .sync_dir = disk_sync_dir, .space = disk_space,                         \
-        .sector_size = disk_sector_size
+        .sector_size = disk_sector_size, .read_zone = sim_read_zone
 
 const struct io_ops sim_disk_file_ops = { FILE_OPS };
 

@@ -150,6 +150,7 @@ struct broker {
         struct scrubber *scrubber;    /* scrub.c */
         struct range_reads *range_reads;
         struct ordered_coordinator *ordered;
+        struct zone_cache *zones;            /* service/schedule-times.h */
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */
         struct peers *peers;                 /* the other nodes */

@@ -1,0 +1,410 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Schedules. The leader of shard 0 has their definitions, and the leader of each partition their status. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "api/topics.h"
+#include "base/alloc.h"
+#include "base/parse.h"
+
+#define FEATURE_LEVEL 8u
+
+struct row {
+        struct drmq_schedule_info info;
+        uint64_t id, partition_id, shard;
+        bool was_asked; /* its shard's leader */
+};
+
+struct listing {
+        drmq_client *client;
+        uint64_t shard; /* that is being asked */
+        struct row *rows;
+        size_t n, n_allocated;
+        char after[TOPIC_NAME_MAX + 1];
+};
+
+static void listing_done(struct listing *l) {
+        mem_free(l->rows);
+}
+
+static int check_name(drmq_client *c, const char *name) {
+        if (topic_name_is_valid(name))
+                return 0;
+        client_say(c, "The schedule name is not valid: " TOPIC_NAME_RULE);
+        return -EINVAL;
+}
+
+static int not_found(drmq_client *c, const char *name) {
+        client_say(c, "There is no schedule named %s", name);
+        return -ENOENT;
+}
+
+static int begin(drmq_client *c, const char *name) {
+        const int r = name ? check_name(c, name) : 0;
+
+        client_forget(c);
+        return r < 0 ? r : client_check_level(c, FEATURE_LEVEL, "Schedules");
+}
+
+/* ---- Listing ---- */
+
+static bool keep_bytes(
+        drmq_client *c, bool is_present, ProtobufCBinaryData d, const void **ret, size_t *ret_n) {
+        uint8_t *copy = is_present ? client_keep(c, d.len + 1) : NULL;
+
+        if (copy && d.len > 0)
+                memcpy(copy, d.data, d.len);
+        if (copy)
+                copy[d.len] = 0;
+        *ret = copy;
+        *ret_n = copy ? d.len : 0;
+        return copy || !is_present;
+}
+
+/* An empty string becomes NULL. */
+static bool keep_text(drmq_client *c, const char *text, const char **ret) {
+        *ret = text[0] ? client_keep_string(c, text) : NULL;
+        return *ret || !text[0];
+}
+
+static bool keep_message(drmq_client *c, const Drmq__Proto__Schedule *m, struct drmq_schedule *s) {
+        struct drmq_header *headers = client_keep(c, (m->n_header + 1) * sizeof(*headers));
+
+        for (size_t i = 0; headers && i < m->n_header; i++) {
+                const Drmq__Proto__ScheduleHeader *h = m->header[i];
+
+                headers[i].name = client_keep_string(c, h->name);
+                if (!headers[i].name ||
+                    !keep_bytes(
+                            c, h->has_value, h->value, &headers[i].value, &headers[i].value_size))
+                        return false;
+        }
+        s->headers = headers;
+        s->n_headers = m->n_header;
+        return headers && keep_bytes(c, m->has_key, m->key, &s->key, &s->key_size) &&
+               keep_bytes(c, m->has_value, m->value, &s->value, &s->value_size);
+}
+
+static bool take_definition(struct listing *l, const Drmq__Proto__Schedule *m) {
+        drmq_client *c = l->client;
+        struct drmq_schedule_info *info;
+
+        if (!grow(l->rows, l->n_allocated, l->n + 1))
+                return false;
+        l->rows[l->n] =
+                (struct row){ .id = m->id, .partition_id = m->partition_id, .shard = m->shard };
+        info = &l->rows[l->n++].info;
+        *info = (struct drmq_schedule_info){
+                .schedule = { .name = client_keep_string(c, m->name),
+                              .topic = client_keep_string(c, m->topic),
+                              .partition = m->partition,
+                              .every_usec = m->every_ms * USEC_PER_MSEC,
+                              .priority = m->priority },
+                .owner = client_keep_string(c, m->owner),
+                .state = DRMQ_SCHEDULE_UNKNOWN,
+                .is_message_hidden = m->is_message_hidden,
+                .created_ms = m->created_ms,
+        };
+        return info->schedule.name && info->schedule.topic && info->owner &&
+               keep_text(c, m->cron, &info->schedule.cron) &&
+               keep_text(c, m->zone, &info->schedule.zone) && keep_message(c, m, &info->schedule);
+}
+
+static int row_compare(const void *name, const void *row) {
+        return strcmp(name, ((const struct row *) row)->info.schedule.name);
+}
+
+static bool take_status(struct listing *l, const Drmq__Proto__Schedule *m) {
+        struct row *row = bsearch(m->name, l->rows, l->n, sizeof(*row), row_compare);
+
+        if (!row || row->id != m->id)
+                return true;
+        row->info.state = m->is_paused      ? DRMQ_SCHEDULE_PAUSED
+                          : m->is_suspended ? DRMQ_SCHEDULE_SUSPENDED
+                          : m->problem[0]   ? DRMQ_SCHEDULE_BLOCKED
+                                            : DRMQ_SCHEDULE_ACTIVE;
+        row->info.next_ms = m->next_ms;
+        row->info.last_ms = m->last_ms;
+        row->info.last_offset = m->last_offset;
+        row->info.n_fired = m->n_fired;
+        row->info.n_missed = m->n_missed;
+        row->info.missed_ms = m->missed_ms;
+        return keep_text(l->client, m->problem, &row->info.problem);
+}
+
+static int on_page(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__SchedulesResponse *a = (const void *) answer;
+        struct listing *l = userdata;
+
+        if (r < 0)
+                return r;
+        if (a->after[0] && (strlen(a->after) > TOPIC_NAME_MAX || strcmp(a->after, l->after) <= 0))
+                return client_no_sense(l->client);
+        for (size_t i = 0; i < a->n_schedule; i++)
+                if (!(l->shard == 0 ? take_definition : take_status)(l, a->schedule[i]))
+                        return client_no_memory(l->client);
+        (void) snprintf(l->after, sizeof(l->after), "%s", a->after);
+        return 0;
+}
+
+static int ask_shard(struct listing *l, uint64_t shard, const char *name) {
+        Drmq__Proto__SchedulesRequest q = DRMQ__PROTO__SCHEDULES_REQUEST__INIT;
+        int r;
+
+        q.shard = l->shard = shard;
+        q.name = (char *) (name ?: "");
+        q.after = l->after;
+        l->after[0] = '\0';
+        do
+                r = client_call_to(l->client,
+                                   shard,
+                                   FRAME_SCHEDULES,
+                                   &q,
+                                   &drmq__proto__schedules_response__descriptor,
+                                   on_page,
+                                   l);
+        while (r >= 0 && l->after[0]);
+        return r;
+}
+
+static int ask_definitions(struct listing *l, const char *name) {
+        int r = begin(l->client, name);
+
+        if (r >= 0)
+                r = ask_shard(l, 0, name);
+        return r < 0 || !name || l->n > 0 ? r : not_found(l->client, name);
+}
+
+/* Rows keep DRMQ_SCHEDULE_UNKNOWN, with the reason, if their shard does not respond. */
+static int ask_statuses(struct listing *l, const char *name) {
+        for (size_t i = 0; i < l->n; i++) {
+                const char *problem;
+                int r;
+
+                if (l->rows[i].was_asked)
+                        continue;
+                r = ask_shard(l, l->rows[i].shard, name);
+                if (r == -ENOMEM || r == -ECANCELED)
+                        return r;
+                problem = r < 0 ? client_keep_string(l->client, l->client->text) : NULL;
+                if (r < 0 && !problem)
+                        return client_no_memory(l->client);
+                for (struct row *row = l->rows + i; row < l->rows + l->n; row++) {
+                        row->was_asked |= row->shard == l->shard;
+                        if (row->shard == l->shard && row->info.state == DRMQ_SCHEDULE_UNKNOWN)
+                                row->info.problem = problem;
+                }
+        }
+        return 0;
+}
+
+_public_ int drmq_schedules_list(drmq_client *c,
+                                 const char *name,
+                                 const struct drmq_schedule_info **ret,
+                                 size_t *ret_n) {
+        _cleanup_(listing_done) struct listing l = { .client = c };
+        struct drmq_schedule_info *infos;
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(ret, -EINVAL);
+        assert_return(ret_n, -EINVAL);
+
+        r = ask_definitions(&l, name);
+        if (r >= 0)
+                r = ask_statuses(&l, name);
+        if (r < 0)
+                return r;
+        infos = client_keep(c, (l.n + 1) * sizeof(*infos));
+        if (!infos)
+                return client_no_memory(c);
+
+        /* A row that is unknown without a reason was removed between the two requests. */
+        *ret = infos;
+        *ret_n = 0;
+        for (size_t i = 0; i < l.n; i++)
+                if (l.rows[i].info.state != DRMQ_SCHEDULE_UNKNOWN || l.rows[i].info.problem)
+                        infos[(*ret_n)++] = l.rows[i].info;
+        return !name || *ret_n > 0 ? 0 : not_found(c, name);
+}
+
+/* ---- Changes ---- */
+
+static int on_changed(int r, const ProtobufCMessage *answer, void *userdata) {
+        if (r >= 0)
+                *(Drmq__Proto__ScheduleChangeResponse *) userdata =
+                        *(const Drmq__Proto__ScheduleChangeResponse *) answer;
+        return r;
+}
+
+/* Only the numbers in @ret are valid. */
+static int send_change(drmq_client *c,
+                       uint64_t shard,
+                       Drmq__Proto__ScheduleAction action,
+                       Drmq__Proto__Schedule *m,
+                       Drmq__Proto__ScheduleChangeResponse *ret) {
+        Drmq__Proto__ScheduleChangeRequest q = DRMQ__PROTO__SCHEDULE_CHANGE_REQUEST__INIT;
+        int r;
+
+        q.action = action;
+        q.call = client_new_call(c);
+        q.schedule = m;
+        r = client_call_to(c,
+                           shard,
+                           FRAME_SCHEDULE_CHANGE,
+                           &q,
+                           &drmq__proto__schedule_change_response__descriptor,
+                           on_changed,
+                           ret);
+        if (r >= 0 && ret->is_taken) {
+                client_say(c,
+                           "A schedule named %s already exists; to change it, remove it first",
+                           m->name);
+                return -EEXIST;
+        }
+        return r >= 0 && ret->is_gone ? not_found(c, m->name) : r;
+}
+
+static ProtobufCBinaryData bytes_of(const void *p, size_t n) {
+        return (ProtobufCBinaryData){ .data = (uint8_t *) p, .len = p ? n : 0 };
+}
+
+static int pack_headers(drmq_client *c, const struct drmq_schedule *s, Drmq__Proto__Schedule *m) {
+        m->header = client_keep(c, (s->n_headers + 1) * sizeof(void *));
+        for (; m->header && m->n_header < s->n_headers; m->n_header++) {
+                const struct drmq_header *from = s->headers + m->n_header;
+                Drmq__Proto__ScheduleHeader *h = client_keep(c, sizeof(*h));
+
+                assert_return(from->name, -EINVAL);
+                if (!h)
+                        break;
+                drmq__proto__schedule_header__init(h);
+                h->name = (char *) from->name;
+                h->has_value = from->value != NULL;
+                h->value = bytes_of(from->value, from->value_size);
+                m->header[m->n_header] = h;
+        }
+        return m->header && m->n_header == s->n_headers ? 0 : client_no_memory(c);
+}
+
+/* Creates the topic if a producer would. The request that follows reports a topic that is still missing. */
+static int create_topic(drmq_client *c, const char *topic) {
+        Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+
+        q.topic = (char **) &topic;
+        q.n_topic = 1;
+        q.create = true;
+        return client_call(
+                c, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor, NULL, NULL);
+}
+
+_public_ int
+drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_next_ms) {
+        const Drmq__Proto__ScheduleAction add = DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD;
+        Drmq__Proto__Schedule m = DRMQ__PROTO__SCHEDULE__INIT;
+        Drmq__Proto__ScheduleChangeResponse a = {};
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(s && s->name && s->topic, -EINVAL);
+        assert_return(s->headers || s->n_headers == 0, -EINVAL);
+
+        r = client_check_topic_name(c, s->topic);
+        if (r >= 0)
+                r = begin(c, s->name);
+        if (r >= 0)
+                r = pack_headers(c, s, &m);
+        if (r < 0)
+                return r;
+        m.name = (char *) s->name;
+        m.topic = (char *) s->topic;
+        m.has_partition = s->partition != DRMQ_PARTITION_ANY;
+        m.partition = s->partition;
+        m.cron = (char *) (s->cron ?: "");
+        m.zone = (char *) (s->zone ?: "");
+        m.every_ms = s->every_usec > 0 ? MAX(s->every_usec / USEC_PER_MSEC, UINT64_C(1)) : 0;
+        m.priority = s->priority;
+        m.has_key = s->key != NULL;
+        m.key = bytes_of(s->key, s->key_size);
+        m.has_value = s->value != NULL;
+        m.value = bytes_of(s->value, s->value_size);
+
+        /* The topic is checked last, so a schedule that is not valid creates none. */
+        r = send_change(c, 0, add, &m, &a);
+        if (r == -ENOENT) {
+                r = create_topic(c, s->topic);
+                if (r >= 0)
+                        r = send_change(c, 0, add, &m, &a);
+        }
+        if (r >= 0 && ret_next_ms)
+                *ret_next_ms = a.next_ms;
+        return r;
+}
+
+static int change(drmq_client *c,
+                  const char *name,
+                  Drmq__Proto__ScheduleAction action,
+                  Drmq__Proto__ScheduleChangeResponse *ret) {
+        const bool is_run = action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN;
+        _cleanup_(listing_done) struct listing l = { .client = c };
+        Drmq__Proto__Schedule m = DRMQ__PROTO__SCHEDULE__INIT;
+        char cause[CALL_TEXT_MAX];
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(name, -EINVAL);
+
+        r = ask_definitions(&l, name);
+        if (r < 0)
+                return r;
+        m.name = (char *) name;
+        m.id = l.rows->id;
+        m.partition_id = l.rows->partition_id;
+        r = send_change(c, is_run ? l.rows->shard : 0, action, &m, ret);
+        if (r < 0 || is_run || action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RESUME)
+                return r;
+
+        /* The partition's leader responds once it knows the change and has no occurrence in flight. */
+        r = ask_shard(&l, l.rows->shard, name);
+        if (r < 0) {
+                memcpy(cause, c->text, sizeof(cause));
+                client_say(c,
+                           "The change is stored, but schedule %s may fire until the leader of "
+                           "shard %" PRIu64 " has received it: %s",
+                           name,
+                           l.shard,
+                           cause);
+        }
+        return r;
+}
+
+_public_ int drmq_schedule_pause(drmq_client *c, const char *name) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+
+        return change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_PAUSE, &a);
+}
+
+_public_ int drmq_schedule_resume(drmq_client *c, const char *name) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+
+        return change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RESUME, &a);
+}
+
+_public_ int drmq_schedule_remove(drmq_client *c, const char *name) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+
+        return change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_REMOVE, &a);
+}
+
+_public_ int
+drmq_schedule_run(drmq_client *c, const char *name, uint32_t *ret_partition, uint64_t *ret_offset) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+        const int r = change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN, &a);
+
+        if (r >= 0 && ret_partition)
+                *ret_partition = a.partition;
+        if (r >= 0 && ret_offset)
+                *ret_offset = a.offset;
+        return r;
+}
