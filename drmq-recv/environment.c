@@ -22,7 +22,7 @@ static const char *const prefixes[] = {
         "DRMQ_TOPIC=",     "DRMQ_PARTITION=", "DRMQ_OFFSET=",
         "DRMQ_KEY=",       "DRMQ_TIMESTAMP=", "DRMQ_DELIVERY=",
         "DRMQ_HEADERS=",   HEADER_PREFIX,     "DRMQ_HEADERS_INCOMPLETE=",
-        "DRMQ_TOMBSTONE=",
+        "DRMQ_TOMBSTONE=", "DRMQ_PRIORITY=",
 };
 
 static bool describes_message(const char *variable) {
@@ -91,6 +91,7 @@ static void add_metadata(struct environment *e, const struct shown *m) {
         add_number(e, "DRMQ_OFFSET=", (int64_t) m->offset);
         add_number(e, "DRMQ_TIMESTAMP=", m->timestamp_ms);
         add_number(e, "DRMQ_DELIVERY=", m->delivery);
+        add_number(e, "DRMQ_PRIORITY=", m->priority);
         if (!m->value)
                 add_number(e, "DRMQ_TOMBSTONE=", 1);
         if (m->key && m->n_key <= VALUE_BYTES_MAX && !has_nul(m->key, m->n_key)) {

@@ -631,6 +631,34 @@ static void describe_key(struct byte_reader *b, char *line, size_t n_line) {
         (void) snprintf(line, n_line, "idempotency key %016" PRIx64, hash ? be64_load(hash) : 0);
 }
 
+static void describe_key_window(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t n_max = byte_reader_uleb(b), age_ms = byte_reader_uleb(b);
+
+        (void) byte_reader_uleb(b); /* the time of the settings */
+        (void) snprintf(line, n_line, "remember %" PRIu64 " ids for %" PRIu64 " ms", n_max, age_ms);
+}
+
+static void describe_failures(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t n = byte_reader_uleb(b);
+        size_t n_bytes = 0;
+
+        for (uint64_t i = 0; i < n && !b->failed; i++) {
+                size_t size = 0;
+
+                (void) byte_reader_uleb(b); /* the offsets */
+                (void) byte_reader_uleb(b);
+                (void) byte_reader_u8(b);   /* the kind */
+                (void) byte_reader_uleb(b); /* the exit status */
+                (void) byte_reader_blob(b, &size);
+                n_bytes += size;
+        }
+        (void) snprintf(line,
+                        n_line,
+                        "error texts for the next operation: %" PRIu64 ", of %zu bytes",
+                        n,
+                        n_bytes);
+}
+
 static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
@@ -669,6 +697,12 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case GROUP_OP_KEY:
                 describe_key(b, line, n_line);
+                break;
+        case GROUP_OP_KEY_WINDOW:
+                describe_key_window(b, line, n_line);
+                break;
+        case GROUP_OP_FAILURES:
+                describe_failures(b, line, n_line);
                 break;
         case GROUP_OP_HOLD:
                 describe_hold(b, line, n_line);

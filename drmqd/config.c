@@ -12,6 +12,7 @@
 #include "drmqd/config-listeners.h"
 #include "log/shard-log.h"
 #include "state/cluster.h"
+#include "state/keys.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define GIB (UINT64_C(1) << 30)
@@ -123,6 +124,11 @@ const struct config_key config_keys[] = {
           "maximum number of delayed messages per shard", {} },
         { "limits.failed", CONFIG_COUNT, MEMBER(broker.failed_max), 1, 1000000000, "2000000", true,
           "maximum number of failed messages per shard that wait for a retry", {} },
+        { "limits.dedup_ids", CONFIG_COUNT, MEMBER(broker.dedup_ids), 10, KEY_WINDOW_KEYS_MAX, "100000", true,
+          "maximum number of de-duplication ids and idempotency keys per shard", {} },
+        { "limits.dedup_age", CONFIG_DURATION, MEMBER(broker.dedup_age_usec),
+          USEC_PER_SEC, KEY_WINDOW_AGE_MS_MAX * USEC_PER_MSEC, "1d", true,
+          "how long a de-duplication id or idempotency key is remembered", {} },
         { "limits.connections", CONFIG_COUNT, MEMBER(broker.connections_max), 1, 1000000, "10000", true,
           "maximum number of connections", {} },
         { "limits.snapshots", CONFIG_COUNT, MEMBER(broker.snapshots_max), 0, 1000, "16", true,

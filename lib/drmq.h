@@ -249,6 +249,12 @@ struct drmq_outgoing {
         int64_t expires_at_ms; /* nobody gets it from then on; 0: never */
 };
 
+#define DRMQ_PRIORITY_MAX 3u
+/* Sets the priority of the messages that are sent from now on: 0 (the default) to DRMQ_PRIORITY_MAX. Lease
+ * groups get a higher one first. It can be called at any time. Sending with a priority above 0 fails with
+ * -EOPNOTSUPP if the cluster would ignore it. */
+int drmq_producer_set_priority(drmq_producer *p, unsigned priority);
+
 /**
  * drmq_producer_send() - put a message on its way
  * @m: borrows until return: all is copied
@@ -554,14 +560,21 @@ int drmq_member_release(drmq_member *m, const struct drmq_lease *leases, size_t 
 /* To the dead-letter topic at once. */
 int drmq_member_reject(drmq_member *m, const struct drmq_lease *leases, size_t n);
 #define DRMQ_FAILURE_TEXT_MAX 1024u
-/* Nacks one message, or rejects it if @reject. If it becomes a dead letter now, the letter records
- * @exit_status and the last DRMQ_FAILURE_TEXT_MAX bytes of @text. */
+/* Nacks one message, or rejects it if @reject. @exit_status and the last DRMQ_FAILURE_TEXT_MAX bytes of @text
+ * are shown while it waits for a retry, and in its dead letter. */
 int drmq_member_fail(drmq_member *m,
                      const struct drmq_lease *lease,
                      bool reject,
                      int exit_status,
                      const void *text,
                      size_t text_size);
+/* Like drmq_member_fail(), with a reason instead of an exit status. Its first DRMQ_FAILURE_TEXT_MAX bytes are
+ * kept. @delay_usec: as for drmq_member_nack(). -EOPNOTSUPP: the cluster is too old, and nothing was done. */
+int drmq_member_nack_with_reason(drmq_member *m,
+                                 const struct drmq_lease *lease,
+                                 bool reject,
+                                 uint64_t delay_usec,
+                                 const char *reason);
 /**
  * drmq_member_ack_with() - acknowledge, and send messages, both or neither
  * @messages: @n_messages of them, to topics on the shards of the one that is acknowledged (drmqctl
@@ -595,6 +608,8 @@ int64_t drmq_message_timestamp_ms(const drmq_message *m);
 int64_t drmq_message_deliver_at_ms(const drmq_message *m);
 /* When its time to live ends; 0: never. */
 int64_t drmq_message_expires_at_ms(const drmq_message *m);
+/* 0 to DRMQ_PRIORITY_MAX. */
+unsigned drmq_message_priority(const drmq_message *m);
 /* NULL: no key, no value. */
 const void *drmq_message_key(const drmq_message *m, size_t *ret_size);
 const void *drmq_message_value(const drmq_message *m, size_t *ret_size);
@@ -1540,7 +1555,7 @@ drmq_operation *drmq_operation_free(drmq_operation *op);
 
 #define DRMQ_IDEMPOTENCY_KEY_MAX 255u
 /* Sends @n messages to one topic. If any client has already sent them to that topic with this key, nothing is
- * appended and the result is the same. Each shard remembers the last 100,000 keys for 24 hours.
+ * appended and the result is the same. drmq_dedup_windows() reports how long keys are kept.
  * Result: 0; -EEXIST the key was used for other messages; as drmq_producer_send_sync(). */
 int drmq_send_once(drmq_client *c,
                    const char *idempotency_key,
@@ -1554,12 +1569,45 @@ int drmq_send_once_partitioned(drmq_client *c,
                                const struct drmq_outgoing *messages,
                                size_t n,
                                drmq_operation **ret);
-/* Where message @i of a successful drmq_send_once() is. Return: 1 if all messages had been appended before,
- * otherwise 0; -EINVAL. */
+/* Like drmq_send_once_partitioned(), with one of @priorities for each message. NULL: all have priority 0. */
+int drmq_send_once_prioritized(drmq_client *c,
+                               const char *idempotency_key,
+                               enum drmq_partitioner partitioner,
+                               const struct drmq_outgoing *messages,
+                               const uint8_t *priorities,
+                               size_t n,
+                               drmq_operation **ret);
+#define DRMQ_ID_MAX 255u
+/* Sends one message, unless its topic already has a message with this de-duplication id, whatever its
+ * content. Result: 0, also for a duplicate; as drmq_producer_send_sync(). */
+int drmq_send_with_id(drmq_client *c,
+                      const char *id,
+                      enum drmq_partitioner partitioner,
+                      const struct drmq_outgoing *message,
+                      unsigned priority,
+                      drmq_operation **ret);
+enum drmq_duplicate {
+        DRMQ_DUPLICATE_NONE = 0,
+        DRMQ_DUPLICATE_SAME = 1,      /* all messages had been appended before */
+        DRMQ_DUPLICATE_DIFFERENT = 2, /* the id was first used for other content, which is kept */
+};
+/* Where message @i of a successful drmq_send_once() or drmq_send_with_id() is. Return: enum drmq_duplicate;
+ * -EINVAL. */
 int drmq_operation_position(const drmq_operation *op,
                             size_t i,
                             uint32_t *ret_partition,
                             uint64_t *ret_offset);
+
+/* The ids and idempotency keys that a shard remembers. */
+struct drmq_dedup_window {
+        uint64_t shard;
+        uint64_t n_ids, max_ids;
+        uint64_t oldest_usec, max_age_usec; /* the age of the oldest id, and its limit */
+        uint64_t
+                n_evicted; /* removed before max_age_usec, as counted by the leader since it started */
+};
+/* Asks the leader of each data shard, and waits. The list is borrowed until the next call on @c. */
+int drmq_dedup_windows(drmq_client *c, const struct drmq_dedup_window **ret, size_t *ret_n);
 
 #define DRMQ_RECEIPTS_MAX 1000u
 /* Names a received message to any client of the cluster. */
@@ -1591,6 +1639,15 @@ int drmq_receipts_settle(drmq_client *c,
                          size_t n,
                          uint64_t delay_usec,
                          drmq_operation **ret);
+/* Nacks or rejects the messages with a reason, as drmq_member_nack_with_reason() does. A node that is too old
+ * for reasons may still nack them; the result is then -EOPNOTSUPP. */
+int drmq_receipts_nack_with_reason(drmq_client *c,
+                                   const struct drmq_receipt *receipts,
+                                   size_t n,
+                                   bool reject,
+                                   uint64_t delay_usec,
+                                   const char *reason,
+                                   drmq_operation **ret);
 /* Makes the leases end @lease_usec from now (1 s to 12 h). The result is that of drmq_receipts_settle(). */
 int drmq_receipts_extend(drmq_client *c,
                          const struct drmq_receipt *receipts,

@@ -103,7 +103,10 @@ void message_put_fields(struct writer *w, const drmq_message *m) {
         put_bytes(w, "value", p, n);
         writer_put_string(w, ",\"headers\":");
         put_headers(w, m);
-        shown_print_times_json(w, drmq_message_deliver_at_ms(m), drmq_message_expires_at_ms(m));
+        shown_print_schedule_json(w,
+                                  drmq_message_deliver_at_ms(m),
+                                  drmq_message_expires_at_ms(m),
+                                  drmq_message_priority(m));
 }
 
 void message_put(struct writer *w, const drmq_message *m) {

@@ -82,6 +82,8 @@ void broker_config_init(struct broker_config *c) {
                 .positions_max = POSITIONS_MAX_DEFAULT,
                 .delayed_max = DELAYED_MAX_DEFAULT,
                 .failed_max = FAILED_MAX_DEFAULT,
+                .dedup_ids = KEYS_MAX,
+                .dedup_age_usec = KEY_AGE_MS_MAX * USEC_PER_MSEC,
                 .snapshots_max = SNAPSHOTS_MAX_DEFAULT,
                 .idle_usec = IDLE_USEC_DEFAULT,
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
@@ -691,6 +693,8 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->positions_max = config->positions_max;
         b->delayed_max = config->delayed_max;
         b->failed_max = config->failed_max;
+        b->dedup_ids = config->dedup_ids;
+        b->dedup_age_ms = (int64_t) (config->dedup_age_usec / USEC_PER_MSEC);
         b->snapshots_max = config->snapshots_max;
         budget_set_limit(&b->requests, request_bytes, request_bytes / 2);
         budget_set_limit(&b->small_requests, request_bytes / 8, request_bytes / 16);

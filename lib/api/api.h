@@ -83,6 +83,8 @@ bool members_call(drmq_client *c);
 bool operations_have_call(const drmq_client *c);
 bool operations_call(drmq_client *c);
 void operations_free_orphans(drmq_client *c);
+/* drmq-member.c: how many bytes of a failure's reason are kept. It is not cut inside a UTF-8 character. */
+size_t client_reason_length(const char *reason);
 /* drmq-groups.c: implements drmq_member_status(). */
 struct sharer;
 int groups_of_sharer(drmq_client *c,

@@ -786,6 +786,10 @@ _public_ int64_t drmq_message_expires_at_ms(const drmq_message *m) {
         return m ? m->message.expires_at_ms : 0;
 }
 
+_public_ unsigned drmq_message_priority(const drmq_message *m) {
+        return m ? MIN((unsigned) m->message.priority, DRMQ_PRIORITY_MAX) : 0;
+}
+
 _public_ const void *drmq_message_key(const drmq_message *m, size_t *ret_size) {
         if (ret_size)
                 *ret_size = m ? m->message.record.key_size : 0;

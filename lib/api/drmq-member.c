@@ -633,6 +633,43 @@ _public_ int drmq_member_fail(drmq_member *m,
         return member_settle(m, lease, 1, reject ? SETTLE_REJECT : SETTLE_NACK, 0, &report);
 }
 
+size_t client_reason_length(const char *reason) {
+        size_t n = strnlen(reason, FAILURE_TEXT_MAX);
+
+        for (unsigned i = 0; i < 3 && n > 0 && ((uint8_t) reason[n] & 0xc0) == 0x80; i++)
+                n--;
+        return n;
+}
+
+_public_ int drmq_member_nack_with_reason(drmq_member *m,
+                                          const struct drmq_lease *lease,
+                                          bool reject,
+                                          uint64_t delay_usec,
+                                          const char *reason) {
+        Drmq__Proto__GroupFailure report = DRMQ__PROTO__GROUP_FAILURE__INIT;
+
+        assert_return(m && lease && reason, -EINVAL);
+
+        if (m->sharer && roster_feature_level(m->client->roster) < ROSTER_LEVEL_JOBS) {
+                client_say(m->client, "reasons in a nack" ROSTER_LEVEL_JOBS_ERROR);
+                return -EOPNOTSUPP;
+        }
+        report.group_id = lease->group_id;
+        report.n_resets = lease->n_resets;
+        report.offset = lease->offset;
+        report.delivery = lease->delivery;
+        report.is_rejected = reject;
+        report.is_reason = true;
+        report.text.data = (uint8_t *) reason;
+        report.text.len = client_reason_length(reason);
+        return member_settle(m,
+                             lease,
+                             1,
+                             reject ? SETTLE_REJECT : SETTLE_NACK,
+                             delay_usec,
+                             *reason ? &report : NULL);
+}
+
 _public_ int drmq_member_flush(drmq_member *m) {
         usec_t deadline_usec;
         uint64_t n_stale;

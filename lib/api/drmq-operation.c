@@ -22,6 +22,7 @@
 #define DELAY_USEC_MAX (30 * USEC_PER_DAY)
 
 static_assert(DRMQ_RECEIPTS_MAX == RECEIPTS_MAX, "the header states the limit");
+static_assert(DRMQ_ID_MAX == PRODUCE_KEY_BYTES_MAX, "the header states the limit");
 static_assert(DRMQ_IDEMPOTENCY_KEY_MAX == PRODUCE_KEY_BYTES_MAX, "the header states the limit");
 
 struct drmq_operation {
@@ -244,6 +245,52 @@ static void outgoing_convert(const struct drmq_outgoing *m,
         };
 }
 
+/* @config has the key and its kind. */
+static int once_start(drmq_client *c,
+                      struct once_config config,
+                      enum drmq_partitioner partitioner,
+                      const struct drmq_outgoing *messages,
+                      const uint8_t *priorities,
+                      size_t n,
+                      drmq_operation **ret) {
+        _cleanup_(mem_freep) struct producer_message *converted = NULL;
+        _cleanup_(mem_freep) struct record_header *headers = NULL;
+        drmq_operation *op;
+        size_t n_headers;
+        int64_t now_ms;
+        int r;
+
+        assert_return(c && config.key && messages && n > 0 && ret, -EINVAL);
+
+        r = outgoing_check(c, messages, n, &n_headers);
+        if (r < 0)
+                return r;
+        converted = new (struct producer_message, n);
+        headers = new (struct record_header, n_headers + 1);
+        if (!converted || !headers)
+                return client_no_memory(c);
+        now_ms = io_wall_ms(c->io);
+        for (size_t i = 0, k = 0; i < n; k += messages[i++].n_headers) {
+                outgoing_convert(messages + i, now_ms, headers + k, converted + i);
+                converted[i].priority = priorities ? priorities[i] : 0;
+                if (converted[i].priority > DRMQ_PRIORITY_MAX) {
+                        client_say(c, "the priority must be between 0 and %u", DRMQ_PRIORITY_MAX);
+                        return -EINVAL;
+                }
+        }
+
+        r = operation_new(c, n, &op);
+        if (r < 0)
+                return r;
+        config.messages = converted;
+        config.n_messages = n;
+        config.partitioner =
+                partitioner == DRMQ_PARTITIONER_CRC32 ? PARTITIONER_CRC32 : PARTITIONER_MURMUR2;
+        config.ignores_keys = partitioner == DRMQ_PARTITIONER_ROUND_ROBIN;
+        config.deadline_usec = client_deadline(c);
+        return operation_publish(op, once_new(c->roster, &config, &op->once), ret);
+}
+
 _public_ int drmq_send_once(drmq_client *c,
                             const char *idempotency_key,
                             const struct drmq_outgoing *messages,
@@ -259,44 +306,47 @@ _public_ int drmq_send_once_partitioned(drmq_client *c,
                                         const struct drmq_outgoing *messages,
                                         size_t n,
                                         drmq_operation **ret) {
-        _cleanup_(mem_freep) struct producer_message *converted = NULL;
-        _cleanup_(mem_freep) struct record_header *headers = NULL;
-        drmq_operation *op;
-        size_t n_headers;
-        int64_t now_ms;
-        int r;
+        return drmq_send_once_prioritized(
+                c, idempotency_key, partitioner, messages, /* priorities= */ NULL, n, ret);
+}
 
-        assert_return(c && idempotency_key && messages && n > 0 && ret, -EINVAL);
+_public_ int drmq_send_once_prioritized(drmq_client *c,
+                                        const char *idempotency_key,
+                                        enum drmq_partitioner partitioner,
+                                        const struct drmq_outgoing *messages,
+                                        const uint8_t *priorities,
+                                        size_t n,
+                                        drmq_operation **ret) {
         assert_return(partitioner == DRMQ_PARTITIONER_MURMUR2 ||
                               partitioner == DRMQ_PARTITIONER_CRC32,
                       -EINVAL);
 
-        r = outgoing_check(c, messages, n, &n_headers);
-        if (r < 0)
-                return r;
-        converted = new (struct producer_message, n);
-        headers = new (struct record_header, n_headers + 1);
-        if (!converted || !headers)
-                return client_no_memory(c);
-        now_ms = io_wall_ms(c->io);
-        for (size_t i = 0, k = 0; i < n; k += messages[i++].n_headers)
-                outgoing_convert(messages + i, now_ms, headers + k, converted + i);
+        return once_start(c,
+                          (struct once_config){ .key = idempotency_key },
+                          partitioner,
+                          messages,
+                          priorities,
+                          n,
+                          ret);
+}
 
-        r = operation_new(c, n, &op);
-        if (r < 0)
-                return r;
-        r = once_new(c->roster,
-                     &(struct once_config){
-                             .key = idempotency_key,
-                             .messages = converted,
-                             .n_messages = n,
-                             .partitioner = partitioner == DRMQ_PARTITIONER_CRC32
-                                                    ? PARTITIONER_CRC32
-                                                    : PARTITIONER_MURMUR2,
-                             .deadline_usec = client_deadline(c),
-                     },
-                     &op->once);
-        return operation_publish(op, r, ret);
+_public_ int drmq_send_with_id(drmq_client *c,
+                               const char *id,
+                               enum drmq_partitioner partitioner,
+                               const struct drmq_outgoing *message,
+                               unsigned priority,
+                               drmq_operation **ret) {
+        const uint8_t byte = (uint8_t) MIN(priority, (unsigned) UINT8_MAX);
+
+        assert_return((unsigned) partitioner <= DRMQ_PARTITIONER_ROUND_ROBIN, -EINVAL);
+
+        return once_start(c,
+                          (struct once_config){ .key = id, .is_id = true },
+                          partitioner,
+                          message,
+                          &byte,
+                          1,
+                          ret);
 }
 
 _public_ int drmq_operation_position(const drmq_operation *op,
@@ -307,7 +357,9 @@ _public_ int drmq_operation_position(const drmq_operation *op,
         assert_return(ret_partition && ret_offset, -EINVAL);
 
         once_position(op->once, i, ret_partition, ret_offset);
-        return once_is_duplicate(op->once);
+        if (!once_is_duplicate(op->once))
+                return DRMQ_DUPLICATE_NONE;
+        return once_is_different(op->once) ? DRMQ_DUPLICATE_DIFFERENT : DRMQ_DUPLICATE_SAME;
 }
 
 /* ---- Receiving ---- */
@@ -396,11 +448,16 @@ static int receipts_start(drmq_client *c,
                           const struct drmq_receipt *receipts,
                           size_t n,
                           uint64_t usec,
+                          const char *reason,
                           drmq_operation **ret) {
         _cleanup_(mem_freep) struct receipt *converted = NULL;
         drmq_operation *op;
         int r;
 
+        if (usec > DELAY_USEC_MAX) {
+                client_say(c, "the delay must be at most 30 days");
+                return -EINVAL;
+        }
         if (!count_is_valid(c, n))
                 return -EINVAL;
         converted = new (struct receipt, n);
@@ -434,6 +491,8 @@ static int receipts_start(drmq_client *c,
                                  .receipts = converted,
                                  .n = n,
                                  .kind = kind,
+                                 .reason = reason,
+                                 .n_reason = reason ? client_reason_length(reason) : 0,
                                  .time_ms = (uint32_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC),
                                  .deadline_usec = client_deadline(c),
                          },
@@ -457,11 +516,20 @@ _public_ int drmq_receipts_settle(drmq_client *c,
         assert_return(c && receipts && ret, -EINVAL);
         assert_return((unsigned) outcome < ELEMENTSOF(kinds), -EINVAL);
 
-        if (delay_usec > DELAY_USEC_MAX) {
-                client_say(c, "the delay must be at most 30 days");
-                return -EINVAL;
-        }
-        return receipts_start(c, kinds[outcome], receipts, n, delay_usec, ret);
+        return receipts_start(c, kinds[outcome], receipts, n, delay_usec, /* reason= */ NULL, ret);
+}
+
+_public_ int drmq_receipts_nack_with_reason(drmq_client *c,
+                                            const struct drmq_receipt *receipts,
+                                            size_t n,
+                                            bool reject,
+                                            uint64_t delay_usec,
+                                            const char *reason,
+                                            drmq_operation **ret) {
+        assert_return(c && receipts && reason && ret, -EINVAL);
+
+        return receipts_start(
+                c, reject ? SETTLE_REJECT : SETTLE_NACK, receipts, n, delay_usec, reason, ret);
 }
 
 _public_ int drmq_receipts_extend(drmq_client *c,
@@ -473,7 +541,7 @@ _public_ int drmq_receipts_extend(drmq_client *c,
 
         if (!lease_is_valid(c, lease_usec))
                 return -EINVAL;
-        return receipts_start(c, SETTLE_EXTEND, receipts, n, lease_usec, ret);
+        return receipts_start(c, SETTLE_EXTEND, receipts, n, lease_usec, /* reason= */ NULL, ret);
 }
 
 _public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {

@@ -38,6 +38,7 @@ struct drmq_producer {
         size_t n_headers_allocated;
         struct timespec tick; /* coarse wall clock at the last message */
         int64_t tick_ms;
+        uint8_t priority;
         int error;    /* the first since the last flush */
         bool has_new; /* messages since the last flush */
         char text[CALL_TEXT_MAX];
@@ -222,6 +223,17 @@ _public_ int drmq_producer_set_atomic(drmq_producer *p, bool on) {
         if (r >= 0)
                 p->config.is_atomic = on;
         return r;
+}
+
+_public_ int drmq_producer_set_priority(drmq_producer *p, unsigned priority) {
+        assert_return(p, -EINVAL);
+
+        if (priority > DRMQ_PRIORITY_MAX) {
+                client_say(p->client, "the priority must be between 0 and %u", DRMQ_PRIORITY_MAX);
+                return -EINVAL;
+        }
+        p->priority = (uint8_t) priority;
+        return 0;
 }
 
 _public_ int drmq_producer_set_tags(drmq_producer *p, bool on) {
@@ -478,6 +490,7 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
                 .timestamp_ms = m->timestamp_ms != 0 ? m->timestamp_ms : p->tick_ms,
                 .not_before_ms = m->deliver_at_ms,
                 .expires_at_ms = m->expires_at_ms,
+                .priority = p->priority,
                 .tag = m->tag,
         };
         for (;;) {

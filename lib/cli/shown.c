@@ -28,6 +28,7 @@ int message_show(const drmq_message *m, struct headers *h, struct shown *ret) {
                 .timestamp_ms = drmq_message_timestamp_ms(m),
                 .deliver_at_ms = drmq_message_deliver_at_ms(m),
                 .expires_at_ms = drmq_message_expires_at_ms(m),
+                .priority = drmq_message_priority(m),
         };
 
         shown.key = drmq_message_key(m, &shown.n_key);
@@ -305,7 +306,10 @@ static void print_header_list(struct writer *w, const struct shown *m) {
         writer_put_string(w, "}]");
 }
 
-void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t expires_at_ms) {
+void shown_print_schedule_json(struct writer *w,
+                               int64_t deliver_at_ms,
+                               int64_t expires_at_ms,
+                               unsigned priority) {
         if (deliver_at_ms > 0) {
                 writer_put_string(w, ",\"deliver_at_ms\":");
                 writer_put_int(w, deliver_at_ms);
@@ -313,6 +317,10 @@ void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t exp
         if (expires_at_ms > 0) {
                 writer_put_string(w, ",\"expires_at_ms\":");
                 writer_put_int(w, expires_at_ms);
+        }
+        if (priority > 0) {
+                writer_put_string(w, ",\"priority\":");
+                writer_put_uint(w, priority);
         }
 }
 
@@ -336,7 +344,7 @@ static void print_json(struct writer *w, const struct shown *m) {
                 else
                         shown_print_headers_json(w, m);
         }
-        shown_print_times_json(w, m->deliver_at_ms, m->expires_at_ms);
+        shown_print_schedule_json(w, m->deliver_at_ms, m->expires_at_ms, m->priority);
         if (m->is_uncommitted)
                 writer_put_string(w, ",\"uncommitted\":true");
         if (m->delivery > 0) {

@@ -24,7 +24,8 @@ struct shown {
         uint64_t offset;
         int64_t timestamp_ms;
         int64_t deliver_at_ms, expires_at_ms; /* 0: none */
-        const void *key;                      /* NULL: none */
+        unsigned priority;
+        const void *key; /* NULL: none */
         size_t n_key;
         const void *value; /* NULL: none */
         size_t n_value;
@@ -86,8 +87,11 @@ void format_done(struct format *f);
  * values of a repeated name form an array. Running out of memory becomes the writer's error. */
 void shown_print_headers_json(struct writer *w, const struct shown *m);
 
-/* Prints the JSON fields "deliver_at_ms" and "expires_at_ms", each after a comma, unless it is 0. */
-void shown_print_times_json(struct writer *w, int64_t deliver_at_ms, int64_t expires_at_ms);
+/* Prints the JSON fields "deliver_at_ms", "expires_at_ms" and "priority", each after a comma, unless it is 0. */
+void shown_print_schedule_json(struct writer *w,
+                               int64_t deliver_at_ms,
+                               int64_t expires_at_ms,
+                               unsigned priority);
 
 /* Whether headers are shown at all. */
 bool format_wants_headers(const struct format *f);

@@ -55,6 +55,7 @@ static int source_take_batch(struct source *s, const struct fetch_slice *row, st
                 c->first_offset = s->fetch_offset;
                 c->not_before_ms = (int64_t) le64_get(row->not_before_ms);
                 c->expires_at_ms = (int64_t) le64_get(row->expires_at_ms);
+                c->priority = row->priority;
                 list_append(&s->chunks, &c->link);
                 source_set_ready(s);
                 k->buffered_bytes += bytes.size; /* I4 */

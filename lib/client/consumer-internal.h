@@ -38,6 +38,7 @@ struct chunk {
         bool has_iterator;
         uint64_t first_offset; /* the node has passed over the messages before it as deleted */
         int64_t not_before_ms, expires_at_ms;
+        uint8_t priority;
 };
 
 struct fetch {

@@ -235,12 +235,14 @@ static inline void message_init(struct consumer_message *m,
                                 const char *topic,
                                 uint32_t partition,
                                 int64_t deliver_at_ms,
-                                int64_t expires_at_ms) {
+                                int64_t expires_at_ms,
+                                uint8_t priority) {
         m->topic = topic;
         m->partition = partition;
         m->delivery = 0;
         m->deliver_at_ms = deliver_at_ms;
         m->expires_at_ms = expires_at_ms;
+        m->priority = priority;
         atomic_init(&m->header_cursor, 0);
 }
 
@@ -254,6 +256,7 @@ static __attribute__((noinline)) size_t chunk_take_plain(struct chunk *c,
         const char *topic = s->subscription->topic;
         const uint32_t partition = s->number;
         const int64_t deliver_at_ms = c->not_before_ms, expires_at_ms = c->expires_at_ms;
+        const uint8_t priority = c->priority;
         struct batch_iterator it = c->iterator;
         const uint64_t offset = (uint64_t) (it.base_offset + it.offset_delta + 1);
         size_t n;
@@ -264,7 +267,8 @@ static __attribute__((noinline)) size_t chunk_take_plain(struct chunk *c,
                 n_max = (size_t) MIN((uint64_t) n_max, s->end_offset - MIN(offset, s->end_offset));
 
         for (n = 0; n < n_max && batch_iterator_next_plain(&it, &messages[n].record); n++)
-                message_init(&messages[n], topic, partition, deliver_at_ms, expires_at_ms);
+                message_init(
+                        &messages[n], topic, partition, deliver_at_ms, expires_at_ms, priority);
         batch_iterator_move_to(&c->iterator, &it);
         return n;
 }
@@ -306,7 +310,7 @@ int chunk_take(struct chunk *c, size_t n_max) {
                         r = 0;
                         break;
                 }
-                message_init(m, topic, s->number, c->not_before_ms, c->expires_at_ms);
+                message_init(m, topic, s->number, c->not_before_ms, c->expires_at_ms, c->priority);
                 position = (uint64_t) m->record.offset + 1;
                 n++;
         }

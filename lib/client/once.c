@@ -16,6 +16,8 @@
 /* Leaves room in a request for its header. */
 #define ONCE_BYTES_MAX (REQUEST_BYTES_MAX - 4096u)
 #define ONCE_BATCHES_MAX 10000u
+/* The bits of an id's fingerprint that hold the partition number. */
+#define PARTITION_BITS UINT64_C(0xffffff)
 
 struct item {
         struct producer_message message; /* points into once.bytes and once.headers */
@@ -34,6 +36,7 @@ struct once {
         char *topic, *key;
         uint64_t fingerprint;
         enum partitioner partitioner;
+        bool is_id, ignores_keys, has_priority;
         struct item *items;
         struct item **sorted; /* by partition, then in the caller's order */
         size_t n_items;
@@ -48,7 +51,7 @@ struct once {
         struct byte_writer table;
         struct slice body;
 
-        bool is_duplicate;
+        bool is_duplicate, is_different;
         int result;
         char text[CALL_TEXT_MAX];
 };
@@ -140,6 +143,7 @@ static int once_copy(struct once *o, const struct producer_message *messages, si
                 *m = messages[i];
                 m->topic = o->topic;
                 m->headers = h;
+                o->has_priority = o->has_priority || m->priority > 0;
                 fingerprint_number(o, m->partition);
                 m->key = take_field(o, &at, m->key, m->key_size);
                 m->value = take_field(o, &at, m->value, m->value_size);
@@ -173,7 +177,7 @@ static const struct item *once_place(struct once *o) {
 
                 if (m->partition != PRODUCER_PARTITION_ANY)
                         item->partition = m->partition;
-                else if (m->key)
+                else if (m->key && !o->ignores_keys)
                         item->partition = partitioner_pick(
                                 o->partitioner, m->key, m->key_size, o->n_partitions);
                 else
@@ -249,6 +253,17 @@ static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse
                 return;
         }
 
+        if ((o->is_id || o->has_priority) && m->feature_level < ROSTER_LEVEL_JOBS) {
+                if (!o->is_current)
+                        once_ask_metadata(o, /* is_current= */ true);
+                else
+                        once_fail(o,
+                                  -EOPNOTSUPP,
+                                  "%s" ROSTER_LEVEL_JOBS_ERROR,
+                                  o->is_id ? "de-duplication ids" : "priorities");
+                return;
+        }
+
         mem_free(o->places);
         o->places = new (struct place, t->n_partition);
         if (!o->places) {
@@ -277,6 +292,7 @@ once_seal(struct once *o, struct builder *b, const struct item *last, struct byt
                 .not_before_ms = le64_of((uint64_t) last->message.not_before_ms),
                 .expires_at_ms = le64_of((uint64_t) last->message.expires_at_ms),
                 .batch_bytes = le32_of((uint32_t) batch.size),
+                .priority = last->message.priority,
         };
         byte_writer_bytes(&o->table, &row, sizeof(row));
         byte_writer_bytes(body, batch.data, batch.size);
@@ -301,7 +317,8 @@ static int item_append(struct builder *b, const struct item *item) {
 static bool items_share_batch(const struct item *a, const struct item *b) {
         return a->partition == b->partition &&
                a->message.not_before_ms == b->message.not_before_ms &&
-               a->message.expires_at_ms == b->message.expires_at_ms;
+               a->message.expires_at_ms == b->message.expires_at_ms &&
+               a->message.priority == b->message.priority;
 }
 
 /* Builds the table and the body for o->shard. */
@@ -349,7 +366,9 @@ static void once_send(struct once *o, uint64_t shard) {
 
         key.key = (ProtobufCBinaryData){ .data = (uint8_t *) o->key, .len = strlen(o->key) };
         key.topic_id = o->places[0].id;
-        key.fingerprint = o->fingerprint;
+        key.fingerprint = o->is_id ? (o->fingerprint & ~PARTITION_BITS) | o->items->partition
+                                   : o->fingerprint;
+        key.is_id = o->is_id;
         key.n_partitions = o->n_partitions;
         m.atomic = true;
         m.once = &key;
@@ -431,6 +450,25 @@ static void once_on_produced(struct once *o, const Drmq__Proto__ProduceOnceRespo
                 once_send(o, next);
 }
 
+/* A response without an offset comes from the home, and names the partition of the first attempt. That attempt
+ * may have ended before it reached the partition, so the message is sent there in any case. */
+static void once_on_id(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
+        const uint32_t partition = (uint32_t) (m->fingerprint & PARTITION_BITS);
+
+        o->items->partition = partition;
+        if (m->n_offset > 0) {
+                o->items->offset = m->offset[0];
+                o->is_duplicate = m->is_duplicate;
+                o->is_different = ((m->fingerprint ^ o->fingerprint) & ~PARTITION_BITS) != 0;
+                o->result = 0;
+        } else if (partition >= o->n_places)
+                once_begin(o, partition + 1); /* fetches newer metadata */
+        else if (o->places[partition].shard == o->shard)
+                once_fail_locally(o, -EPROTO);
+        else
+                once_send(o, o->places[partition].shard);
+}
+
 static void on_call_done(
         struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
         struct once *o = userdata;
@@ -438,6 +476,8 @@ static void on_call_done(
         c->sent_body = (struct slice){};
         if (r >= 0 && c->type == FRAME_METADATA)
                 once_on_metadata(o, (const void *) answer);
+        else if (r >= 0 && o->is_id)
+                once_on_id(o, (const void *) answer);
         else if (r >= 0)
                 once_on_produced(o, (const void *) answer);
         else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION && !o->is_current)
@@ -459,7 +499,8 @@ static void once_start(struct once *o, const struct once_config *config) {
         if (n_key == 0 || n_key > PRODUCE_KEY_BYTES_MAX) {
                 once_fail(o,
                           -EINVAL,
-                          "an idempotency key must have 1 to %u bytes",
+                          "%s must have 1 to %u bytes",
+                          o->is_id ? "an id" : "an idempotency key",
                           PRODUCE_KEY_BYTES_MAX);
                 return;
         }
@@ -487,6 +528,8 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         o->roster = c;
         o->deadline_usec = config->deadline_usec;
         o->partitioner = config->partitioner;
+        o->is_id = config->is_id;
+        o->ignores_keys = config->ignores_keys;
         o->is_duplicate = true;
         o->result = -EINPROGRESS;
         call_init(&o->call, on_call_done, o);
@@ -528,6 +571,10 @@ const char *once_error(const struct once *o) {
 
 bool once_is_duplicate(const struct once *o) {
         return o->is_duplicate;
+}
+
+bool once_is_different(const struct once *o) {
+        return o->is_different;
 }
 
 void once_position(const struct once *o, size_t i, uint32_t *ret_partition, uint64_t *ret_offset) {

@@ -11,6 +11,9 @@
  * home stores the partition count of the first attempt and a fingerprint of the messages. Only then do the
  * other shards get their parts.
  *
+ * A de-duplication id is a key for one message, and a repetition may have other content. The fingerprint
+ * therefore includes the partition of the first attempt, and every repetition goes there.
+ *
  *  I1  The placement of messages depends only on the key, the messages and the partition count.
  *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
  */
@@ -22,10 +25,12 @@ struct once;
 
 struct once_config {
         const char *key; /* 1 to PRODUCE_KEY_BYTES_MAX bytes */
-        /* All for one topic, at least one. Their times are not part of the fingerprint. */
+        /* All for one topic, at least one. Their times and priorities are not part of the fingerprint. */
         const struct producer_message *messages;
         size_t n_messages;
         enum partitioner partitioner;
+        bool is_id;        /* the key is the de-duplication id of the only message */
+        bool ignores_keys; /* place all messages like those without a key */
         usec_t deadline_usec;
 };
 
@@ -43,3 +48,5 @@ const char *once_error(const struct once *o);
 /* After success: whether all messages had been appended before, and where message @i is. */
 bool once_is_duplicate(const struct once *o);
 void once_position(const struct once *o, size_t i, uint32_t *ret_partition, uint64_t *ret_offset);
+/* For a duplicate id: whether it was first used for other content. */
+bool once_is_different(const struct once *o);

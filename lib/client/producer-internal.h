@@ -53,6 +53,7 @@ struct pending_batch {
         uint32_t n_messages;
         uint64_t n_bytes;
         int64_t not_before_ms, expires_at_ms;
+        uint8_t priority;
         uint64_t *tags;
         size_t n_tags_allocated;
         usec_t open_usec;
@@ -76,6 +77,7 @@ struct lane {
         struct builder builder;
         uint64_t open_bytes;                            /* keys, values and headers in it */
         int64_t open_not_before_ms, open_expires_at_ms; /* of all its messages */
+        uint8_t open_priority;
         bool is_due;        /* the open batch need not wait any longer */
         bool is_delayed;    /* in ->delayed */
         bool is_rewinding;  /* I1 */
@@ -202,7 +204,7 @@ struct lane *lane_new(struct route *route, struct outlet *outlet, uint32_t numbe
 struct lane *lane_free(struct lane *lane);
 /* Its partition is not there any more: fails what it holds, and frees. */
 struct lane *lane_dismiss(struct lane *lane, int error, const char *text);
-/* Whether the open batch, if there is one, may have this message: its times are the same. */
+/* Whether the open batch, if there is one, may have this message: its times and priority are the same. */
 bool lane_has_times_of(const struct lane *lane, const struct producer_message *m);
 /* Return: 0; what builder_append() and a lack of memory say, nothing taken then. */
 int lane_append(struct lane *lane, const struct producer_message *m, uint64_t n_bytes);

@@ -148,6 +148,7 @@ static void batch_close(struct pending_batch *b) {
         b->n_bytes = lane->open_bytes;
         b->not_before_ms = lane->open_not_before_ms;
         b->expires_at_ms = lane->open_expires_at_ms;
+        b->priority = lane->open_priority;
         b->charged_bytes = builder_size(&lane->builder);
         lane_stop_lingering(lane);
         list_append(&lane->batches, &b->link);
@@ -528,8 +529,9 @@ struct pending_batch *lane_next_batch(struct lane *lane) {
 }
 
 bool lane_has_times_of(const struct lane *lane, const struct producer_message *m) {
-        return !lane->open || (lane->open_not_before_ms == m->not_before_ms &&
-                               lane->open_expires_at_ms == m->expires_at_ms);
+        return !lane->open ||
+               (lane->open_not_before_ms == m->not_before_ms &&
+                lane->open_expires_at_ms == m->expires_at_ms && lane->open_priority == m->priority);
 }
 
 int lane_append(struct lane *lane, const struct producer_message *m, uint64_t n_bytes) {
@@ -546,6 +548,7 @@ int lane_append(struct lane *lane, const struct producer_message *m, uint64_t n_
                 b = lane->open;
                 lane->open_not_before_ms = m->not_before_ms;
                 lane->open_expires_at_ms = m->expires_at_ms;
+                lane->open_priority = m->priority;
         }
         assert(lane_has_times_of(lane, m));
         r = p->config.has_tags && !grow(b->tags, b->n_tags_allocated, (size_t) n + 1)

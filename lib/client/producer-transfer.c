@@ -321,6 +321,7 @@ static int producer_fill(struct producer *p, size_t n, struct slice *ret_small) 
                         .not_before_ms = le64_of((uint64_t) b->not_before_ms),
                         .expires_at_ms = le64_of((uint64_t) b->expires_at_ms),
                         .batch_bytes = le32_of((uint32_t) b->bytes.size),
+                        .priority = b->priority,
                 };
                 if (!small || b->bytes.size > SMALL_BATCH_BYTES) {
                         p->slices[n_slices++] = b->bytes;

@@ -319,6 +319,12 @@ int producer_append(struct producer *p, const struct producer_message *m) {
         }
         if (route->state != ROUTE_KNOWN)
                 return route_refuse(route);
+        if (m->priority > 0 && roster_feature_level(p->roster) < ROSTER_LEVEL_JOBS) {
+                /* A later message then finds out whether the cluster has been upgraded. */
+                (void) route_ask(route, /* create= */ false, ROSTER_SHARD_METADATA);
+                producer_say(p, "priorities" ROSTER_LEVEL_JOBS_ERROR);
+                return -EOPNOTSUPP;
+        }
 
         n_bytes = message_bytes(m);
         if (n_bytes > MESSAGE_BYTES_MAX) {
@@ -373,11 +379,12 @@ int producer_append(struct producer *p, const struct producer_message *m) {
         }
 
         if (!lane_has_times_of(lane, m) && p->config.is_atomic) {
-                producer_say(p,
-                             "in an atomic request, all messages for one partition (%s/%" PRIu32
-                             ") must have the same delivery time and expiry time",
-                             route->name,
-                             lane->number);
+                producer_say(
+                        p,
+                        "in an atomic request, all messages for one partition (%s/%" PRIu32
+                        ") must have the same delivery time and expiry time, and the same priority",
+                        route->name,
+                        lane->number);
                 return -EINVAL;
         }
         for (;;) { /* the partition that has its turn next may have an open batch too */

@@ -133,6 +133,7 @@ struct producer_message {
         /* Of a batch in the log: a message with others than those before it begins the next one. */
         int64_t not_before_ms; /* 0: at once */
         int64_t expires_at_ms; /* 0: never */
+        uint8_t priority;
         uint64_t tag;
 };
 
@@ -160,7 +161,8 @@ DEFINE_CLEANUP(struct producer *, producer_free)
  * the loop and try again; -EMSGSIZE over MESSAGE_BYTES_MAX, or over what an atomic request holds
  * (which has failed then, up to the next flush, where the caller cannot do without the message);
  * -EXDEV an atomic request has messages of
- * another shard (fails as the one above); -EINVAL no topic's name, or an atomic request has messages with other times for this partition; -ENXIO no such partition; -ENOENT no such topic, and other answers of
+ * another shard (fails as the one above); -EINVAL no topic's name, or an atomic request has messages with other times or another priority for this
+ * partition; -EOPNOTSUPP the cluster would ignore the priority; -ENXIO no such partition; -ENOENT no such topic, and other answers of
  * the node: producer_error() says it in words; -ENOMEM.
  */
 int producer_append(struct producer *p, const struct producer_message *m);

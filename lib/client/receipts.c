@@ -16,6 +16,7 @@ struct part {
 struct receipts {
         struct list parts;
         enum settle_kind kind;
+        bool has_reason;
         struct settle_row *rows; /* grouped by shard */
         size_t *numbers;         /* for each row, the index of its receipt */
         int *results;            /* by receipt */
@@ -43,10 +44,13 @@ static void on_part_done(
         struct part *p = userdata;
         struct receipts *t = p->receipts;
 
-        (void) answer;
         if (r >= 0 && c->table.size != p->n * sizeof(*results)) {
                 r = -EPROTO;
                 text = "invalid response from the node";
+        } else if (r >= 0 && t->has_reason &&
+                   !((const Drmq__Proto__GroupSettleResponse *) answer)->has_reason) {
+                r = -EOPNOTSUPP;
+                text = "the messages were nacked without the reason: reasons" ROSTER_LEVEL_JOBS_ERROR;
         } else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
                 text = "the node does not support leases without a member; upgrade drmqd";
         else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
@@ -100,6 +104,8 @@ static int part_start(struct receipts *t,
         p->n = t->n_rows - p->first;
         t->n_pending++;
         hold.member = config->member;
+        settle.reason.data = (uint8_t *) config->reason;
+        settle.reason.len = config->n_reason;
         return call_start_with(&p->call,
                                c,
                                shard,
@@ -121,6 +127,7 @@ int receipts_new(struct roster *c, const struct receipts_config *config, struct 
                 return -ENOMEM;
         list_init(&t->parts);
         t->kind = config->kind;
+        t->has_reason = config->n_reason > 0;
         t->rows = new (struct settle_row, config->n);
         t->numbers = new (size_t, config->n);
         t->results = new0(int, config->n);

@@ -21,6 +21,8 @@ struct receipts_config {
         size_t n;
         enum settle_kind kind; /* SETTLE_EXTEND holds the leases (state/group.h) */
         uint32_t time_ms;      /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND */
+        const char *reason;    /* of SETTLE_NACK or SETTLE_REJECT */
+        size_t n_reason;       /* 0: there is none */
         uint64_t member; /* that has the messages, if they are to be held for the first time */
         usec_t deadline_usec;
 };

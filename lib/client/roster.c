@@ -84,6 +84,7 @@ struct roster {
         struct address *addresses; /* given */
         size_t n_addresses;
         bool has_id;
+        uint32_t feature_level;
         char id_text[FORMAT_MAX];
         uint8_t id[ROSTER_ID_BYTES];
         struct node *nodes;
@@ -484,6 +485,10 @@ const char *roster_cluster_id(const struct roster *c) {
         return c->has_id ? c->id_text : NULL;
 }
 
+uint32_t roster_feature_level(const struct roster *c) {
+        return c->feature_level;
+}
+
 static void node_set(struct roster *c, uint64_t id, const char *words, const char *rack) {
         struct node *node = node_find(c, id);
         struct address address = { 0 };
@@ -561,6 +566,7 @@ int roster_on_metadata(struct roster *c,
         session_set_denial(l->session, 0, "");
         roster_take_ticket(c, m);
         roster_learn_nodes(c, m);
+        c->feature_level = MAX(c->feature_level, m->feature_level);
         for (size_t i = 0; i < m->n_shard; i++) {
                 struct shard *s = shard_add(c, m->shard[i]->shard);
 

@@ -106,6 +106,12 @@ struct session *roster_main(struct roster *c);
 unsigned roster_n_connections(const struct roster *c);
 /* The cluster's id as 32 hex digits, or NULL before the first metadata response. */
 const char *roster_cluster_id(const struct roster *c);
+/* The highest feature level that a metadata response has reported. Nodes report none below ROSTER_LEVEL_JOBS,
+ * which priorities, de-duplication ids and failure reasons need. */
+uint32_t roster_feature_level(const struct roster *c);
+#define ROSTER_LEVEL_JOBS 8u
+#define ROSTER_LEVEL_JOBS_ERROR                                                                    \
+        " are not available until every node of the cluster runs a version that has them (feature level 8; see drmqctl nodes)"
 /* Nodes that are known; 0: none has been asked yet. */
 unsigned roster_n_nodes(const struct roster *c);
 

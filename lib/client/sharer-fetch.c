@@ -125,7 +125,7 @@ static int share_take_batch(struct share *sh,
         /* The last one may go on in the next batch. */
         cut = runs[n - 1];
         runs[n - 1].last = MIN(cut.last, next - 1);
-        r = share_add_parcel(sh, bytes, &v, (int64_t) le64_get(row->expires_at_ms), runs, n);
+        r = share_add_parcel(sh, bytes, &v, row, runs, n);
         if (r < 0) {
                 runs[n - 1] = cut;
                 return r;

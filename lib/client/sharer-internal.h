@@ -61,6 +61,7 @@ struct parcel {
         struct slice bytes;
         struct batch_view view;
         int64_t expires_at_ms;
+        uint8_t priority;
         struct batch_iterator iterator;
         bool has_iterator;
         bool has_record; /* the iterator has gone one too far */
@@ -272,7 +273,7 @@ void share_on_skip(struct share *sh,
 int share_add_parcel(struct share *sh,
                      struct slice bytes,
                      const struct batch_view *v,
-                     int64_t expires_at_ms,
+                     const struct fetch_slice *row,
                      const struct delivered *runs,
                      size_t n);
 /* Hands out up to @n_max messages in all. Return: 1 it is used up; 0 more is in it; negative: it is bad. */

@@ -145,7 +145,7 @@ void share_forget(struct share *sh) {
 int share_add_parcel(struct share *sh,
                      struct slice bytes,
                      const struct batch_view *v,
-                     int64_t expires_at_ms,
+                     const struct fetch_slice *row,
                      const struct delivered *runs,
                      size_t n) {
         struct sharer *s = sh->claim->sharer;
@@ -157,7 +157,8 @@ int share_add_parcel(struct share *sh,
                 .share = sh,
                 .bytes = slice_ref(bytes),
                 .view = *v,
-                .expires_at_ms = expires_at_ms,
+                .expires_at_ms = (int64_t) le64_get(row->expires_at_ms),
+                .priority = row->priority,
                 .n_losses = sh->n_losses,
                 .n = n,
         };
@@ -278,6 +279,7 @@ static int parcel_take_run(struct parcel *p, uint64_t last, size_t n_max, uint64
                 m->delivery = run->delivery;
                 m->deliver_at_ms = 0;
                 m->expires_at_ms = p->expires_at_ms;
+                m->priority = p->priority;
                 atomic_init(&m->header_cursor, 0);
                 m++;
                 next++;

@@ -77,6 +77,10 @@
 #define FEATURE_LEVEL_SHARE_GROUPS 8u
 /* Lease groups have stored settings and limits (state/group-limits.h). */
 #define FEATURE_LEVEL_GROUP_LIMITS 8u
+/* The reasons of failed attempts are logged (state/failures.h). */
+#define FEATURE_LEVEL_FAILURES 8u
+/* Messages can have de-duplication ids, and the limits for keys are logged (state/keys.h). */
+#define FEATURE_LEVEL_IDS 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

@@ -34,6 +34,8 @@
 /* Only if the member reported them for the last attempt. The standard error can be any bytes. */
 #define DEAD_HEADER_EXIT_STATUS "drmq-dead-exit-status"
 #define DEAD_HEADER_STDERR "drmq-dead-stderr"
+/* Instead of those two: the reason of a nack, or how the lease ended. It can be any bytes. */
+#define DEAD_HEADER_REASON "drmq-dead-reason"
 
 /* The value is a raw batch that cannot be decoded. The letter stands for all messages from DEAD_HEADER_OFFSET
  * to DEAD_HEADER_LAST_OFFSET. */

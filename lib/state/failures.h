@@ -2,41 +2,87 @@
 #pragma once
 
 /*
- * What members reported about the last attempt of messages that are about to be dead-lettered. The
- * leader keeps a report in memory until it has written the dead letter. Reports are not replicated: if
- * the leader changes in between, the dead letter is written without one.
+ * Why the last attempt at a message has failed, for the lease groups of one shard.
+ *
+ * GROUP_OP_FAILURES is a prefix: it holds reports and is followed by a settle or leave operation, whose
+ * result is the result of both. A message that fails by that operation gets the report that covers its offset.
+ * A report with a stale token therefore has no effect.
+ *
+ *  I1  Only an unfinished message has a failure, and it describes the last failed attempt.
+ *  I2  n_bytes <= FAILURES_BYTES_MAX. The oldest failures are removed first.
+ *  I3  Below FEATURE_LEVEL_FAILURES, the leader keeps the reports for dead letters in memory only. Such notes
+ *      and replicated failures never exist together.
+ *
+ * The operation holds the number of reports and, for each in ascending order:
+ *     first offset, number of offsets less one, kind (1 byte), exit status, text
+ * The checkpoint section holds the number of failures and, oldest first:
+ *     group id, offset, delivery, kind (1 byte), exit status, text
  */
 
+#include "base/bytes.h"
 #include "base/list.h"
+#include "base/map.h"
+
+#define FAILURE_BYTES_MAX 1024u /* of one text */
+#define FAILURES_BYTES_MAX (UINT64_C(16) << 20)
+/* What a failure counts for, in addition to its text. */
+#define FAILURE_OVERHEAD_BYTES 128u
+#define FAILURE_SUMMARY_SIZE (FAILURE_BYTES_MAX + 32)
 
 struct group;
-struct groups;
+struct state;
+
+enum failure_kind {
+        FAILURE_EXIT = 0,   /* a command's exit status and the end of its standard error */
+        FAILURE_REASON = 1, /* the reason of a nack, or the leader's own */
+};
 
 struct failure {
-        struct list link;
-        uint64_t group_id, offset;
-        uint32_t n_resets, delivery;
+        enum failure_kind kind;
         uint32_t exit_status;
         size_t n_text;
-        const uint8_t *text;
+        const uint8_t *text; /* any bytes */
+};
+
+struct failure_report {
+        uint64_t first, last;
+        struct failure failure;
 };
 
 struct failures {
-        struct list all; /* oldest first */
-        size_t n;
+        struct map by_message; /* group id, then offset */
+        struct list by_age;
+        uint64_t n_bytes;
+        uint64_t n_evicted;         /* because of I2; in no checkpoint */
+        bool are_notes;             /* I3 */
+        struct byte_reader reports; /* the unused ones of the operation that is being applied */
+        uint64_t n_reports;
 };
 
 void failures_init(struct failures *fs);
 void failures_clear(struct failures *fs);
 
-/* Copies @report if its lease is valid and this attempt is the message's last. At the limit, it replaces
- * the oldest report. */
-void failures_add(struct failures *fs,
-                  const struct groups *gs,
-                  const struct failure *report,
-                  bool is_rejected);
-/* Returns the report about that delivery of a message, or NULL. */
-const struct failure *
-failures_find(const struct failures *fs, const struct group *g, uint64_t offset, uint32_t delivery);
-/* Removes the oldest report about a message. */
-void failures_remove(struct failures *fs, uint64_t group_id, uint64_t offset);
+/* Returns the last failure of a message, or NULL. It is valid until the next entry is applied. */
+const struct failure *failures_find(const struct group *g, uint64_t offset);
+/* Describes the last failure of a message in one line of valid UTF-8 without control characters, such as
+ * "exit status 3: no such user". Returns @dest, which is empty if no failure is known. */
+char *failures_text(const struct group *g, uint64_t offset, char dest[static FAILURE_SUMMARY_SIZE]);
+
+/* Writes GROUP_OP_FAILURES. The caller then writes the operation that it describes. */
+void failures_write(struct byte_writer *w, const struct failure_report *reports, size_t n);
+/* I3: notes the failure of a message that is leased under @delivery. It does nothing without memory. */
+void failures_note(struct group *g, uint64_t offset, uint32_t delivery, const struct failure *f);
+
+/* ---- For group.c ---- */
+
+/* Applies GROUP_OP_FAILURES, whose kind has been read, and the next operation. Return: 0; -EBADMSG; -ENOMEM. */
+int failures_apply(struct state *s, struct byte_reader *b);
+/* The unfinished messages of @first..@last have failed. Return: 0; -ENOMEM. */
+int failures_on_failed(struct group *g, uint64_t first, uint64_t last, uint32_t delivery);
+/* The messages @first..@last are finished. */
+void failures_drop(struct group *g, uint64_t first, uint64_t last);
+
+/* The checkpoint section (state/sections.h). */
+bool failures_are_used(const struct state *s);
+void failures_encode(const struct state *s, struct byte_writer *w);
+int failures_decode(struct state *s, struct byte_reader *b);

@@ -448,6 +448,7 @@ int waiting_cut(struct group *g, struct waiting *w, uint64_t first, uint64_t las
 /* ---- A group's life ---- */
 
 static void group_clear(struct group *g) {
+        failures_drop(g, 0, UINT64_MAX);
         MAP_FOREACH(&g->leases, n) {
                 struct lease *l = CONTAINER_OF(n, struct lease, by_offset);
 
@@ -575,6 +576,7 @@ static void group_advance(struct group *g) {
 }
 
 int group_finish(struct group *g, uint64_t first, uint64_t last) {
+        failures_drop(g, first, last);
         if (offsets_add(&g->done, first, last) < 0)
                 return -ENOMEM;
         if (first <= g->first_offset)
@@ -681,7 +683,11 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
         } else {
                 fate_of(g, l, q, time_ms, &w);
                 w.n_held = n_held;
-                r = lease_cut(l, q->first, q->last);
+                r = w.n_failures > l->n_failures
+                            ? failures_on_failed(g, q->first, q->last, l->delivery)
+                            : 0;
+                if (r >= 0)
+                        r = lease_cut(l, q->first, q->last);
                 if (r >= 0)
                         r = waiting_add(g, &w);
                 if (w.state == WAITING_DYING)
@@ -1256,6 +1262,10 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return apply_pass(s, b);
         case GROUP_OP_KEY:
                 return apply_key(s, b);
+        case GROUP_OP_KEY_WINDOW:
+                return key_window_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_FAILURES:
+                return failures_apply(s, b);
         case GROUP_OP_HOLD:
                 return apply_hold(s, b);
         case GROUP_OP_INDEX_DELAYS:
@@ -1308,6 +1318,7 @@ static int group_trim(struct group *g, uint64_t below) {
         if (below <= g->first_offset)
                 return 0;
         g->removed = (struct group_removed){ .first = g->first_offset, .last = below - 1 };
+        failures_drop(g, 0, below - 1);
         if (g->next_offset > g->first_offset)
                 g->removed.n = group_n_held(g, g->first_offset, last);
         g->removed.n += below > g->next_offset ? below - g->next_offset : 0;

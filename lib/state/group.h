@@ -95,7 +95,9 @@ enum group_op {
         GROUP_OP_CLOCK = 16,    /* state/timer-clock.h */
         GROUP_OP_SCHEDULE = 24, /* state/schedules.h */
         GROUP_OP_UNSCHEDULE = 25,
-        GROUP_OP_LIMITS = 26, /* state/group-limits.h */
+        GROUP_OP_LIMITS = 26,     /* state/group-limits.h */
+        GROUP_OP_KEY_WINDOW = 28, /* state/keys.h */
+        GROUP_OP_FAILURES = 29,   /* state/failures.h */
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -280,7 +282,7 @@ struct groups {
         int64_t lead_ms;     /* of the append time over the timer clock */
         uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
         uint64_t n_failed, n_failing; /* the sum of group.n_failed, and the groups that have any */
-        struct failures failures;     /* the leader's notes */
+        struct failures failures;
 };
 
 void groups_init(struct groups *gs);

@@ -9,7 +9,7 @@ static int key_compare(const void *hash, const struct map_node *n) {
 }
 
 void keys_init(struct keys *ks) {
-        *ks = (struct keys){};
+        *ks = (struct keys){ .window = { .n_max = KEYS_MAX, .age_ms = KEY_AGE_MS_MAX } };
         map_init(&ks->by_hash, key_compare);
         list_init(&ks->by_age);
 }
@@ -26,24 +26,67 @@ void keys_clear(struct keys *ks) {
                 key_remove(ks, k);
 }
 
-static bool key_has_expired(const struct key *k, int64_t time_ms) {
-        return time_ms > KEY_AGE_MS_MAX && k->time_ms < time_ms - KEY_AGE_MS_MAX;
+static bool key_has_expired(const struct keys *ks, const struct key *k, int64_t time_ms) {
+        return time_ms > ks->window.age_ms && k->time_ms < time_ms - ks->window.age_ms;
 }
 
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms) {
         const struct map_node *n = map_find(&ks->by_hash, hash);
         const struct key *k = n ? CONTAINER_OF(n, struct key, by_hash) : NULL;
 
-        return k && !key_has_expired(k, time_ms) ? k : NULL;
+        return k && !key_has_expired(ks, k, time_ms) ? k : NULL;
 }
 
 void keys_expire(struct keys *ks, int64_t time_ms) {
+        const uint64_t n_results_max = MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX);
+
         LIST_FOREACH(&ks->by_age, k, struct key, by_age) {
-                if (ks->by_hash.n_nodes <= KEYS_MAX && ks->n_results <= KEY_RESULTS_MAX &&
-                    !key_has_expired(k, time_ms))
-                        return;
+                if (!key_has_expired(ks, k, time_ms)) {
+                        if (ks->by_hash.n_nodes <= ks->window.n_max &&
+                            ks->n_results <= n_results_max)
+                                return;
+                        ks->n_evicted++;
+                }
                 key_remove(ks, k);
         }
+}
+
+int64_t keys_oldest_ms(const struct keys *ks, int64_t time_ms) {
+        const struct key *k = list_first(&ks->by_age, struct key, by_age);
+
+        /* An idle shard removes expired keys only with its next entry. */
+        return k ? MIN(MAX(time_ms - k->time_ms, INT64_C(0)), ks->window.age_ms) : 0;
+}
+
+static void window_encode(const struct key_window *window, struct byte_writer *w) {
+        byte_writer_uleb(w, window->n_max);
+        byte_writer_uleb(w, (uint64_t) window->age_ms);
+        byte_writer_uleb(w, (uint64_t) window->as_of_ms);
+}
+
+void key_window_write(struct byte_writer *w, const struct key_window *window) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_KEY_WINDOW);
+        window_encode(window, w);
+}
+
+int key_window_apply(struct state *s, struct byte_reader *b) {
+        const uint64_t n_max = byte_reader_uleb(b), age_ms = byte_reader_uleb(b);
+        const uint64_t as_of_ms = byte_reader_uleb(b);
+
+        if (b->failed || n_max == 0 || n_max > KEY_WINDOW_KEYS_MAX || age_ms == 0 ||
+            age_ms > KEY_WINDOW_AGE_MS_MAX || as_of_ms == 0 || as_of_ms > INT64_MAX)
+                return -EBADMSG;
+        s->keys.window = (struct key_window){ n_max, (int64_t) age_ms, (int64_t) as_of_ms };
+        return 0;
+}
+
+bool key_window_is_used(const struct state *s) {
+        return s->keys.window.as_of_ms > 0;
+}
+
+void key_window_encode(const struct state *s, struct byte_writer *w) {
+        window_encode(&s->keys.window, w);
 }
 
 static void key_encode(const struct key *k, struct byte_writer *w) {
@@ -121,7 +164,7 @@ void keys_encode(const struct state *s, struct byte_writer *w) {
 int keys_decode(struct state *s, struct byte_reader *b) {
         const uint64_t n = byte_reader_uleb(b);
 
-        if (n > KEYS_MAX)
+        if (n > KEY_WINDOW_KEYS_MAX)
                 return -EBADMSG;
         for (uint64_t i = 0; i < n; i++) {
                 const int r = key_add(&s->keys, b, (int64_t) byte_reader_le64(b));

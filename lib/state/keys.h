@@ -2,26 +2,34 @@
 #pragma once
 
 /*
- * The idempotency keys of produce requests, with the offsets that each request was given on this shard.
+ * The idempotency keys and de-duplication ids of produce requests,
+ * with the offsets that each request was given on this shard.
  * A key is logged in the same entry as its messages, so every replica has either both or neither.
  *
- *  I1  by_age is ordered by time_ms. After each entry, no key is older than KEY_AGE_MS_MAX, and there are
- *      at most KEYS_MAX keys with KEY_RESULTS_MAX results in total. The oldest keys are removed first.
+ *  I1  by_age is ordered by time_ms. After each entry, no key is older than window.age_ms, and there are
+ *      at most window.n_max keys, with KEY_RESULTS_MAX results in total or one each if that is more.
+ *      The oldest keys are removed first.
  *
  * The operation GROUP_OP_KEY holds:
  *     hash (16 bytes), fingerprint (8 bytes), partition count, number of results, and for each result
  *     its partition id and offset
  * The checkpoint section holds the number of keys and then, oldest first, each key's time (8 bytes)
  * followed by the same fields.
+ *
+ * GROUP_OP_KEY_WINDOW and a second checkpoint section hold the three fields of struct key_window.
  */
 
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
 
+/* The window of a shard that has logged none. */
 #define KEYS_MAX 100000u
-#define KEY_RESULTS_MAX 1000000u
 #define KEY_AGE_MS_MAX (INT64_C(24) * 60 * 60 * 1000)
+#define KEY_RESULTS_MAX 1000000u
+/* The largest window. */
+#define KEY_WINDOW_KEYS_MAX 5000000u
+#define KEY_WINDOW_AGE_MS_MAX (365 * KEY_AGE_MS_MAX)
 
 struct state;
 
@@ -47,10 +55,18 @@ struct key {
         struct key_result results[];
 };
 
+struct key_window {
+        uint64_t n_max;
+        int64_t age_ms;
+        int64_t as_of_ms; /* the time of shard 0 when the leader read the settings; 0: never logged */
+};
+
 struct keys {
         struct map by_hash;
         struct list by_age;
         uint64_t n_results;
+        struct key_window window;
+        uint64_t n_evicted; /* keys removed before window.age_ms; in no checkpoint */
 };
 
 void keys_init(struct keys *ks);
@@ -63,10 +79,17 @@ const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, 
 void key_write(struct byte_writer *w, const struct key *k);
 /* Applies GROUP_OP_KEY, whose kind has been read. Return: 0; -EBADMSG; -ENOMEM. */
 int keys_apply(struct state *s, struct byte_reader *b);
+/* Write and apply GROUP_OP_KEY_WINDOW. The latter also decodes the section. Return: 0; -EBADMSG. */
+void key_window_write(struct byte_writer *w, const struct key_window *window);
+int key_window_apply(struct state *s, struct byte_reader *b);
+/* The age of the oldest key at @time_ms, or 0 if there is none. */
+int64_t keys_oldest_ms(const struct keys *ks, int64_t time_ms);
 /* Restores I1 at the end of an entry. */
 void keys_expire(struct keys *ks, int64_t time_ms);
 
-/* The checkpoint section (state/sections.h). */
+/* The checkpoint sections (state/sections.h). */
+bool key_window_is_used(const struct state *s);
+void key_window_encode(const struct state *s, struct byte_writer *w);
 bool keys_are_used(const struct state *s);
 void keys_encode(const struct state *s, struct byte_writer *w);
 int keys_decode(struct state *s, struct byte_reader *b);

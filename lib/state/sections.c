@@ -35,6 +35,8 @@ static const struct section sections[] = {
         { 16, timer_clock_is_used, timer_clock_encode, timer_clock_decode },
         { 22, schedules_are_used, schedules_encode, schedules_decode },
         { 23, group_limits_are_used, group_limits_encode, group_limits_decode },
+        { 25, key_window_is_used, key_window_encode, key_window_apply },
+        { 26, failures_are_used, failures_encode, failures_decode },
         { 0 },
 };
 

@@ -972,6 +972,13 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               why ?: "This node does not support cluster settings");
         if (is_set ? s && streq(s->value, q->value) && !ends_review : !s)
                 return DRMQ_ERROR_NONE; /* I2 */
+        if (is_set && strncmp(q->key, "limits.dedup_", strlen("limits.dedup_")) == 0 &&
+            c->feature_level < FEATURE_LEVEL_IDS)
+                return refuse(
+                        d,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "%s cannot be set until the cluster is at feature level 8 (see drmqctl nodes)",
+                        q->key);
         code = streq(q->key, ANONYMOUS_KEY) ? judge_anonymous(d, q->value) : judge_setting_level(d);
         if (code != DRMQ_ERROR_NONE)
                 return code;

@@ -3,6 +3,7 @@
 #include "drmqd/core/groups/coordinator.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/alloc.h"
 #include "base/bug.h"
@@ -52,8 +53,10 @@ struct coordinator {
         bool is_leading;
         struct waiter index_waiter; /* for the entry that enables the delay index */
         bool awaits_index;
-        struct io_timer due;      /* something delayed is */
-        struct io_timer deadline; /* a look at the leases */
+        struct group_ask window_ask; /* for the operation that changes the window for keys */
+        usec_t window_usec;          /* the next one is not written before */
+        struct io_timer due;         /* something delayed is */
+        struct io_timer deadline;    /* a look at the leases */
         bool watches_deadlines;
         usec_t put_off_usec; /* since then some have no room to say anything; 0: all have */
         bool has_recalled;   /* something, since an entry was refused */
@@ -83,6 +86,7 @@ int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret)
         list_init(&c->barriers);
         list_init(&c->seats);
         list_init(&c->flights);
+        list_init(&c->window_ask.link);
         c->due = (struct io_timer){ .on_timer = coordinator_on_due, .userdata = c };
         c->deadline = (struct io_timer){ .on_timer = coordinator_on_deadline, .userdata = c };
         if (dead_letters_new(b, s, c, &c->dead_letters) < 0) {
@@ -312,12 +316,43 @@ bool coordinator_is_at_rest(const struct coordinator *c) {
         return c->n_ops == 0 && list_is_empty(&c->flights);
 }
 
+static void on_window_logged(struct group_ask *ask, int error, _unused_ const uint8_t *results) {
+        struct coordinator *c = CONTAINER_OF(ask, struct coordinator, window_ask);
+
+        c->window_usec = error < 0 ? usec_add(io_now(c->broker->io), AGAIN_USEC) : 0;
+}
+
+/* Logs limits.dedup_ids and limits.dedup_age, so that all replicas adopt them at the same entry. A leader
+ * whose replica of shard 0 lags must not bring back older settings: a smaller window would evict keys. */
+static void coordinator_follow_window(struct coordinator *c) {
+        const struct key_window *logged = &c->shard->state->keys.window;
+        const struct broker *b = c->broker;
+        const struct state *metadata;
+
+        if (logged->n_max == b->dedup_ids && logged->age_ms == b->dedup_age_ms)
+                return;
+        metadata = broker_metadata_state(b);
+        if (c->shard->number == SHARD_METADATA || b->stage != BROKER_SERVING ||
+            metadata->cluster.feature_level < FEATURE_LEVEL_IDS ||
+            metadata->cluster.n_setting_changes != b->n_setting_changes ||
+            metadata->time_ms < logged->as_of_ms || io_now(b->io) < c->window_usec)
+                return;
+
+        c->window_usec = USEC_INFINITY;
+        coordinator_ask(c, &c->window_ask, on_window_logged);
+        key_window_write(coordinator_write(c),
+                         &(struct key_window){ b->dedup_ids,
+                                               b->dedup_age_ms,
+                                               MAX(metadata->time_ms, INT64_C(1)) });
+}
+
 void coordinator_settle(struct coordinator *c) {
         if (!c->is_leading) {
                 if (c->n_ops > 0 || !list_is_empty(&c->asks) || !list_is_empty(&c->barriers))
                         coordinator_refuse(c, -ESTALE);
                 return;
         }
+        coordinator_follow_window(c);
         if (BUG(EXPIRE_FIRST))
                 (void) coordinator_check_groups(c);
         if (c->n_ops == 0)
@@ -412,9 +447,26 @@ void coordinator_recall(struct coordinator *c, struct member *m, bool is_all) {
         }
 }
 
+/* Gives the reason for a message of @m that fails by the next operation: "@what @m's name @how". */
+static void
+write_reason(struct coordinator *c, const struct member *m, const char *what, const char *how) {
+        char text[MEMBER_NAME_MAX + 128];
+        struct failure_report report = { .last = OFFSET_MAX,
+                                         .failure = { .kind = FAILURE_REASON,
+                                                      .text = (const uint8_t *) text } };
+
+        if (m->n_leased == 0 ||
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_FAILURES)
+                return;
+        (void) snprintf(text, sizeof(text), "%s%s%s %s", what, m->name[0] ? " " : "", m->name, how);
+        report.failure.n_text = strlen(text);
+        failures_write(&c->body, &report, 1);
+}
+
 void coordinator_dismiss(struct coordinator *c, struct member *m) {
         coordinator_begin_more(c);
         coordinator_recall(c, m, /* is_all= */ true);
+        write_reason(c, m, "worker", "disconnected or stopped responding");
         group_write_leave(coordinator_write(c), m->group->id, m->id, LEAVE_GONE);
 }
 
@@ -489,6 +541,9 @@ static void write_outcome(struct coordinator *c,
                           uint64_t first,
                           uint64_t last) {
         const struct group *g = l->member->group;
+
+        if (outcome == OUTCOME_NACK || outcome == OUTCOME_LAPSE)
+                write_reason(c, l->member, "the lease of worker", "expired");
 
         group_write_settle(coordinator_write(c),
                            &(struct group_settle){ .outcome = outcome,

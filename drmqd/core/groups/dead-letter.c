@@ -252,7 +252,7 @@ static int pack_letter(const struct dead_letters *d,
                 .n_failures = w->n_failures,
                 .time_ms = shard_now_ms(d->shard),
                 .source = log_read_slices(d->read, &n),
-                .failure = failures_find(&g->groups->failures, g, d->offset, w->n_deliveries),
+                .failure = failures_find(g, d->offset),
         };
 
         return letter_pack(&facts, record, ret);
@@ -323,7 +323,6 @@ static void on_outcome(struct dead_letters *d, int error) {
         if (error < 0)
                 try_again(d);
         else {
-                failures_remove(&d->shard->state->groups.failures, d->group_id, d->offset);
                 d->is_busy = false;
                 dead_letters_go_on(d);
         }

@@ -66,7 +66,9 @@ letter_fill(struct letter *l, const struct letter_facts *f, const struct record 
         letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) f->time_ms);
         if (f->source->expires_at_ms > 0)
                 letter_add_number(l, DEAD_HEADER_TTL, ttl_ms(f));
-        if (f->failure) {
+        if (f->failure && f->failure->kind == FAILURE_REASON)
+                letter_add(l, DEAD_HEADER_REASON, f->failure->text, f->failure->n_text);
+        else if (f->failure) {
                 letter_add_number(l, DEAD_HEADER_EXIT_STATUS, f->failure->exit_status);
                 letter_add(l, DEAD_HEADER_STDERR, f->failure->text, f->failure->n_text);
         }

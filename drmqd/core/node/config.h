@@ -98,7 +98,9 @@ struct broker_config {
         uint64_t partitions_max;          /* of all topics: none are made past it */
         uint64_t positions_max;           /* committed ones: no new ones are taken past it */
         uint64_t delayed_max, failed_max; /* messages, per shard */
-        uint64_t snapshots_max;           /* that may be held at a time */
+        uint64_t dedup_ids;               /* per shard */
+        usec_t dedup_age_usec;
+        uint64_t snapshots_max; /* that may be held at a time */
         /* half a frame, no greeting, or answers not taken for so long end a connection */
         usec_t idle_usec;
         uint64_t metrics_partitions; /* so many partitions have series of their own */

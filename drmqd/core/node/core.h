@@ -86,6 +86,8 @@ struct broker {
         uint64_t partitions_max;
         uint64_t positions_max;
         uint64_t delayed_max, failed_max;
+        uint64_t dedup_ids;
+        int64_t dedup_age_ms;
         uint64_t snapshots_max;
         const struct broker_setting *settings;
         size_t n_settings;

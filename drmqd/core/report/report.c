@@ -646,6 +646,42 @@ static void report_states(struct report *r) {
                "Maximum number of failed messages per shard (limits.failed).",
                r->broker->failed_max);
         PER_SHARD(r,
+                  "drmq_failure_texts_bytes",
+                  GAUGE,
+                  "Size of the error texts of failed messages. The limit is 16 MiB.",
+                  s->state->groups.failures.n_bytes);
+        PER_SHARD(r,
+                  "drmq_failure_texts_evicted_total",
+                  COUNTER,
+                  "Error texts of unfinished messages that were dropped at the size limit.",
+                  s->state->groups.failures.n_evicted);
+        PER_SHARD(r,
+                  "drmq_dedup_ids",
+                  GAUGE,
+                  "De-duplication ids and idempotency keys that the shard remembers.",
+                  s->state->keys.by_hash.n_nodes);
+        PER_SHARD(r,
+                  "drmq_dedup_ids_limit",
+                  GAUGE,
+                  "Maximum number of ids and keys that is in effect (limits.dedup_ids).",
+                  s->state->keys.window.n_max);
+        PER_SHARD(r,
+                  "drmq_dedup_oldest_age_seconds",
+                  GAUGE,
+                  "Age of the oldest id or key that the shard remembers.",
+                  (uint64_t) keys_oldest_ms(&s->state->keys, io_wall_ms(r->broker->io)) / 1000);
+        PER_SHARD(r,
+                  "drmq_dedup_age_limit_seconds",
+                  GAUGE,
+                  "Maximum age of an id or key that is in effect (limits.dedup_age).",
+                  (uint64_t) s->state->keys.window.age_ms / 1000);
+        PER_SHARD(
+                r,
+                "drmq_dedup_evicted_total",
+                COUNTER,
+                "Ids and keys that were forgotten before their time because the shard had too many.",
+                s->state->keys.n_evicted);
+        PER_SHARD(r,
                   "drmq_checkpoint_index",
                   GAUGE,
                   "Log index of the latest checkpoint, or 0 if there is none.",

@@ -51,24 +51,37 @@ static void fill_shard(const struct shard *s, Drmq__Proto__ShardStatus *a) {
         a->n_positions = s->state->positions.n_nodes;
 }
 
+static void fill_window(const struct keys *ks, int64_t now_ms, Drmq__Proto__DedupWindow *a) {
+        drmq__proto__dedup_window__init(a);
+        a->n_ids = ks->by_hash.n_nodes;
+        a->max_ids = ks->window.n_max;
+        a->oldest_ms = (uint64_t) keys_oldest_ms(ks, now_ms);
+        a->max_age_ms = (uint64_t) ks->window.age_ms;
+        a->n_evicted = ks->n_evicted;
+}
+
 void handle_status(struct request *r) {
         struct broker *b = r->broker;
         const struct node_identity *id = datadir_identity(b->datadir);
         Drmq__Proto__StatusResponse answer = DRMQ__PROTO__STATUS_RESPONSE__INIT;
         _cleanup_(mem_freep) Drmq__Proto__ShardStatus *shards = NULL;
         _cleanup_(mem_freep) Drmq__Proto__ShardStatus **pointers = NULL;
+        _cleanup_(mem_freep) Drmq__Proto__DedupWindow *windows = NULL;
         struct broker_usage usage = {};
         char sync[FORMAT_MAX], problem[BROKER_PROBLEM_MAX];
 
         shards = new (Drmq__Proto__ShardStatus, b->n_shards + 1);
         pointers = new (Drmq__Proto__ShardStatus *, b->n_shards + 1);
-        if (!shards || !pointers) {
+        windows = new (Drmq__Proto__DedupWindow, b->n_shards + 1);
+        if (!shards || !pointers || !windows) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
 
         for (size_t i = 0; i < b->n_shards; i++) {
                 fill_shard(b->shards[i], shards + i);
+                fill_window(&b->shards[i]->state->keys, io_wall_ms(b->io), windows + i);
+                shards[i].dedup = windows + i;
                 shards[i].n_damaged_regions =
                         MAX(shards[i].n_damaged_regions,
                             (uint64_t) scrubber_n_corrupt(b->scrubber, shards[i].shard));

@@ -14,6 +14,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/settle-reports.h"
 #include "proto/table.h"
 
 #define JOIN_PARTITIONS_MAX 65536u
@@ -523,6 +524,7 @@ static void settle_on_done(struct group_ask *ask, int error, const uint8_t *resu
                 group_call_fail(call, error);
                 return;
         }
+        answer.has_reason = call->has_reason;
         /* Those that were not logged have their results. */
         for (size_t i = 0; i < call->n; i++)
                 if (le32_get(call->results[i].error) == _DRMQ_ERROR_MAX)
@@ -645,34 +647,8 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
         return first;
 }
 
-/* Return: false if the request was malformed and has been answered. */
-static bool settle_keep_failures(struct request *r, struct shard *s) {
-        _cleanup_(message_freep) Drmq__Proto__GroupSettleRequest *q = NULL;
-
-        if (r->frame.header.size == 0)
-                return true;
-        if (!request_unpack(r, &drmq__proto__group_settle_request__descriptor, (void **) &q))
-                return false;
-        for (size_t i = 0; i < q->n_failure; i++) {
-                const Drmq__Proto__GroupFailure *f = q->failure[i];
-                const size_t n_text = MIN(f->text.len, (size_t) FAILURE_TEXT_MAX);
-                const struct failure report = {
-                        .group_id = f->group_id,
-                        .n_resets = f->n_resets,
-                        .offset = f->offset,
-                        .delivery = f->delivery,
-                        .exit_status = f->exit_status,
-                        .text = n_text > 0 ? f->text.data + f->text.len - n_text : NULL,
-                        .n_text = n_text,
-                };
-
-                failures_add(
-                        &s->state->groups.failures, &s->state->groups, &report, f->is_rejected);
-        }
-        return true;
-}
-
 void handle_group_settle(struct request *r) {
+        _cleanup_(settle_reports_done) struct settle_reports reports = {};
         const struct settle_row *rows = (const void *) r->frame.table.data;
         const size_t n = r->frame.table.size / sizeof(*rows);
         struct coordinator *c;
@@ -688,7 +664,7 @@ void handle_group_settle(struct request *r) {
                 return;
         }
         s = settle_route(r, rows, n, &has_orphans);
-        if (!s || !settle_keep_failures(r, s))
+        if (!s || !settle_reports_init(&reports, r, s))
                 return;
 
         for (size_t i = 0; i < n; i++)
@@ -709,6 +685,7 @@ void handle_group_settle(struct request *r) {
         call->shard = s;
         call->coordinator = c = s->coordinator;
         call->n = n;
+        call->has_reason = reports.has_reason;
         coordinator_ask(c, &call->ask, settle_on_done);
         for (size_t i = 0; i < n; i++) {
                 if (has_orphans && is_orphaned(r, le64_get(rows[i].partition_id))) {
@@ -720,7 +697,7 @@ void handle_group_settle(struct request *r) {
                         continue;
                 }
                 call->results[i].error = le32_of(_DRMQ_ERROR_MAX); /* its result follows */
-                settle_row_write(coordinator_write(c), rows + i);
+                settle_reports_write_row(&reports, coordinator_write(c), rows + i);
         }
 }
 

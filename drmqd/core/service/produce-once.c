@@ -18,7 +18,7 @@ struct key_wait {
         struct shard *shard;
         struct key_hash hash;
         uint64_t fingerprint;
-        bool is_duplicate;
+        bool is_id, is_duplicate;
 };
 
 static void fail_no_memory(struct request *r) {
@@ -61,6 +61,7 @@ static void answer_with_key(struct request *r, const struct key *k, bool is_dupl
         }
         answer.is_duplicate = is_duplicate;
         answer.n_partitions = k->n_partitions;
+        answer.fingerprint = k->fingerprint;
         answer.n_partition_id = answer.n_offset = k->n_results;
         answer.partition_id = numbers;
         answer.offset = numbers + k->n_results;
@@ -80,13 +81,15 @@ static void on_key_applied(struct waiter *waiter, int error) {
                 fail_on_shard(w->request,
                               w->shard->number,
                               error < 0 ? broker_outcome(w->shard, error) : DRMQ_ERROR_BUSY);
-        else if (k->fingerprint != w->fingerprint)
+        else if (!w->is_id && k->fingerprint != w->fingerprint)
                 request_fail(w->request,
                              DRMQ_ERROR_KEY_REUSED,
                              "This idempotency key was already used for different messages on this "
                              "topic; use a new key for each request");
         else {
-                w->request->broker->metrics.n_duplicates += w->is_duplicate;
+                /* For an id, only the shard with the message counts. */
+                w->request->broker->metrics.n_duplicates +=
+                        w->is_duplicate && (!w->is_id || k->n_results > 0);
                 answer_with_key(w->request, k, w->is_duplicate);
         }
 }
@@ -171,6 +174,15 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
                 return NULL;
         }
 
+        if (q->once->is_id && metadata->cluster.feature_level < FEATURE_LEVEL_IDS) {
+                if (!request_await_metadata(r, produce_judge))
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_NOT_PERMITTED,
+                                "De-duplication ids are not available until the cluster is at feature level 8 (see drmqctl nodes)");
+                return NULL;
+        }
+
         id = q->once->topic_id;
         if (r->frame.table.size > 0 && state_topic_partition(metadata, id))
                 id = le64_get(rows[0].partition_id);
@@ -187,17 +199,19 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
 }
 
 /* Each user has keys of its own, so it can neither read nor use up another's. Clients that are no user
- * share theirs. */
+ * share theirs. Ids are kept apart from keys by a last byte that no user name has. */
 static int
 key_hash_of(const Drmq__Proto__ProduceKey *q, const struct principal *p, struct key_hash *ret) {
         const size_t n_user = p->kind == PRINCIPAL_USER ? strlen(p->name) : 0;
         const le64_t topic = le64_of(q->topic_id);
-        uint8_t digest[AUTH_PROOF_BYTES], scope[sizeof(topic) + USER_NAME_MAX];
+        uint8_t digest[AUTH_PROOF_BYTES], scope[sizeof(topic) + USER_NAME_MAX + 1];
         int r;
 
         memcpy(scope, &topic, sizeof(topic));
         memcpy(scope + sizeof(topic), p->name, n_user);
-        r = auth_hmac_sha256(scope, sizeof(topic) + n_user, q->key.data, q->key.len, digest);
+        scope[sizeof(topic) + n_user] = 0xff;
+        r = auth_hmac_sha256(
+                scope, sizeof(topic) + n_user + q->is_id, q->key.data, q->key.len, digest);
         if (r >= 0)
                 memcpy(ret, digest, sizeof(*ret));
         return r;
@@ -232,6 +246,7 @@ bool once_admit(struct request *r,
                 .shard = s,
                 .hash = *ret_hash,
                 .fingerprint = q->once->fingerprint,
+                .is_id = q->once->is_id,
                 .is_duplicate = is_duplicate,
         };
         if (is_duplicate)

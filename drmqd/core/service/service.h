@@ -36,9 +36,10 @@ struct group_call {
         struct request *request;
         struct coordinator *coordinator;
         struct shard *shard;
-        void *message;  /* message_free() */
-        size_t n;       /* of results */
-        size_t n_known; /* of a join: partitions that are there */
+        void *message;   /* message_free() */
+        size_t n;        /* of results */
+        size_t n_known;  /* of a join: partitions that are there */
+        bool has_reason; /* of a settle request: its reason is logged */
         struct settle_result results[];
 };
 struct group_call *group_call_free(struct group_call *call);

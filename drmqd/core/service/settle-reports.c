@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/settle-reports.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
+
+/* A reason is logged once for each row, and an entry has a limit. */
+#define REASON_BYTES_MAX ((size_t) 2 << 20)
+#define REPORTS_MAX 65536u
+
+static_assert(FAILURE_TEXT_MAX == FAILURE_BYTES_MAX, "the protocol states the limit");
+
+static struct failure failure_of(const Drmq__Proto__GroupFailure *f) {
+        const size_t n = MIN(f->text.len, (size_t) FAILURE_TEXT_MAX);
+
+        return (struct failure){
+                .kind = f->is_reason ? FAILURE_REASON : FAILURE_EXIT,
+                .exit_status = f->exit_status,
+                .text = n > 0 ? f->text.data + f->text.len - n : (const uint8_t *) "",
+                .n_text = n,
+        };
+}
+
+static int compare_tokens(const Drmq__Proto__GroupFailure *x, const Drmq__Proto__GroupFailure *y) {
+        return CMP(x->group_id, y->group_id) ?: CMP(x->n_resets, y->n_resets) ?: CMP(x->delivery, y->delivery) ?: CMP(x->offset, y->offset);
+}
+
+/* The order is total, so that it does not depend on the C library. */
+static int compare_reports(const void *a, const void *b) {
+        const Drmq__Proto__GroupFailure *x = *(Drmq__Proto__GroupFailure *const *) a,
+                                        *y = *(Drmq__Proto__GroupFailure *const *) b;
+        const struct failure f = failure_of(x), g = failure_of(y);
+
+        return compare_tokens(x, y) ?: CMP(f.kind, g.kind) ?: CMP(f.exit_status, g.exit_status) ?: CMP(f.n_text, g.n_text) ?: memcmp(f.text, g.text, f.n_text);
+}
+
+/* Below the feature level, only the leader knows the reports. */
+static void note_reports(const Drmq__Proto__GroupSettleRequest *q, struct shard *s) {
+        for (size_t i = 0; i < q->n_failure; i++) {
+                const Drmq__Proto__GroupFailure *f = q->failure[i];
+                struct group *g = groups_find_id(&s->state->groups, f->group_id);
+                const struct failure failure = failure_of(f);
+
+                if (g && group_holds(g, f->n_resets, f->offset, f->offset, f->delivery))
+                        failures_note(g, f->offset, f->delivery, &failure);
+        }
+}
+
+bool settle_reports_init(struct settle_reports *sr, struct request *r, struct shard *s) {
+        const size_t n_rows = r->frame.table.size / sizeof(struct settle_row);
+        _cleanup_(message_freep) Drmq__Proto__GroupSettleRequest *q = NULL;
+
+        if (r->frame.header.size == 0)
+                return true;
+        if (!request_unpack(r, &drmq__proto__group_settle_request__descriptor, (void **) &q))
+                return false;
+        if (q->reason.len > FAILURE_TEXT_MAX || n_rows * q->reason.len > REASON_BYTES_MAX ||
+            q->n_failure > REPORTS_MAX) {
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "The reasons of the nack are too large");
+                return false;
+        }
+
+        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_FAILURES) {
+                if (q->reason.len == 0) {
+                        note_reports(q, s);
+                        return true;
+                }
+                if (!request_await_metadata(r, handle_group_settle))
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_NOT_PERMITTED,
+                                "A nack cannot have a reason until the cluster is at feature level 8 (see drmqctl nodes)");
+                return false;
+        }
+
+        sr->reports = new (struct failure_report, q->n_failure + 1);
+        sr->is_used = new0(bool, q->n_failure + 1);
+        if (!sr->reports || !sr->is_used) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return false;
+        }
+        if (q->n_failure > 1)
+                qsort((void *) q->failure, q->n_failure, sizeof(void *), compare_reports);
+        sr->has_reason = q->reason.len > 0;
+        sr->message = TAKE_PTR(q);
+        return true;
+}
+
+void settle_reports_done(struct settle_reports *sr) {
+        message_free(sr->message);
+        mem_free(sr->reports);
+        mem_free(sr->is_used);
+}
+
+/* Returns the index of the first report whose token is not below @token. */
+static size_t find_report(const Drmq__Proto__GroupSettleRequest *q,
+                          const Drmq__Proto__GroupFailure *token) {
+        size_t low = 0, high = q->n_failure;
+
+        while (low < high) {
+                const size_t middle = low + (high - low) / 2;
+
+                if (compare_tokens(q->failure[middle], token) < 0)
+                        low = middle + 1;
+                else
+                        high = middle;
+        }
+        return low;
+}
+
+/* Fills sr->reports, and returns their number. Rows may overlap, but each report is logged only once. */
+static size_t gather_reports(struct settle_reports *sr, const struct settle_row *row) {
+        const Drmq__Proto__GroupSettleRequest *q = sr->message;
+        Drmq__Proto__GroupFailure token = DRMQ__PROTO__GROUP_FAILURE__INIT;
+        size_t i, n = 0;
+
+        token.group_id = le64_get(row->group_id);
+        token.n_resets = le32_get(row->n_resets);
+        token.delivery = le32_get(row->delivery);
+        token.offset = le64_get(row->first_offset);
+        i = find_report(q, &token);
+        token.offset = le64_get(row->last_offset);
+        for (; i < q->n_failure && !sr->is_used[i] && compare_tokens(q->failure[i], &token) <= 0;
+             i++) {
+                const Drmq__Proto__GroupFailure *f = q->failure[i];
+
+                sr->is_used[i] = true;
+                sr->reports[n++] = (struct failure_report){ f->offset, f->offset, failure_of(f) };
+        }
+        return n;
+}
+
+void settle_reports_write_row(struct settle_reports *sr,
+                              struct byte_writer *w,
+                              const struct settle_row *row) {
+        const bool may_report =
+                sr->message && (row->kind == SETTLE_NACK || row->kind == SETTLE_REJECT);
+        size_t n = 0;
+
+        if (may_report && sr->has_reason)
+                sr->reports[n++] = (struct failure_report){
+                        .last = OFFSET_MAX,
+                        .failure = { .kind = FAILURE_REASON,
+                                     .text = sr->message->reason.data,
+                                     .n_text = sr->message->reason.len },
+                };
+        else if (may_report)
+                n = gather_reports(sr, row);
+        if (n > 0)
+                failures_write(w, sr->reports, n);
+        settle_row_write(w, row);
+}
