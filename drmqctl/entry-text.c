@@ -551,6 +551,22 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
                         due_ms > 0 ? "not due yet" : "expired");
 }
 
+static void describe_ready(struct byte_reader *b, bool is_admit, char *line, size_t n_line) {
+        const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
+        const uint64_t first = byte_reader_uleb(b), n = byte_reader_uleb(b);
+        char range[48];
+
+        (void) n_resets;
+        for (uint64_t i = 0; is_admit && i < n && !b->failed; i++)
+                (void) byte_reader_le64(b);
+        (void) snprintf(line,
+                        n_line,
+                        "group %" PRIu64 ": %s %s",
+                        group_id,
+                        range_text(range, first, is_admit ? first + n - 1 : first + n),
+                        is_admit ? "admitted by key" : "skipped: expired");
+}
+
 static void describe_metadata(struct byte_reader *b, char *line, size_t n_line) {
         size_t size = 0;
 
@@ -724,6 +740,13 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case GROUP_OP_LIMITS:
                 describe_limits(b, line, n_line);
+                break;
+        case GROUP_OP_INDEX_PRIORITIES:
+                (void) snprintf(line, n_line, "enable priorities");
+                break;
+        case GROUP_OP_ADMIT:
+        case GROUP_OP_EXPIRE_READY:
+                describe_ready(b, op == GROUP_OP_ADMIT, line, n_line);
                 break;
         case GROUP_OP_INDEX_DELAYS:
                 (void) snprintf(line, n_line, "enable the delay index");

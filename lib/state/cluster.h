@@ -70,6 +70,8 @@
 #define FEATURE_LEVEL_REJECT 8u
 /* Timers follow a wall clock that was set back (state/timer-clock.h). */
 #define FEATURE_LEVEL_TIMER_CLOCK 8u
+/* GROUP_OP_INDEX_PRIORITIES, GROUP_OP_ADMIT and GROUP_OP_EXPIRE_READY. */
+#define FEATURE_LEVEL_PRIORITIES 8u
 /* Topics have Kafka configs, limits for their messages, and compaction lags. */
 #define FEATURE_LEVEL_TOPIC_CONFIGS 8u
 /* Lease groups may have dots in their names and flags (state/group.h), and group configs are logged

@@ -101,10 +101,6 @@ uint64_t group_n_pending(struct group *g) {
                offsets_count_common(pending, &g->done, g->first_offset, g->next_offset - 1);
 }
 
-uint64_t group_n_due(struct group *g) {
-        return offsets_count(&g->due, g->first_offset, g->next_offset);
-}
-
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms) {
         struct delay_index *x = index_of(map_find(&d->indexes, &p->id));
 
@@ -155,7 +151,7 @@ int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below) {
         return 0;
 }
 
-/* Adds the part of a batch that the group has moved past, and is not done with, to its due set. */
+/* Adds the part of a batch that the group has moved past, and is not done with, to its ready sets. */
 static int group_take_due(struct group *g, const struct delayed_batch *b) {
         const uint64_t end = MIN(b->first + b->n, g->next_offset);
         uint64_t at = MAX(b->first, g->first_offset);
@@ -163,7 +159,7 @@ static int group_take_due(struct group *g, const struct delayed_batch *b) {
         while (at < end && (at = offsets_next_gap(&g->done, at)) < end) {
                 const uint64_t stop = at + 1 == end ? end : MIN(end, offsets_next(&g->done, at));
 
-                if (offsets_add(&g->due, at, stop - 1) < 0)
+                if (group_add_ready(g, at, stop - 1) < 0)
                         return -ENOMEM;
                 group_touch(g->groups, g);
                 at = stop;
@@ -233,7 +229,7 @@ void delays_encode(const struct state *s, struct byte_writer *w) {
         MAP_FOREACH(&s->groups.by_id, n) {
                 struct group *g = CONTAINER_OF(n, struct group, by_id);
 
-                offsets_encode(&g->due, g->first_offset, w);
+                offsets_encode(&g->ready[0], g->first_offset, w);
         }
 }
 
@@ -272,13 +268,13 @@ int delays_decode(struct state *s, struct byte_reader *b) {
                 struct group *g = CONTAINER_OF(n, struct group, by_id);
 
                 if (r >= 0)
-                        r = offsets_decode(&g->due, g->first_offset, g->next_offset, b);
+                        r = offsets_decode(&g->ready[0], g->first_offset, g->next_offset, b);
         }
         return r;
 }
 
 static bool is_delayed_in(struct group *g, struct offsets *pending, uint64_t first, uint64_t last) {
-        return offsets_count(&g->due, first, last) > 0 ||
+        return group_count_ready(g, first, last) > 0 ||
                (pending && offsets_count(pending, first, last) > 0);
 }
 
@@ -303,7 +299,11 @@ bool group_is_complete(struct group *g) {
                         return false;
                 n += w->n_held;
         }
-        return n == group_n_held(g, g->first_offset, last) &&
-               offsets_count_common(&g->due, &g->done, g->first_offset, last) == 0 &&
-               (!pending || offsets_count_common(&g->due, pending, g->first_offset, last) == 0);
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                if (offsets_count_common(&g->ready[level], &g->done, g->first_offset, last) > 0 ||
+                    (pending &&
+                     offsets_count_common(&g->ready[level], pending, g->first_offset, last) > 0) ||
+                    !priorities_match(g->partition, level, &g->ready[level]))
+                        return false;
+        return n == group_n_held(g, g->first_offset, last);
 }

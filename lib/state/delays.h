@@ -6,17 +6,17 @@
  *
  * A batch enters the index when it is applied, and its offsets become "pending". A group moves past
  * pending offsets without leasing them and stores nothing about them. When a batch falls due, it leaves
- * the index, and each group that has moved past it adds the offsets to its "due" set, a bitmap from which
+ * the index, and each group that has moved past it adds the offsets to its ready sets, bitmaps from which
  * it leases them. A shard uses the index only after a GROUP_OP_INDEX_DELAYS, which needs feature level 6.
  * Earlier batches are deferred by each group on its own, as struct waiting.
  *
  *  I1  `pending` holds exactly the offsets of the batches in `heap`. None is below the first offset.
- *  I2  A pending offset is in no lease, no waiting run and no due set.
+ *  I2  A pending offset is in no lease, no waiting run and no ready set.
  *  I3  An index exists only while it has a batch.
  *
  * Checkpoint section: the number of indexes, and for each: partition id, the number of batches, and for
  * each in heap order: first offset, number of offsets, due time in ms. Then, for every group by id, its
- * due set as runs from its first offset (state/offsets.h).
+ * ready set of level 0 as runs from its first offset (state/offsets.h).
  */
 
 #include "base/bytes.h"
@@ -43,7 +43,6 @@ struct offsets *delays_pending(const struct delays *d, uint64_t partition_id);
 int64_t delays_due_ms(const struct delays *d, uint64_t partition_id, uint64_t offset);
 /* Returns how many pending messages the group has moved past. */
 uint64_t group_n_pending(struct group *g);
-uint64_t group_n_due(struct group *g);
 
 /* For group*.c and state.c. Those with a result return 0 or -ENOMEM. */
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);

@@ -3,6 +3,7 @@
  * invariants are those of group.h. */
 #include "state/group-internal.h"
 
+#include "state/group-keys.h"
 #include "state/state.h"
 
 /* A group that was created or reset below a dead range is done with that range when it gets there. */
@@ -24,46 +25,123 @@ static int group_skip(struct group *g, struct offsets *pending) {
         }
 }
 
+/* Returns the end of the offsets from the next one on that are stable, live and not pending. */
+static uint64_t group_new_end(const struct group *g, struct offsets *pending) {
+        const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
+        uint64_t end = partition_stable_offset(g->partition);
+
+        if (dead)
+                end = MIN(end, dead->first);
+        return pending ? MIN(end, offsets_next(pending, g->next_offset)) : end;
+}
+
+/* Makes all new messages ready, for a group that does not lease them in the order of their offsets. */
+static int group_take_new(struct group *g, struct offsets *pending) {
+        for (;;) {
+                const int r = group_skip(g, pending);
+                const uint64_t first = g->next_offset, end = group_new_end(g, pending);
+
+                if (r < 0 || first >= end)
+                        return r;
+                g->next_offset = end;
+                if (group_add_ready(g, first, end - 1) < 0)
+                        return -ENOMEM;
+        }
+}
+
+/* The offsets that are leased next. They are all in one waiting run, all ready, or all new. */
+struct pick {
+        uint64_t first, last;
+        uint64_t n_held;         /* a waiting run may include offsets that are done */
+        struct waiting *waiting; /* NULL if they are ready or new */
+};
+
+static bool pick_run(uint64_t first, uint64_t last, uint64_t room, struct pick *ret) {
+        const uint64_t n = MIN(room, last - first + 1);
+
+        *ret = (struct pick){ .first = first, .last = first + n - 1, .n_held = n };
+        return true;
+}
+
+static bool pick_by_key(struct group *g, uint64_t room, struct pick *ret) {
+        uint64_t first, last, end;
+        struct waiting *w;
+
+        if (!group_keys_next_run(g, &first, &last))
+                return false;
+        w = group_waiting(g, first);
+        end = w ? w->last + 1
+                : offsets_next_gap(&g->ready[priority_of(g->partition, first)], first);
+        (void) pick_run(first, MIN(last, end - 1), room, ret);
+        ret->waiting = w;
+        return true;
+}
+
+/* Picks at most @room messages, in the order of I4. Returns false if there are none. */
+static bool group_pick(struct group *g, struct offsets *pending, uint64_t room, struct pick *ret) {
+        struct waiting *w = group_first_in_state(g, WAITING_READY);
+        uint64_t end;
+
+        if (g->keys)
+                return pick_by_key(g, room, ret);
+
+        for (unsigned level = g->partition->priorities ? PRIORITY_LEVELS : 1; level-- > 0;) {
+                const uint64_t first = offsets_next(&g->ready[level], g->first_offset);
+
+                if (w && w->level >= level && w->first < first) {
+                        *ret = (struct pick){ w->first, w->last, MIN(room, w->n_held), w };
+                        if (room < w->n_held)
+                                ret->last = offsets_nth_gap(&g->done, w->first, room);
+                        return true;
+                }
+                if (first != UINT64_MAX)
+                        return pick_run(
+                                first, offsets_next_gap(&g->ready[level], first) - 1, room, ret);
+        }
+
+        end = group_new_end(g, pending);
+        return g->next_offset < end && pick_run(g->next_offset, end - 1, room, ret);
+}
+
+/* Takes the picked offsets out of their place, for the caller to lease or finish them. */
+static int group_take(struct group *g, struct offsets *pending, const struct pick *pick) {
+        if (pick->waiting)
+                return waiting_cut(g, pick->waiting, pick->first, pick->last);
+        if (pick->first < g->next_offset)
+                return group_remove_ready(g, pick->first, pick->last);
+        g->next_offset = pick->last + 1;
+        return group_skip(g, pending);
+}
+
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
 static int group_serve(struct groups *gs, struct group *g, struct member *m, uint64_t n_max) {
         const uint64_t room = MIN(m->window - m->n_leased, n_max);
-        struct waiting *w = group_first_in_state(g, WAITING_READY);
         struct offsets *pending = delays_pending(&gs->delays, g->partition->id);
-        const uint64_t due = offsets_next(&g->due, g->first_offset);
-        uint64_t n, last;
+        const struct waiting *w;
+        struct pick pick;
+        uint64_t n;
         int r;
 
-        r = group_skip(g, pending);
+        r = g->partition->priorities ? group_take_new(g, pending) : group_skip(g, pending);
         if (r < 0)
                 return r;
-
-        if (due < (w ? w->first : UINT64_MAX)) {
-                n = MIN(room, offsets_next_gap(&g->due, due) - due);
-                r = lease_new(m, due, due + n - 1, n, /* delivery= */ 1, 0, NULL);
-                if (r >= 0)
-                        r = offsets_remove(&g->due, due, due + n - 1);
-        } else if (w) {
-                const uint64_t first = w->first;
-
-                n = MIN(room, w->n_held);
-                last = n == w->n_held ? w->last : offsets_nth_gap(&g->done, first, n);
-                r = lease_new(m, first, last, n, w->n_deliveries + 1, w->n_failures, NULL);
-                if (r >= 0)
-                        r = waiting_cut(g, w, first, last);
-                g->n_redelivered += n;
-        } else if (g->next_offset < g->partition->next_offset) {
-                const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
-
-                n = MIN(room, (dead ? dead->first : g->partition->next_offset) - g->next_offset);
-                if (pending)
-                        n = MIN(n, offsets_next(pending, g->next_offset) - g->next_offset);
-                last = g->next_offset + n - 1;
-                r = lease_new(m, g->next_offset, last, n, /* delivery= */ 1, 0, NULL);
-                g->next_offset = last + 1;
-                if (r >= 0)
-                        r = group_skip(g, pending);
-        } else
+        if (!group_pick(g, pending, room, &pick))
                 return 0;
+
+        w = pick.waiting;
+        n = pick.n_held;
+        g->n_redelivered += w ? n : 0;
+        r = lease_new(m,
+                      pick.first,
+                      pick.last,
+                      n,
+                      w ? w->n_deliveries + 1 : 1,
+                      w ? w->n_failures : 0,
+                      NULL);
+        if (r >= 0)
+                r = group_take(g, pending, &pick);
+        if (r >= 0)
+                r = group_keys_on_leased(g, pick.first, pick.last);
         if (r < 0)
                 return r;
 
@@ -86,6 +164,24 @@ static int group_serve_turn(struct groups *gs, struct group *g, uint64_t n_max) 
         return r;
 }
 
+static int group_assign(struct groups *gs, struct group *g, int64_t time_ms) {
+        int r = 0;
+
+        group_make_ready(g, time_ms);
+        list_remove(&g->hungry);
+        /* The leader admits messages even while no member has room for them. */
+        if (g->limits.per_key > 0)
+                r = group_take_new(g, delays_pending(&gs->delays, g->partition->id));
+        if (r >= 0)
+                r = group_keys_update(g);
+        if (r < 0 || group_limits_defer(g))
+                return r;
+
+        for (r = 1; r > 0 && g->pause == GROUP_RUNS && !list_is_empty(&g->turns);)
+                r = group_serve_turn(gs, g, UINT64_MAX);
+        return r;
+}
+
 int groups_assign(struct groups *gs, int64_t time_ms) {
         struct member *gone;
         struct group *g;
@@ -94,17 +190,7 @@ int groups_assign(struct groups *gs, int64_t time_ms) {
         while ((gone = list_first(&gs->vacant, struct member, vacant)))
                 member_free(gone);
         r = delays_release(gs, time_ms);
-        if (r < 0)
-                return r;
-        while ((g = list_pop(&gs->touched, struct group, touched))) {
-                group_make_ready(g, time_ms);
-                list_remove(&g->hungry);
-                if (group_limits_defer(g))
-                        continue;
-                for (r = 1; r > 0 && g->pause == GROUP_RUNS && !list_is_empty(&g->turns);)
-                        r = group_serve_turn(gs, g, UINT64_MAX);
-                if (r < 0)
-                        return r;
-        }
-        return group_pools_serve(gs, time_ms, group_serve_turn);
+        while (r >= 0 && (g = list_pop(&gs->touched, struct group, touched)))
+                r = group_assign(gs, g, time_ms);
+        return r < 0 ? r : group_pools_serve(gs, time_ms, group_serve_turn);
 }

@@ -35,7 +35,25 @@ int waiting_cut(struct group *g, struct waiting *w, uint64_t first, uint64_t las
 struct waiting *group_first_in_state(const struct group *g, enum waiting_state state);
 /* Makes the delayed runs that are due at @time_ms ready. */
 void group_make_ready(struct group *g, int64_t time_ms);
-/* Marks @first..@last as done. Returns 0 or -ENOMEM. */
+/* Makes a run ready, whatever its due time. The run must be unlinked; this takes it. */
+void waiting_make_ready(struct group *g, struct waiting *w);
+/* Marks @first..@last as done. The caller has taken them out of their lease or waiting run.
+ * Returns 0 or -ENOMEM. */
 int group_finish(struct group *g, uint64_t first, uint64_t last);
+/* Sets the levels of leases and waiting runs, which a checkpoint has before the partition's priorities. */
+void group_restore_levels(struct group *g);
+
+/* The ready sets (group-ready.c); group_next_ready() iterates over them. These return 0 or -ENOMEM. */
+
+/* Makes @first..@last ready, each at its level. They must be below the next offset, and in no other place of
+ * I1. The caller touches the group. */
+int group_add_ready(struct group *g, uint64_t first, uint64_t last);
+/* Takes @first..@last out of the ready sets, for the caller to put them in another place. */
+int group_remove_ready(struct group *g, uint64_t first, uint64_t last);
+/* Marks @first..@last, which are ready, as done. */
+int group_finish_ready(struct group *g, uint64_t first, uint64_t last);
+/* Returns an enum group_result, or else -EBADMSG or -ENOMEM. */
+int group_apply_expire_ready(struct groups *gs, struct byte_reader *b);
+
 /* The member must have no leases. */
 void member_free(struct member *m);

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
+#include "state/group-keys.h"
 #include "state/position-metadata.h"
 #include "state/state.h"
 #include "state/timer-clock.h"
@@ -16,6 +17,7 @@ struct name_key {
 
 struct due_key {
         int64_t due_ms;
+        unsigned level;
         uint64_t offset;
 };
 
@@ -40,7 +42,9 @@ static int lease_compare(const void *key, const struct map_node *n) {
 }
 
 static int unsent_compare(const void *key, const struct map_node *n) {
-        return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct lease, in_unsent)->first);
+        const struct lease *a = key, *b = CONTAINER_OF(n, struct lease, in_unsent);
+
+        return a->level != b->level ? CMP(b->level, a->level) : CMP(a->first, b->first);
 }
 
 static int waiting_compare(const void *key, const struct map_node *n) {
@@ -52,6 +56,8 @@ static int due_compare(const void *key, const struct map_node *n) {
         const struct due_key *k = key;
         int r = CMP(k->due_ms, w->due_ms);
 
+        if (r == 0)
+                r = CMP(w->level, k->level);
         return r != 0 ? r : CMP(k->offset, w->first);
 }
 
@@ -67,6 +73,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->vacant);
         list_init(&gs->tripped);
         list_init(&gs->trimmed);
+        list_init(&gs->unread);
         delays_init(&gs->delays);
         group_pools_init(&gs->pools);
         failures_init(&gs->failures);
@@ -238,7 +245,7 @@ static void lease_set_unsent(struct lease *l, bool is_unsent) {
                 return;
         l->is_unsent = is_unsent;
         if (is_unsent)
-                (void) map_insert(&l->member->unsent, &l->first, &l->in_unsent, NULL); /* I1 */
+                (void) map_insert(&l->member->unsent, l, &l->in_unsent, NULL); /* I1 */
         else
                 map_remove(&l->member->unsent, &l->in_unsent);
 }
@@ -271,6 +278,7 @@ int lease_new(struct member *m,
         l->n_held = n_held;
         l->delivery = delivery;
         l->n_failures = n_failures;
+        l->level = priority_of(m->group->partition, last);
         l->recalled_offset = UINT64_MAX;
         list_init(&l->by_deadline);
         list_append(like ? &like->of_member : &m->leases, &l->of_member);
@@ -362,8 +370,11 @@ static void waiting_count(struct group *g, const struct waiting *w, uint64_t n) 
 }
 
 void waiting_link(struct group *g, struct waiting *w) {
-        const struct due_key key = { .due_ms = w->due_ms, .offset = w->first };
+        const struct due_key key = { .due_ms = w->due_ms,
+                                     .level = priority_of(g->partition, w->last),
+                                     .offset = w->first };
 
+        w->level = key.level;
         (void) map_insert(&g->waiting, &w->first, &w->by_offset, NULL); /* I1 */
         (void) map_insert(&g->waiting_by_state[w->state], &key, &w->in_state, NULL);
         g->n_waiting[w->state] += w->n_held;
@@ -394,8 +405,9 @@ static bool waiting_is_deferred(const struct waiting *w) {
 }
 
 static bool waiting_joins(const struct group *g, const struct waiting *a, const struct waiting *b) {
-        return waiting_is_like(a, b) || (g->waiting.n_nodes >= GROUP_WAITING_RUNS_MAX &&
-                                         waiting_is_deferred(a) && waiting_is_deferred(b));
+        return (waiting_is_like(a, b) || (g->waiting.n_nodes >= GROUP_WAITING_RUNS_MAX &&
+                                          waiting_is_deferred(a) && waiting_is_deferred(b))) &&
+               a->level == priority_of(g->partition, b->last); /* I4 */
 }
 
 /* Becomes one with its neighbours, where they are alike. Takes @w. */
@@ -445,6 +457,22 @@ int waiting_cut(struct group *g, struct waiting *w, uint64_t first, uint64_t las
         return behind.n_held > 0 ? waiting_add(g, &behind) : 0;
 }
 
+void group_restore_levels(struct group *g) {
+        MAP_FOREACH(&g->leases, n) {
+                struct lease *l = CONTAINER_OF(n, struct lease, by_offset);
+
+                lease_set_unsent(l, false);
+                l->level = priority_of(g->partition, l->last);
+                lease_set_unsent(l, true);
+        }
+        MAP_FOREACH(&g->waiting, n) {
+                struct waiting *w = CONTAINER_OF(n, struct waiting, by_offset);
+
+                waiting_unlink(g, w);
+                waiting_link(g, w);
+        }
+}
+
 /* ---- A group's life ---- */
 
 static void group_clear(struct group *g) {
@@ -462,7 +490,9 @@ static void group_clear(struct group *g) {
                 mem_free(w);
         }
         offsets_done(&g->done);
-        offsets_done(&g->due);
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                offsets_done(&g->ready[level]);
+        group_keys_free(g);
         g->n_leased = 0;
 }
 
@@ -505,7 +535,9 @@ int group_new(
                 .backoff_max_ms = GROUP_BACKOFF_MAX_MS_DEFAULT,
         };
         offsets_init(&g->done);
-        offsets_init(&g->due);
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                offsets_init(&g->ready[level]);
+        list_init(&g->unread);
         map_init(&g->leases, lease_compare);
         map_init(&g->waiting, waiting_compare);
         for (unsigned i = 0; i < _WAITING_STATE_MAX; i++)
@@ -579,6 +611,7 @@ int group_finish(struct group *g, uint64_t first, uint64_t last) {
         failures_drop(g, first, last);
         if (offsets_add(&g->done, first, last) < 0)
                 return -ENOMEM;
+        group_keys_on_finished(g, first, last);
         if (first <= g->first_offset)
                 group_advance(g);
         return 0;
@@ -690,6 +723,7 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
                         r = lease_cut(l, q->first, q->last);
                 if (r >= 0)
                         r = waiting_add(g, &w);
+                group_keys_on_returned(g, &w);
                 if (w.state == WAITING_DYING)
                         group_count_recent(g, n_held, /* is_dead= */ true);
         }
@@ -762,12 +796,12 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
         return 0;
 }
 
-/* By offset: the order in which leases were assigned is in no checkpoint. */
+/* By I4: the order in which leases were assigned is in no checkpoint. */
 static struct lease *member_first_lease(const struct member *m) {
         struct lease *first = NULL;
 
         LIST_FOREACH((struct list *) &m->leases, l, struct lease, of_member)
-                if (!first || l->first < first->first)
+                if (!first || unsent_compare(l, &first->in_unsent) < 0)
                         first = l;
         return first;
 }
@@ -1099,6 +1133,8 @@ static int group_pass(struct group *g, uint64_t last, int64_t due_ms, int64_t ti
         };
 
         g->next_offset = last + 1;
+        if (due_ms > 0 && w.state == WAITING_READY)
+                group_keys_on_due(g, first, last);
         if (due_ms > 0)
                 return waiting_add(g, &w);
 
@@ -1119,7 +1155,7 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
         if (!g)
                 return groups_tell(&s->groups, GROUP_UNKNOWN);
         if (n_resets != g->n_resets || first > g->next_offset ||
-            first + n_more >= g->partition->next_offset)
+            first + n_more >= partition_stable_offset(g->partition))
                 return groups_tell(&s->groups, GROUP_STALE);
         if (first + n_more < g->next_offset)
                 return groups_tell(&s->groups, GROUP_ALREADY);
@@ -1133,15 +1169,22 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
         return groups_tell(&s->groups, GROUP_DONE);
 }
 
+void waiting_make_ready(struct group *g, struct waiting *w) {
+        const uint64_t first = w->first, last = w->last;
+
+        w->state = WAITING_READY;
+        w->due_ms = 0;
+        waiting_insert(g, w);
+        group_keys_on_due(g, first, last);
+}
+
 /* What was delayed and is due is ready. */
 void group_make_ready(struct group *g, int64_t time_ms) {
         struct waiting *w;
 
         while ((w = group_first_in_state(g, WAITING_DELAYED)) && w->due_ms <= time_ms) {
                 waiting_unlink(g, w);
-                w->state = WAITING_READY;
-                w->due_ms = 0;
-                waiting_insert(g, w);
+                waiting_make_ready(g, w);
         }
 }
 
@@ -1244,6 +1287,11 @@ static int apply_call(struct state *s, struct byte_reader *b) {
         return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
 }
 
+/* @r is the result of an operation, or an error. */
+static int groups_tell_or_fail(struct groups *gs, int r) {
+        return r < 0 ? r : groups_tell(gs, r);
+}
+
 int groups_apply_op(struct state *s, struct byte_reader *b) {
         switch (byte_reader_u8(b)) {
         case GROUP_OP_JOIN:
@@ -1271,6 +1319,13 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
         case GROUP_OP_INDEX_DELAYS:
                 s->groups.delays.is_enabled = true;
                 return groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_INDEX_PRIORITIES:
+                s->groups.has_priorities = true;
+                return groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_ADMIT:
+                return groups_tell_or_fail(&s->groups, group_apply_admit(&s->groups, b));
+        case GROUP_OP_EXPIRE_READY:
+                return groups_tell_or_fail(&s->groups, group_apply_expire_ready(&s->groups, b));
         case GROUP_OP_METADATA:
                 return position_metadata_apply(s, b);
         case GROUP_OP_EXTRAS:
@@ -1307,6 +1362,8 @@ void groups_on_messages(struct groups *gs, struct partition *p) {
 
         while ((g = list_pop(&p->hungry_groups, struct group, hungry)))
                 group_touch(gs, g);
+        LIST_FOREACH(&p->keyed_groups, other, struct group, keyed)
+                group_touch(gs, other);
 }
 
 /* What lies below @below goes: of leases, and of what waits. */
@@ -1347,7 +1404,8 @@ static int group_trim(struct group *g, uint64_t below) {
                 r = waiting_cut(g, w, w->first, MIN(w->last, last));
         }
         if (r >= 0)
-                r = offsets_remove(&g->due, 0, below - 1);
+                r = group_remove_ready(g, 0, below - 1);
+        group_keys_on_finished(g, 0, below - 1);
         g->next_offset = MAX(g->next_offset, below);
         g->first_offset = below;
         offsets_drop(&g->done, below);
@@ -1368,6 +1426,8 @@ int groups_on_first_offset(struct groups *gs, struct partition *p) {
                         return -ENOMEM;
                 group_touch(gs, g);
         }
+        if (priorities_trim(p, p->first_offset) < 0)
+                return -ENOMEM;
         return delays_trim(&gs->delays, p->id, p->first_offset);
 }
 
@@ -1379,6 +1439,7 @@ void groups_on_partition_gone(struct groups *gs, struct partition *p) {
                CONTAINER_OF(n, struct group, by_name)->partition == p)
                 group_free(gs, CONTAINER_OF(n, struct group, by_name));
         (void) delays_trim(&gs->delays, p->id, UINT64_MAX); /* removing all needs no memory */
+        priorities_free(p);
 }
 
 void groups_on_leader(struct groups *gs) {

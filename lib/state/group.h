@@ -23,7 +23,7 @@
  * are the leader's own notes: they stand here beside what they are about, and are in no checkpoint.
  *
  *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, waiting,
- *      or else pending or due (state/delays.h).
+ *      in the ready set of its priority level, or else pending (state/delays.h).
  *      What lies in the range of a lease or of something that waits, and is done, counts for neither:
  *      n_held is what is left. Below first_offset all is done, and no run begins.
  *  I2  A member is in `turns` if and only if its window has been open by a quarter since it was last
@@ -31,6 +31,8 @@
  *      Who has departed has no window, and has a lease: he is a member no more when the last one ends.
  *  I3  Nothing is assigned where the group is paused, and everything else that can be is, after each
  *      entry.
+ *  I4  A lease or a waiting run has messages of one priority level (state/priorities.h). The highest level
+ *      is leased first, and within it the lowest offset.
  *
  * ENTRY_GROUP holds operations one after the other. Each begins with a group's name: that is a position
  * of single mode (state/state.h). An empty one is followed by a kind, u8 (enum group_op), and
@@ -47,6 +49,9 @@
  *     key       an idempotency key (state/keys.h)
  *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
  *     index     nothing: delayed batches go into the delay index from now on (state/delays.h)
+ *     priorities  nothing: the priorities of batches count from now on (state/priorities.h)
+ *     admit     the keys of messages (state/group-keys.h)
+ *     expire ready  group id, resets, first offset, number of offsets less one
  *     share     like join, for a share consumer: see enum group_flag
  * ENTRY_PRODUCE may hold the same operations, as the value of the one record of a batch of partition id 0
  * (PARTITION_OUTCOMES). Positions there need FEATURE_LEVEL_REJECT.
@@ -60,6 +65,7 @@
 #include "state/failures.h"
 #include "state/group-limits.h"
 #include "state/offsets.h"
+#include "state/priorities.h"
 
 #define GROUP_LEASE_MS_DEFAULT 30000u
 #define GROUP_LEASE_MS_MAX (12u * 60 * 60 * 1000)
@@ -92,7 +98,10 @@ enum group_op {
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
         GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
         GROUP_OP_SHARE = 13,
-        GROUP_OP_CLOCK = 16,    /* state/timer-clock.h */
+        GROUP_OP_CLOCK = 16, /* state/timer-clock.h */
+        GROUP_OP_INDEX_PRIORITIES = 17,
+        GROUP_OP_ADMIT = 18,
+        GROUP_OP_EXPIRE_READY = 19,
         GROUP_OP_SCHEDULE = 24, /* state/schedules.h */
         GROUP_OP_UNSCHEDULE = 25,
         GROUP_OP_LIMITS = 26,     /* state/group-limits.h */
@@ -168,7 +177,7 @@ struct member {
         struct map_node by_id;
         struct list in_turns; /* I2 */
         struct list leases;   /* in the order in which they were assigned */
-        struct map unsent;    /* of them, by offset, those that have something to be sent */
+        struct map unsent;    /* those with something to be sent, in the order of I4 */
         struct list assigned; /* groups.assigned: it was given something by the last entry */
         struct list vacant;   /* groups.vacant: it has departed, and has nothing any more */
         struct group *group;
@@ -189,6 +198,7 @@ struct lease {
         uint64_t n_held; /* I1 */
         uint32_t delivery;
         uint32_t n_failures;
+        unsigned level;   /* I4 */
         int64_t until_ms; /* the deadline of a held lease; otherwise 0 */
         /* The leader's notes. */
         struct map_node in_unsent;
@@ -212,12 +222,13 @@ enum waiting_state {
 /* A run that is to be delivered again, or written to the dead-letter topic. */
 struct waiting {
         struct map_node by_offset;
-        struct map_node in_state; /* by due time, then by offset */
+        struct map_node in_state; /* by due time, then in the order of I4 */
         enum waiting_state state;
         uint64_t first, last;
         uint64_t n_held; /* I1 */
         uint32_t n_deliveries;
         uint32_t n_failures;
+        unsigned level; /* I4; set by waiting_link() */
         int64_t due_ms; /* WAITING_DELAYED; else 0 */
 };
 
@@ -246,7 +257,12 @@ struct group {
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
         struct offsets done;
-        struct offsets due; /* were in the delay index, and have not been leased yet */
+        /* Offsets that the group has moved past without leasing them, and that are due. A group moves past
+         * delayed messages, and past all messages if it has a limit per key or the partition has priorities. */
+        struct offsets ready[PRIORITY_LEVELS];
+        struct group_keys *keys; /* NULL without a limit per key; see state/group-keys.h */
+        struct list keyed;       /* partition.keyed_groups, while it has keys */
+        struct list unread;      /* groups.unread */
         struct map leases;
         struct map waiting;
         struct map waiting_by_state[_WAITING_STATE_MAX];
@@ -278,6 +294,9 @@ struct groups {
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
         struct delays delays;
+        bool has_priorities; /* since a GROUP_OP_INDEX_PRIORITIES */
+        struct list unread;  /* groups that may have messages for the leader to admit */
+        uint64_t n_admitted; /* by all groups */
         struct group_pools pools;
         int64_t lead_ms;     /* of the append time over the timer clock */
         uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
@@ -308,6 +327,12 @@ uint64_t groups_n_delayed(const struct groups *gs);
 /* Whether @first..@last are all held under that delivery, none of them done. */
 bool group_holds(
         struct group *g, uint32_t n_resets, uint64_t first, uint64_t last, uint32_t delivery);
+/* Count the offsets in the ready sets: all of them, those of one level, and those in a range. */
+uint64_t group_n_due(struct group *g);
+uint64_t group_n_ready(struct group *g, unsigned level);
+uint64_t group_count_ready(struct group *g, uint64_t first, uint64_t last);
+/* Finds the first run of ready offsets from @offset on. A run has one level. Returns false if there is none. */
+bool group_next_ready(struct group *g, uint64_t offset, uint64_t *ret_first, uint64_t *ret_last);
 /* The first message that is to be buried; NULL: none. */
 struct waiting *group_first_dying(const struct group *g);
 /* What is to be sent next of a lease: the first run from lease->next_offset on that is not done.
@@ -357,6 +382,11 @@ void group_write_pass(struct byte_writer *w,
                       uint64_t first,
                       uint64_t last,
                       int64_t due_ms);
+/* Finishes the ready offsets in @first..@last, whose messages have expired or no longer exist. */
+void group_write_expire_ready(struct byte_writer *w,
+                              const struct group *g,
+                              uint64_t first,
+                              uint64_t last);
 /* Holds message @q->first for @q->delay_ms from now on. It must be leased to @member, or already held. */
 void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member);
 void group_write_tick(struct byte_writer *w);
@@ -401,6 +431,11 @@ int groups_decode(struct state *s, struct byte_reader *b);
 bool holds_are_used(const struct state *s);
 void holds_encode(const struct state *s, struct byte_writer *w);
 int holds_decode(struct state *s, struct byte_reader *b);
+/* The checkpoint section of ready sets: for every group by id, the set of each level as runs from its first
+ * offset. Level 0 is left out if the checkpoint has the section of the delay index, which stores it. */
+bool ready_sets_are_used(const struct state *s);
+void ready_sets_encode(const struct state *s, struct byte_writer *w);
+int ready_sets_decode(struct state *s, struct byte_reader *b);
 /* The checkpoint section of flags: how many groups have any, and for each its id and its flags. */
 bool group_flags_are_used(const struct state *s);
 void group_flags_encode(const struct state *s, struct byte_writer *w);

@@ -166,6 +166,40 @@ int offsets_add(struct offsets *o, uint64_t first, uint64_t last) {
         return r;
 }
 
+uint64_t offsets_word(struct offsets *o, uint64_t offset) {
+        const struct offsets_chunk *c = chunk_find(o, offset);
+
+        return c ? c->words[offset % CHUNK_OFFSETS / 64] : 0;
+}
+
+int offsets_add_word(struct offsets *o, uint64_t offset, uint64_t bits) {
+        const uint64_t base = base_of(offset);
+        struct offsets_chunk *c;
+
+        if ((bits & ~offsets_word(o, offset)) == 0)
+                return 0;
+        c = chunk_find(o, offset) ?: chunk_new(o, base, base + CHUNK_OFFSETS);
+        if (!c)
+                return -ENOMEM;
+
+        c->words[offset % CHUNK_OFFSETS / 64] |= bits;
+        return chunk_is_full(c) ? offsets_fill(o, base, base + CHUNK_OFFSETS) : 0;
+}
+
+int offsets_add_all(struct offsets *o, const struct offsets *other) {
+        int r = 0;
+
+        MAP_FOREACH(&other->chunks, n) {
+                const struct offsets_chunk *c = chunk_of(n);
+
+                if (r >= 0 && chunk_is_full(c))
+                        r = offsets_add(o, c->base, c->end - 1);
+                for (unsigned i = 0; r >= 0 && i < CHUNK_WORDS; i++)
+                        r = offsets_add_word(o, c->base + (uint64_t) i * 64, c->words[i]);
+        }
+        return r;
+}
+
 /* Returns the chunk that holds @offset, or else the next one. */
 static struct offsets_chunk *chunk_from(struct offsets *o, uint64_t offset) {
         struct offsets_chunk *c = chunk_find(o, offset);
@@ -190,6 +224,9 @@ static int offsets_split(struct offsets *o, uint64_t at) {
 int offsets_remove(struct offsets *o, uint64_t first, uint64_t last) {
         assert(first <= last);
         assert(last <= (uint64_t) INT64_MAX);
+
+        if (o->chunks.n_nodes == 0)
+                return 0;
 
         /* Afterward, a chunk that loses only a part of its offsets is one CHUNK_OFFSETS long. */
         if (offsets_split(o, base_of(first)) < 0 ||

@@ -22,6 +22,12 @@ void offsets_done(struct offsets *o);
 
 /* Puts @first..@last into it, which are below 2^63. Return: 0; -ENOMEM, a part of them may be in it. */
 int offsets_add(struct offsets *o, uint64_t first, uint64_t last);
+/* Adds every offset of @other. Returns 0 or -ENOMEM. */
+int offsets_add_all(struct offsets *o, const struct offsets *other);
+/* A word is the 64 offsets from a multiple of 64 on, the lowest in bit 0. @offset is any of them. */
+uint64_t offsets_word(struct offsets *o, uint64_t offset);
+/* Returns 0 or -ENOMEM. */
+int offsets_add_word(struct offsets *o, uint64_t offset, uint64_t bits);
 /* Takes @first..@last out of it. Return: 0; -ENOMEM, a part of them may remain. */
 int offsets_remove(struct offsets *o, uint64_t first, uint64_t last);
 bool offsets_has(struct offsets *o, uint64_t offset);

@@ -2,6 +2,7 @@
 #include "state/sections.h"
 
 #include "state/balancing.h"
+#include "state/group-keys.h"
 #include "state/position-metadata.h"
 #include "state/state.h"
 #include "state/timer-clock.h"
@@ -33,6 +34,9 @@ static const struct section sections[] = {
         { 12, group_configs_are_used, group_configs_encode, group_configs_decode },
         { 13, topic_configs_are_used, topic_configs_encode, topic_configs_decode },
         { 16, timer_clock_is_used, timer_clock_encode, timer_clock_decode },
+        { 17, priorities_are_used, priorities_encode, priorities_decode },
+        { 18, ready_sets_are_used, ready_sets_encode, ready_sets_decode },
+        { 19, group_keys_are_used, group_keys_encode, group_keys_decode },
         { 22, schedules_are_used, schedules_encode, schedules_decode },
         { 23, group_limits_are_used, group_limits_encode, group_limits_decode },
         { 25, key_window_is_used, key_window_encode, key_window_apply },

@@ -385,6 +385,7 @@ int state_get_partition(struct state *s, uint64_t id, struct partition **ret) {
                         return -ENOMEM;
                 p->id = id;
                 list_init(&p->hungry_groups);
+                list_init(&p->keyed_groups);
                 list_init(&p->policy.touched);
                 /* not there: looked above */
                 (void) map_insert(&s->partitions, &id, &p->by_id, NULL);
@@ -532,7 +533,9 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
                        (uint32_t) v.last_offset_delta + 1,
                        MIN(slice->not_before_ms, (int64_t) OFFSET_MAX)) < 0)
                 return -ENOMEM;
-        r = policies_on_batch(s, partition, slice);
+        r = priorities_on_batch(s, partition, slice->base_offset, slice->priority);
+        if (r >= 0)
+                r = policies_on_batch(s, partition, slice);
         if (r < 0)
                 return r;
 
@@ -1163,6 +1166,7 @@ struct state *state_free(struct state *s) {
         keys_clear(&s->keys);
         MAP_FOREACH(&s->partitions, n) {
                 policies_on_partition_gone(s, CONTAINER_OF(n, struct partition, by_id));
+                priorities_free(CONTAINER_OF(n, struct partition, by_id));
                 map_remove(&s->partitions, n);
                 mem_free(CONTAINER_OF(n, struct partition, by_id));
         }

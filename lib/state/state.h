@@ -152,7 +152,9 @@ struct partition {
         uint64_t n_producers;
         int64_t last_append_ms;
         struct list hungry_groups; /* group.hungry */
+        struct list keyed_groups;  /* group.keyed */
         struct partition_policy policy;
+        struct priorities *priorities; /* NULL if all of its messages have level 0 */
 };
 
 /* The last stable offset. Readers of committed data, and all groups, stop before it. */
