@@ -44,6 +44,7 @@
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/transactions/transactions.h"
 #include "log/recovery.h"
 
 /* Answers that a client does not take at a stop are given up after this. */
@@ -81,6 +82,7 @@ void broker_config_init(struct broker_config *c) {
                 .partitions_max = PARTITIONS_MAX_DEFAULT,
                 .positions_max = POSITIONS_MAX_DEFAULT,
                 .delayed_max = DELAYED_MAX_DEFAULT,
+                .transactions = TRANSACTION_LIMITS_DEFAULT,
                 .failed_max = FAILED_MAX_DEFAULT,
                 .dedup_ids = KEYS_MAX,
                 .dedup_age_usec = KEY_AGE_MS_MAX * USEC_PER_MSEC,
@@ -303,6 +305,7 @@ static void on_settle(struct broker *b) {
 
         for (size_t i = 0; i < b->n_shards; i++)
                 enforcer_settle(b->shards[i]->enforcer);
+        transaction_service_settle(b->transactions);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
         quorum_settle(b);
@@ -692,6 +695,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->partitions_max = config->partitions_max;
         b->positions_max = config->positions_max;
         b->delayed_max = config->delayed_max;
+        b->transaction_limits = config->transactions;
         b->failed_max = config->failed_max;
         b->dedup_ids = config->dedup_ids;
         b->dedup_age_ms = (int64_t) (config->dedup_age_usec / USEC_PER_MSEC);
@@ -804,6 +808,8 @@ int broker_new(struct io *io,
         if (r >= 0)
                 r = balancer_new(b, config, &b->balancer);
         if (r >= 0)
+                r = transaction_service_new(b, &b->transactions);
+        if (r >= 0)
                 r = classic_new(b, &b->classic);
         if (r >= 0)
                 r = broker_open(b, config, reterr_what);
@@ -873,6 +879,7 @@ struct broker *broker_free(struct broker *b) {
         b->mender = mender_free(b->mender);
         b->range_reads = range_reads_free(b->range_reads);
         b->scrubber = scrubber_free(b->scrubber);
+        transaction_service_stop(b->transactions);
         b->peers = peers_free(b->peers);
         fetch_free_all(b);
         offsets_free_all(b);
@@ -889,6 +896,7 @@ struct broker *broker_free(struct broker *b) {
                 shard_free(b->shards[b->n_shards - 1]);
         }
         mem_free(b->shards);
+        b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);

@@ -50,7 +50,10 @@
         X(SKIP_TOMBSTONE, "skip-tombstone") /* a tombstone supersedes nothing */                   \
         X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
         X(FIRE_APART, "fire-apart")         /* an occurrence and its progress are two entries */   \
-        X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
+        X(DECIDE_EARLY, "decide-early") /* a commit is confirmed before its decision is logged */  \
+        X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \
+        X(STABLE_INCLUSIVE, "stable-inclusive") /* a fetch reads the last stable offset too */     \
+        X(KEEP_CHRONICLE, "keep-chronicle")     /* what a node remembers is not freed */
 
 enum bug {
         BUG_NONE,

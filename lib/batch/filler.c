@@ -3,6 +3,9 @@
 
 #include "base/crc32c.h"
 
+/* The last byte of the key of a control record: 0 for an abort, 1 for a commit. */
+#define MARKER_TYPE_AT (BATCH_HEADER_BYTES + 8u)
+
 void filler_make(uint8_t p[static BATCH_HEADER_BYTES], uint64_t n) {
         struct batch_header *h = (struct batch_header *) p;
 
@@ -45,6 +48,22 @@ static void make_with_record(uint8_t *p, int64_t base_offset, uint64_t n, bool i
 
 void filler_make_marker(uint8_t p[static FILLER_RECORD_BYTES], int64_t offset) {
         make_with_record(p, offset, 1, /* is_control= */ true);
+}
+
+void marker_make(uint8_t p[static FILLER_RECORD_BYTES],
+                 int64_t producer_id,
+                 int16_t epoch,
+                 bool is_commit,
+                 int64_t time_ms) {
+        struct batch_header *h = (struct batch_header *) p;
+
+        filler_make_marker(p, 0);
+        h->base_timestamp_ms = h->max_timestamp_ms = be64_of((uint64_t) time_ms);
+        h->producer_id = be64_of((uint64_t) producer_id);
+        h->producer_epoch = be16_of((uint16_t) epoch);
+        p[MARKER_TYPE_AT] = is_commit;
+        h->crc = be32_of(
+                crc32c(0, p + BATCH_CHECKED_FROM, FILLER_RECORD_BYTES - BATCH_CHECKED_FROM));
 }
 
 void filler_make_skipped(uint8_t p[static FILLER_RECORD_BYTES], int64_t first, int64_t last) {

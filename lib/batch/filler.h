@@ -17,6 +17,12 @@ void filler_make(uint8_t p[static BATCH_HEADER_BYTES], uint64_t n);
 /* A filler with one record, for clients that cannot pass an empty batch. */
 #define FILLER_RECORD_BYTES (BATCH_HEADER_BYTES + 17u)
 
+/* Makes the control batch that follows a transaction in each of its partitions. */
+void marker_make(uint8_t p[static FILLER_RECORD_BYTES],
+                 int64_t producer_id,
+                 int16_t epoch,
+                 bool is_commit,
+                 int64_t time_ms);
 /* Makes a control batch with a commit marker at @offset. It ends no transaction. */
 void filler_make_marker(uint8_t p[static FILLER_RECORD_BYTES], int64_t offset);
 /* Makes a batch that ends at @last, and whose only record is just before @first, where a client that has

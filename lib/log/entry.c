@@ -262,3 +262,20 @@ int entry_decode_into(const uint8_t *p,
         return entry_decode(
                 p, n, salt, verify, room->slices, (unsigned) room->n_allocated, ret, ret_bytes);
 }
+
+static uint16_t first_attributes(const struct entry *e) {
+        return e->slices[0].batch_bytes < BATCH_HEADER_BYTES
+                       ? 0
+                       : be16_get(((const struct batch_header *) e->slices[0].batch)->attributes);
+}
+
+bool entry_is_transactional(const struct entry *e) {
+        if (e->kind == ENTRY_PRODUCE)
+                return first_attributes(e) & BATCH_TRANSACTIONAL;
+        return e->kind == ENTRY_GROUP && e->body_bytes >= 2 && e->body[0] == 0 &&
+               e->body[1] == ENTRY_TRANSACTION_OP;
+}
+
+bool entry_has_messages(const struct entry *e) {
+        return e->kind == ENTRY_PRODUCE && !(first_attributes(e) & BATCH_CONTROL);
+}

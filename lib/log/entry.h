@@ -30,6 +30,15 @@ struct entry {
         uint32_t body_bytes;
 };
 
+/* An ENTRY_GROUP of a transaction begins with a zero byte and this one. */
+#define ENTRY_TRANSACTION_OP 14u
+
+/* Whether @e is part of a transaction. It is then synced whatever log.sync says, because a power failure
+ * could otherwise take it from one shard and leave the rest of the transaction in the others. */
+bool entry_is_transactional(const struct entry *e);
+/* Whether a nearly full disk rejects @e. Transaction markers may use the reserve. */
+bool entry_has_messages(const struct entry *e);
+
 /* Bytes that @e takes in a group write, padding to 8 included. Return: 0; -EMSGSIZE past
  * ENTRY_BYTES_MAX. */
 int entry_size(const struct entry *e, size_t *ret_bytes);

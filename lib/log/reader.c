@@ -28,6 +28,7 @@
 #include "log/reader.h"
 
 #include "base/alloc.h"
+#include "batch/filler.h"
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/cursor.h"
@@ -1116,6 +1117,23 @@ const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *r
 
         *ret_n = r->stored.n_slices > 0 ? r->stored.n_slices : r->n_slices;
         return r->stored.n_slices > 0 ? r->stored.slices : r->slices;
+}
+
+int log_read_hide(struct log_read *r, size_t i) {
+        struct log_read_slice *slice = (r->stored.n_slices > 0 ? r->stored.slices : r->slices) + i;
+        _cleanup_(buf_unrefp) struct buf *b = buf_new(BATCH_HEADER_BYTES);
+        struct batch_view v;
+
+        if (!b)
+                return -ENOMEM;
+        if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0)
+                return -EBADMSG;
+        filler_make(b->data, MIN((uint64_t) v.last_offset_delta + 1, FILLER_MESSAGES_MAX));
+        batch_assign(b->data, v.base_offset, v.leader_epoch);
+        slice_done(&slice->batch);
+        slice->batch = slice_of(b, b->data, BATCH_HEADER_BYTES);
+        slice->is_hidden = true;
+        return 0;
 }
 
 void log_read_position(const struct log_read *r, struct log_position *ret) {

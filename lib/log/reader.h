@@ -58,6 +58,7 @@ struct log_read_slice {
         int64_t not_before_ms;
         int64_t expires_at_ms;
         uint8_t priority;
+        bool is_hidden;     /* see log_read_hide() */
         struct slice batch; /* shares the read's buffer */
 };
 
@@ -107,6 +108,8 @@ int log_read_run(struct log_read *r, bool may_block);
 /* After 1, in order of offsets; borrows until the next run or log_read_free(). Who keeps a batch
  * longer takes a slice_ref(). */
 const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *ret_n);
+/* Replaces the batch of slice @i by an empty one with the same offsets. Return: 0; -ENOMEM. */
+int log_read_hide(struct log_read *r, size_t i);
 /* Where to go on; after 1. */
 void log_read_position(const struct log_read *r, struct log_position *ret);
 /* After -EBADMSG: the first index that is damaged (or, where only a gap in offsets tells of the

@@ -167,7 +167,7 @@ static void release_group(struct shard_log *l, struct group *g) {
 /* Whether an entry of @n bytes fits what is zeroed. Asked only while there is no room on the
  * disk. */
 static bool
-has_zeroed_room(const struct shard_log *l, enum entry_kind kind, size_t n, bool is_accepted) {
+has_zeroed_room(const struct shard_log *l, bool has_messages, size_t n, bool is_accepted) {
         const struct group *g = list_last(&l->groups, struct group, link);
         uint64_t end, zeroed_pos;
         unsigned n_rolls = l->n_rolls;
@@ -184,7 +184,7 @@ has_zeroed_room(const struct shard_log *l, enum entry_kind kind, size_t n, bool 
                      : n_rolls == 1 && l->next_file ? l->next_zeroed_pos
                                                     : 0;
         return end + SEGMENT_FOOTER_BYTES +
-                       (kind == ENTRY_PRODUCE ? SPARE_ROOM_SECTORS * l->sector_bytes : 0) <=
+                       (has_messages ? SPARE_ROOM_SECTORS * l->sector_bytes : 0) <=
                zeroed_pos;
 }
 
@@ -817,8 +817,8 @@ void writes_done(struct shard_log *l) {
 /* What others have in their logs already may take half of the reserve: what is behind it, and would make
  * room, is not kept away by it. */
 static bool has_room(const struct shard_log *l, const struct entry *e, size_t n, bool is_accepted) {
-        if (!(e->kind == ENTRY_PRODUCE ? l->is_below_reserve : l->is_short_of_space) ||
-            has_zeroed_room(l, e->kind, n, is_accepted))
+        if (!(entry_has_messages(e) ? l->is_below_reserve : l->is_short_of_space) ||
+            has_zeroed_room(l, entry_has_messages(e), n, is_accepted))
                 return true;
 
         return is_accepted && !l->is_short_of_space &&
@@ -868,7 +868,8 @@ static int append(struct shard_log *l, const struct entry *e, bool is_accepted) 
         g->last_term = e->term;
         g->last_time_ms = e->append_time_ms;
         g->n_entries++;
-        g->must_sync = g->must_sync || e->kind == ENTRY_MEMBERSHIP;
+        g->must_sync = g->must_sync || e->kind == ENTRY_MEMBERSHIP ||
+                       (l->config.sync_usec > 0 && entry_is_transactional(e));
         l->plan.pos = group_end(g);
         l->pending_bytes += n;
         l->last_index = e->index;

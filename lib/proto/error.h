@@ -58,7 +58,17 @@
         X(45, UNKNOWN_USER, ENOENT, false, "there is no such user, rule or token")                 \
         X(46, USER_EXISTS, EEXIST, false, "a user with that name already exists")                  \
         X(47, UNPLACEABLE, ENODEV, false, "too few nodes or racks for the replicas")               \
-        X(48, BAD_TIMESTAMP, EINVAL, false, "a timestamp is outside the topic's bounds")
+        X(48, BAD_TIMESTAMP, EINVAL, false, "a timestamp is outside the topic's bounds")           \
+        X(49,                                                                                      \
+          UNKNOWN_TRANSACTION,                                                                     \
+          ENOENT,                                                                                  \
+          false,                                                                                   \
+          "the transactional id or its producer is unknown")                                       \
+        X(50, TRANSACTION_STATE, EBADFD, false, "the transaction's state does not allow this")     \
+        X(51, TRANSACTION_BUSY, EAGAIN, true, "the previous transaction is still ending")          \
+        X(52, TRANSACTION_TIMEOUT, EINVAL, false, "the transaction timeout is out of range")       \
+        X(53, NO_COORDINATOR, EAGAIN, true, "the transaction coordinator is not available")        \
+        X(54, OFFSET_PENDING, EAGAIN, true, "an open transaction is committing the offset")
 
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,

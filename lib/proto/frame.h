@@ -118,6 +118,9 @@ enum frame_type {
         FRAME_THROTTLE = 70, /* only from a node, with CORRELATION_NOTICE */
         FRAME_ORDERED_REJECT = 71,
         FRAME_GROUP_CONFIG = 72,
+        FRAME_TRANSACTION = 73,
+        FRAME_TRANSACTIONS = 74,
+        FRAME_TRANSACTION_PEER = 75, /* between nodes */
         FRAME_SCHEDULES = 79,
         FRAME_SCHEDULE_CHANGE = 80,
         _FRAME_TYPE_MAX,

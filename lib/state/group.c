@@ -704,15 +704,19 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
 
         m->n_leased -= n_held;
         g->n_leased -= n_held;
-        if (q->outcome >= OUTCOME_RECALL && q->outcome <= OUTCOME_EXPIRE)
+        if ((q->outcome >= OUTCOME_RECALL && q->outcome <= OUTCOME_EXPIRE) ||
+            q->outcome == OUTCOME_SKIP)
                 group_limits_refund(g, n_held);
-        if (q->outcome == OUTCOME_ACK || q->outcome == OUTCOME_EXPIRE) {
+        if (q->outcome == OUTCOME_ACK || q->outcome == OUTCOME_EXPIRE ||
+            q->outcome == OUTCOME_SKIP) {
                 l->n_held -= n_held;
                 if (l->n_held == 0)
                         lease_free(l);
                 r = group_finish(g, q->first, q->last);
-                *(q->outcome == OUTCOME_ACK ? &g->n_acked : &g->n_expired) += n_held;
-                group_count_recent(g, n_held, /* is_dead= */ false);
+                if (q->outcome != OUTCOME_SKIP) {
+                        *(q->outcome == OUTCOME_ACK ? &g->n_acked : &g->n_expired) += n_held;
+                        group_count_recent(g, n_held, /* is_dead= */ false);
+                }
         } else {
                 fate_of(g, l, q, time_ms, &w);
                 w.n_held = n_held;
@@ -1108,12 +1112,12 @@ void group_write_pass(struct byte_writer *w,
                       uint64_t first,
                       uint64_t last,
                       int64_t due_ms) {
-        write_op(w, GROUP_OP_PASS);
+        write_op(w, due_ms == GROUP_DUE_SKIP ? GROUP_OP_SKIP : GROUP_OP_PASS);
         byte_writer_uleb(w, g->id);
         byte_writer_uleb(w, g->n_resets);
         byte_writer_uleb(w, first);
         byte_writer_uleb(w, last - first);
-        byte_writer_uleb(w, (uint64_t) due_ms);
+        byte_writer_uleb(w, (uint64_t) MAX(due_ms, INT64_C(0)));
 }
 
 void group_write_call(struct byte_writer *w, uint64_t call) {
@@ -1138,12 +1142,14 @@ static int group_pass(struct group *g, uint64_t last, int64_t due_ms, int64_t ti
         if (due_ms > 0)
                 return waiting_add(g, &w);
 
-        g->n_expired += n;
-        group_count_recent(g, n, /* is_dead= */ false);
+        if (due_ms != GROUP_DUE_SKIP) {
+                g->n_expired += n;
+                group_count_recent(g, n, /* is_dead= */ false);
+        }
         return group_finish(g, first, last);
 }
 
-static int apply_pass(struct state *s, struct byte_reader *b) {
+static int apply_pass(struct state *s, struct byte_reader *b, bool is_skip) {
         struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
         uint64_t n_resets = byte_reader_uleb(b), first = byte_reader_uleb(b);
         uint64_t n_more = byte_reader_uleb(b), due_ms = byte_reader_uleb(b);
@@ -1162,7 +1168,8 @@ static int apply_pass(struct state *s, struct byte_reader *b) {
         if (pending && offsets_next(pending, g->next_offset) <= first + n_more)
                 return groups_tell(&s->groups, GROUP_STALE); /* I2 of delays.h */
 
-        r = group_pass(g, first + n_more, (int64_t) due_ms, timer_clock_ms(s));
+        r = group_pass(
+                g, first + n_more, is_skip ? GROUP_DUE_SKIP : (int64_t) due_ms, timer_clock_ms(s));
         if (r < 0)
                 return r;
         group_touch(&s->groups, g);
@@ -1307,7 +1314,11 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
         case GROUP_OP_CHANGE:
                 return apply_change(s, b);
         case GROUP_OP_PASS:
-                return apply_pass(s, b);
+                return apply_pass(s, b, /* is_skip= */ false);
+        case GROUP_OP_SKIP:
+                return apply_pass(s, b, /* is_skip= */ true);
+        case GROUP_OP_TRANSACTION:
+                return transactions_apply_op(s, b);
         case GROUP_OP_KEY:
                 return apply_key(s, b);
         case GROUP_OP_KEY_WINDOW:

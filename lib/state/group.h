@@ -45,6 +45,7 @@
  *     change    what u8 (enum group_change), group, partition id, offset; a position of single mode can be
  *               deleted
  *     pass      group id, resets, first offset, number of offsets less one, due ms (0: expired)
+ *     skip      like pass with due ms 0, but for OUTCOME_SKIP
  *     call      number (8 bytes) of what asked for some of the others, or for positions
  *     key       an idempotency key (state/keys.h)
  *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
@@ -61,6 +62,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/time.h"
+#include "log/entry.h"
 #include "state/delays.h"
 #include "state/failures.h"
 #include "state/group-limits.h"
@@ -98,6 +100,8 @@ enum group_op {
         GROUP_OP_METADATA = 11, /* state/position-metadata.h */
         GROUP_OP_EXTRAS = 12,   /* state/position-metadata.h */
         GROUP_OP_SHARE = 13,
+        GROUP_OP_TRANSACTION = ENTRY_TRANSACTION_OP, /* state/transactions.h */
+        GROUP_OP_SKIP = 15,
         GROUP_OP_CLOCK = 16, /* state/timer-clock.h */
         GROUP_OP_INDEX_PRIORITIES = 17,
         GROUP_OP_ADMIT = 18,
@@ -141,6 +145,8 @@ enum group_outcome {
         OUTCOME_BURY = 9,   /* the dead-letter topic has it; of what is dying */
         OUTCOME_LOSE = 10,  /* nobody can read it any more; of what is dying */
         OUTCOME_LAPSE = 11, /* like ABANDON, but only if the lease is held and its time is over */
+        OUTCOME_SKIP =
+                12, /* a marker, or part of an aborted transaction: finished, but not counted */
         _OUTCOME_MAX,
 };
 
@@ -375,6 +381,8 @@ struct group_settle {
         uint64_t delay_ms;
 };
 void group_write_settle(struct byte_writer *w, const struct group_settle *q);
+/* As @due_ms of group_write_pass(): the offsets are finished as with OUTCOME_SKIP. */
+#define GROUP_DUE_SKIP INT64_C(-1)
 /* Nobody is to have @first..@last now: what of it nobody was given yet waits until @due_ms, or is done with
  * (0: it has expired). No effect where messages before @first were not given out either. */
 void group_write_pass(struct byte_writer *w,

@@ -368,6 +368,7 @@ int partition_trim(struct state *s, struct partition *p, uint64_t offset, uint64
 
         s->policies.n_deletions += first > p->first_offset;
         p->first_offset = first;
+        transactions_forget_aborted(s, p, first);
         partition_recount(s, p);
         policies_touch(s, p);
         return groups_on_first_offset(&s->groups, p);

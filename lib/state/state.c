@@ -91,6 +91,7 @@ int state_new(struct state **ret) {
         access_init(&s->access);
         group_configs_init(&s->group_configs);
         schedules_init(&s->schedules);
+        transactions_init(&s->transactions);
 
         *ret = s;
         return 0;
@@ -387,6 +388,8 @@ int state_get_partition(struct state *s, uint64_t id, struct partition **ret) {
                 list_init(&p->hungry_groups);
                 list_init(&p->keyed_groups);
                 list_init(&p->policy.touched);
+                list_init(&p->transactions.open);
+                list_init(&p->transactions.aborted);
                 /* not there: looked above */
                 (void) map_insert(&s->partitions, &id, &p->by_id, NULL);
         }
@@ -413,6 +416,7 @@ static void partition_drop(struct state *s, uint64_t id) {
                         break;
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         }
+        transactions_on_partition_gone(s, id, p);
         if (p) {
                 groups_on_partition_gone(&s->groups, p);
                 policies_on_partition_gone(s, p);
@@ -438,7 +442,37 @@ static int apply_position(struct state *s, const char *group, struct byte_reader
 
         if (b->failed)
                 return byte_reader_result(b);
+        transactions_on_position(s, group, id);
         return groups_find(&s->groups, id, group) ? 0 : position_set(s, group, id, offset);
+}
+
+int state_apply_pending_position(struct state *s, const uint8_t *operations, size_t n) {
+        _cleanup_(mem_freep) char *group = NULL;
+        struct byte_reader b;
+        uint64_t id, offset;
+        int r;
+
+        byte_reader_init(&b, operations, n);
+        group = byte_reader_string(&b, TOPIC_NAME_MAX);
+        id = byte_reader_uleb(&b);
+        offset = byte_reader_uleb(&b);
+        if (b.failed)
+                return byte_reader_result(&b);
+        if (!group[0])
+                return -EBADMSG;
+        if (groups_find(&s->groups, id, group))
+                return 0;
+
+        r = position_set(s, group, id, offset);
+        while (r >= 0 && byte_reader_left(&b) > 0) {
+                const uint8_t name_size = byte_reader_u8(&b), op = byte_reader_u8(&b);
+
+                if (name_size != 0 || (op != GROUP_OP_EXTRAS && op != GROUP_OP_METADATA))
+                        return -EBADMSG;
+                r = op == GROUP_OP_EXTRAS ? position_extras_apply(s, &b)
+                                          : position_metadata_apply(s, &b);
+        }
+        return r;
 }
 
 /* The body of a group entry, or the value of a batch of outcomes. */
@@ -541,6 +575,11 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
 
         if (slice->partition_id == PARTITION_OUTCOMES)
                 return apply_outcomes(s, &v);
+        if (batch_is_control(&v))
+                return 0; /* a marker has no sequence number */
+        if (batch_is_transactional(&v) &&
+            transactions_on_batch(s, partition, v.producer_id, slice->base_offset) < 0)
+                return -ENOMEM;
         return batch_has_producer(&v) ? apply_producer(s, e, slice, &v) : 0;
 }
 
@@ -607,6 +646,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return group_config_apply(s, b);
         if (op == ADMIN_SCHEDULE)
                 return schedule_apply(s, b);
+        if (op == ADMIN_TRANSACTION_SLOT)
+                return transactions_apply_slot(s, b);
         if (op == ADMIN_CALL)
                 return state_apply_call(s, b);
 
@@ -741,6 +782,7 @@ int state_apply(struct state *s, const struct entry *e) {
         state_spare_producers(s, e->append_time_ms);
         timer_clock_advance(s, e->append_time_ms);
         groups_begin(&s->groups);
+        s->transactions.n_released = 0;
 
         switch (e->kind) {
         case ENTRY_PRODUCE:
@@ -1161,6 +1203,7 @@ struct state *state_free(struct state *s) {
                 producer_free(s, CONTAINER_OF(n, struct producer, by_key));
         MAP_FOREACH(&s->positions, n)
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
+        transactions_done(s);
         groups_done(&s->groups);
         ordered_done(&s->ordered);
         keys_clear(&s->keys);

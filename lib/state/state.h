@@ -63,6 +63,7 @@
  *                   balancing: see state/balancing.h
  *                   group config: see state/group-config.h
  *                   schedule: see state/schedules.h
+ *                   transaction slot: see state/transactions.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
@@ -82,6 +83,7 @@
 #include "state/policy.h"
 #include "state/position-metadata.h"
 #include "state/schedules.h"
+#include "state/transactions.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
 #define PRODUCER_BATCHES 5u
@@ -119,6 +121,7 @@ enum admin_op {
         ADMIN_ACCESS = 19,
         ADMIN_BALANCING = 20,
         ADMIN_GROUP_CONFIG = 21,
+        ADMIN_TRANSACTION_SLOT = 22,
         ADMIN_SCHEDULE = 23,
 };
 
@@ -155,11 +158,14 @@ struct partition {
         struct list keyed_groups;  /* group.keyed */
         struct partition_policy policy;
         struct priorities *priorities; /* NULL if all of its messages have level 0 */
+        struct partition_transactions transactions;
 };
 
 /* The last stable offset. Readers of committed data, and all groups, stop before it. */
 static inline uint64_t partition_stable_offset(const struct partition *p) {
-        return p->next_offset;
+        const struct open_range *oldest = transaction_oldest_range(&p->transactions);
+
+        return oldest ? MAX(oldest->first, p->first_offset) : p->next_offset;
 }
 
 /* The last batches of one producer in one partition, oldest first. */
@@ -226,6 +232,7 @@ struct state {
         struct access access;
         struct map group_configs;
         struct schedules schedules;
+        struct transactions transactions;
         uint64_t n_group_config_changes; /* not stored */
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
@@ -291,6 +298,8 @@ bool state_position(const struct state *s,
                     const char *group,
                     uint64_t partition_id,
                     uint64_t *ret_offset);
+/* Stores an offset whose transaction commits. Return: 0; -EBADMSG; -ENOMEM. */
+int state_apply_pending_position(struct state *s, const uint8_t *operations, size_t n);
 /* Return: whether there was one. */
 bool state_forget_position(struct state *s, const char *group, uint64_t partition_id);
 /* The first struct position from there on, by partition id and group; NULL: none. */

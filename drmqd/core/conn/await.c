@@ -34,7 +34,7 @@ static void await_end(struct await *a) {
         if (--a->n_pending > 0)
                 return;
 
-        if (!r->conn && !r->peer)
+        if (!request_is_wanted(r))
                 request_drop(r); /* whoever asked is gone */
         else if (a->error >= 0)
                 a->handler(r);

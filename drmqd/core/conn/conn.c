@@ -381,6 +381,7 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
 
         c->broker = b;
         c->stream = stream;
+        c->serial = ++b->conn_serial;
         c->idle = (struct io_timer){ .on_timer = conn_on_idle, .userdata = c };
         c->unread = (struct io_timer){ .on_timer = conn_on_unread, .userdata = c };
         c->login_timer = (struct io_timer){ .on_timer = conn_on_login_timer, .userdata = c };

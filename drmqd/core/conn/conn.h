@@ -99,6 +99,7 @@ struct conn {
         bool refuses_line; /* one before them was refused, and not judged */
         struct broker *broker;
         struct io_stream *stream;
+        uint64_t serial; /* rises with each connection of the node */
         struct frame_reader in;
         struct frame_queue out;
         struct io_timer idle;

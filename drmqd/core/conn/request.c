@@ -101,6 +101,34 @@ int request_new(
         return 0;
 }
 
+int request_new_local(struct broker *b,
+                      uint16_t type,
+                      const void *message,
+                      request_send_t send,
+                      struct request **ret) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
+        _cleanup_(buf_unrefp) struct buf *header = NULL;
+        struct request *r;
+
+        if (message_pack(message, &w) < 0)
+                return -ENOMEM;
+        header = buf_new(w.size);
+        r = header ? new0(struct request, 1) : NULL;
+        if (!r)
+                return -ENOMEM;
+
+        r->broker = b;
+        r->type = type;
+        r->send = send;
+        r->is_local = true;
+        r->begun_usec = io_now(b->io);
+        r->budget = &b->small_requests;
+        if (w.size > 0)
+                r->frame.header = slice_of(header, memcpy(header->data, w.data, w.size), w.size);
+        *ret = r;
+        return 0;
+}
+
 void request_hold_conn(struct request *r) {
         if (!r->conn || r->holds_conn)
                 return;
@@ -227,7 +255,7 @@ int request_charge_answer(struct request *r, size_t n_bytes) {
 static void request_hang_up(struct request *r) {
         if (r->conn)
                 conn_close(r->conn, CONN_END_MEMORY);
-        else
+        else if (r->peer)
                 link_end(r->peer, -ENOMEM, "out of memory for a response to it");
 }
 
@@ -241,7 +269,7 @@ void request_answer(struct request *r,
 
         assert(r);
 
-        if (r->conn || r->peer) {
+        if (request_is_wanted(r)) {
                 struct filter filter = { 0 };
 
                 quota_charge_response(r, body, n_body);
@@ -285,7 +313,7 @@ __attribute__((format(printf, 4, 0))) static void request_fail_va(struct request
         if (!r->is_probe)
                 metrics_count_error(&r->broker->metrics, code);
         answer.error = &error;
-        if ((r->conn || r->peer) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
+        if (request_is_wanted(r) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
                 request_hang_up(r);
         request_free(r);
 }

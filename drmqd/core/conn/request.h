@@ -74,6 +74,14 @@ struct request {
         struct opened_batch *opened;
         struct byte_writer bad_records; /* produce only: struct bad_record each */
 
+        /* What a transaction's coordinator has granted it: see transactions/transactions.h. */
+        struct transaction_grant {
+                uint64_t number; /* 0: nothing */
+                uint64_t partitions_hash;
+                uint32_t timeout_ms;
+        } grant;
+
+        bool is_local; /* the node itself has asked, and waits for the response */
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and
          * does not appear in the metrics that it reads. */
@@ -100,6 +108,16 @@ int request_new(
 /* Creates a request that a protocol issues itself on behalf of a client. The caller fills in the
  * frame and calls request_recharge(). Return: 0; -ENOMEM. */
 int request_new_internal(struct conn *c, uint16_t type, request_send_t send, struct request **ret);
+/* Creates a request of the node to itself, with @message as its argument. Return: 0; -ENOMEM. */
+int request_new_local(struct broker *b,
+                      uint16_t type,
+                      const void *message,
+                      request_send_t send,
+                      struct request **ret);
+/* Whether anybody still waits for the response. */
+static inline bool request_is_wanted(const struct request *r) {
+        return r->conn || r->peer || r->is_local;
+}
 /* Charges a response of @n_bytes to the connection. A send function calls it before it queues the
  * response. Return: 0; -ENOBUFS if too many responses are waiting to be read. */
 int request_charge_answer(struct request *r, size_t n_bytes);

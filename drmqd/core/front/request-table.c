@@ -20,6 +20,7 @@
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
+#include "drmqd/core/transactions/transactions.h"
 
 #define MESSAGE(name) (&drmq__proto__##name##_request__descriptor)
 
@@ -138,6 +139,14 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "list groups", .role = ROLE_USER,
                 .descriptor = MESSAGE(ordered_groups), .check = check_ordered_groups },
 
+        /* Transactions */
+        [FRAME_TRANSACTION] = {
+                .name = "transaction", .client = handle_transaction,
+                .what = "use transactions", .role = ROLE_ADMIN },
+        [FRAME_TRANSACTIONS] = {
+                .name = "transactions", .client = handle_transactions, .is_forwarded = true,
+                .what = "list transactions", .role = ROLE_ADMIN },
+
         /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
         [FRAME_STATUS] = {
                 .name = "status", .client = handle_status, .stages = SERVED_STARTING | SERVED_STOPPING,
@@ -233,6 +242,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_ENTRY_READ] = { .name = "entry_read", .peer = handle_entry_read },
         [FRAME_RANGE_READ] = { .name = "range_read", .peer = handle_range_read },
         [FRAME_LOAD] = { .name = "load", .peer = handle_load },
+        [FRAME_TRANSACTION_PEER] = { .name = "transaction_peer", .peer = handle_transaction_peer },
 
         /* Frames that the links between nodes handle without a request */
         [FRAME_PEER_HELLO] = { .name = "peer_hello" },

@@ -91,6 +91,7 @@ ask_read(struct kafka_call *call, struct kafka_position *const *ps, size_t n) {
         q.group = (char *) ((struct kafka_positions *) call->state)->group;
         q.partition_id = ids;
         q.n_partition_id = n;
+        q.allow_pending = true;
         return ask_leader(call,
                           ps[0]->shard,
                           FRAME_ORDERED_OFFSETS,

@@ -7,7 +7,7 @@
 #include "drmqd/core/kafka/lookup.h"
 #include "drmqd/core/kafka/rejections.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/producer-ids.h"
+#include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/service/record-rules.h"
 
 /* Earlier versions carry message formats 0 and 1. They are offered all the same, because librdkafka

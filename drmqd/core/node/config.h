@@ -52,6 +52,15 @@ enum anonymous_access {
         ANONYMOUS_NONE,
 };
 
+struct transaction_limits {
+        uint64_t ids_max;        /* per shard */
+        uint64_t partitions_max; /* per transaction */
+        uint64_t aborted_max;    /* aborted ranges per shard */
+        usec_t timeout_usec_max;
+        usec_t id_expiry_usec;
+        int16_t epoch_max; /* then the producer id changes; lowered only by tests */
+};
+
 struct broker_config {
         const char *data_dir;
         const char *node_name;
@@ -101,6 +110,7 @@ struct broker_config {
         uint64_t dedup_ids;               /* per shard */
         usec_t dedup_age_usec;
         uint64_t snapshots_max; /* that may be held at a time */
+        struct transaction_limits transactions;
         /* half a frame, no greeting, or answers not taken for so long end a connection */
         usec_t idle_usec;
         uint64_t metrics_partitions; /* so many partitions have series of their own */

@@ -88,6 +88,7 @@ struct broker {
         uint64_t delayed_max, failed_max;
         uint64_t dedup_ids;
         int64_t dedup_age_ms;
+        struct transaction_limits transaction_limits;
         uint64_t snapshots_max;
         const struct broker_setting *settings;
         size_t n_settings;
@@ -107,6 +108,7 @@ struct broker {
 
         struct list conns;
         size_t n_conns;
+        uint64_t conn_serial;   /* of the newest connection */
         struct list candidates; /* conn/admission.h */
         size_t n_candidates, n_owner_conns;
         uint64_t n_unlogged_rejections;
@@ -152,7 +154,8 @@ struct broker {
         struct scrubber *scrubber;    /* scrub.c */
         struct range_reads *range_reads;
         struct ordered_coordinator *ordered;
-        struct zone_cache *zones;            /* service/schedule-times.h */
+        struct zone_cache *zones; /* service/schedule-times.h */
+        struct transaction_service *transactions;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */
         struct peers *peers;                 /* the other nodes */

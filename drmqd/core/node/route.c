@@ -130,6 +130,15 @@ void partition_bounds(const struct broker *b,
         *ret_next = p ? p->next_offset : 0;
 }
 
+uint64_t broker_stable_offset(const struct broker *b, uint64_t partition_id) {
+        const struct partition *p = NULL;
+        struct shard *s;
+
+        if (broker_route(b, partition_id, &s) == DRMQ_ERROR_NONE)
+                p = state_partition(s->state, partition_id);
+        return p ? partition_stable_offset(p) : 0;
+}
+
 void broker_fail(struct broker *b, int error, const char *what) {
         if (b->stage == BROKER_FAILED)
                 return;

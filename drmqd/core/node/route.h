@@ -32,6 +32,8 @@ void partition_bounds(const struct broker *b,
                       uint64_t partition_id,
                       uint64_t *ret_first,
                       uint64_t *ret_next);
+/* The partition's last stable offset on this node. */
+uint64_t broker_stable_offset(const struct broker *b, uint64_t partition_id);
 
 /* What is said of something of a partition that is damaged here: that another replica is to be asked, or
  * this one again; or where none has it, DAMAGED. Where the log may be bad, its repair begins. @read: what

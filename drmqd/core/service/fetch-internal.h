@@ -43,6 +43,7 @@ struct fetch {
         bool from_leader; /* nobody else answers it */
         uint64_t member;  /* of groups; 0: it reads by offsets */
         bool accepts_excerpts;
+        bool is_uncommitted;
         enum fetch_stage stage;
         struct io_timer timeout;
         usec_t begun_usec; /* since when there is something to do for it: for metrics */

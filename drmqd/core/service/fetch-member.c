@@ -19,7 +19,8 @@ static int64_t expiry_ms(const struct shard *s) {
 
 /* An empty batch stands for messages that the cleaner has removed. */
 static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
-        return (slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms) ||
+        return slice->is_hidden ||
+               (slice->expires_at_ms > 0 && slice->expires_at_ms <= item->wall_ms) ||
                (item->skips_empty && slice->batch.size == BATCH_HEADER_BYTES);
 }
 
@@ -135,7 +136,8 @@ static void member_withhold(struct shard *s,
                             int64_t due_ms) {
         group_write_settle(coordinator_write(s->coordinator),
                            &(struct group_settle){
-                                   .outcome = due_ms == 0 ? OUTCOME_EXPIRE
+                                   .outcome = due_ms == GROUP_DUE_SKIP ? OUTCOME_SKIP
+                                              : due_ms == 0            ? OUTCOME_EXPIRE
                                               : l->is_inherited || member_moves(l->member)
                                                       ? OUTCOME_RELEASE
                                                       : OUTCOME_DEFER,
@@ -144,7 +146,7 @@ static void member_withhold(struct shard *s,
                                    .first = first,
                                    .last = last,
                                    .delivery = item->delivery,
-                                   .delay_ms = (uint64_t) due_ms,
+                                   .delay_ms = (uint64_t) MAX(due_ms, INT64_C(0)),
                            });
 }
 
@@ -233,7 +235,8 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                         continue;
                 }
                 /* Whoever sent it may have said any time. */
-                due_ms = has_expired(item, slices + i)
+                due_ms = slices[i].is_hidden ? GROUP_DUE_SKIP
+                         : has_expired(item, slices + i)
                                  ? 0
                                  : MIN(slices[i].not_before_ms, (int64_t) OFFSET_MAX);
                 if (slice_run(item, slices + i, &first, &last))
@@ -336,7 +339,8 @@ bool fetch_member_item_check(struct fetch *f,
                 item->time_ms = coordinator_now_ms(f->broker, *ret_shard);
                 item->wall_ms = expiry_ms(*ret_shard);
                 item->skips_empty = (*ret_shard)->state->policies.is_enabled;
-                *ret_limit = item->looks_ahead ? g->partition->next_offset : item->last + 1;
+                *ret_limit =
+                        item->looks_ahead ? partition_stable_offset(g->partition) : item->last + 1;
                 return true;
         }
         return false;

@@ -14,7 +14,8 @@
  * which may find such ones, are few at a time, and none begins while the budget is exceeded.
  *
  *  I1  A fetch is in exactly one stage; only FETCH_READING holds a charge of the budget.
- *  I2  What is handed out lies below the high watermark: it is applied, so committed.
+ *  I2  What is handed out lies below the high watermark: it is applied, so committed. Unless the fetch
+ *      asks for uncommitted data, it also lies below the last stable offset, and was not aborted.
  *  I3  What a fetch itself takes is charged to the requests, but to the polls while it is parked:
  *      who waits for messages, however many, keeps nobody's request out. Past that limit a fetch is
  *      answered with nothing instead of parked.
@@ -24,6 +25,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "batch/filler.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/core.h"
@@ -166,8 +168,11 @@ static void fetch_fill_header(const struct fetch *f,
                         continue;
                 drmq__proto__fetch_partition__init(p);
                 p->partition_id = item->partition_id;
-                partition_bounds(
-                        f->broker, item->partition_id, &p->first_offset, &p->high_watermark);
+                partition_bounds(f->broker, item->partition_id, &p->first_offset, &p->end_offset);
+                p->stable_offset = broker_stable_offset(f->broker, item->partition_id);
+                p->high_watermark =
+                        f->is_uncommitted ? p->end_offset
+                                          : MAX(p->stable_offset, MIN(item->offset, p->end_offset));
                 p->next_good_offset = item->next_good_offset;
                 p->is_cut_off = fetch_is_in_vain(f, item);
                 if (item->error != DRMQ_ERROR_NONE) {
@@ -198,7 +203,8 @@ static void fetch_count(const struct fetch *f, const struct fetch_item *item) {
                 struct batch_view v;
 
                 if (!fetch_is_sent(item, slices + k) ||
-                    batch_view_init(slices[k].batch.data, slices[k].batch.size, &v) < 0)
+                    batch_view_init(slices[k].batch.data, slices[k].batch.size, &v) < 0 ||
+                    batch_is_control(&v))
                         continue;
                 t.n_consumed += (uint64_t) v.n_records;
                 t.consumed_bytes += slices[k].batch.size;
@@ -584,11 +590,41 @@ static enum drmq_error fetch_unreadable(const struct fetch *f, const struct fetc
         return DRMQ_ERROR_NOT_LEADER;
 }
 
+/* Empties the aborted batches of a read (I2). For a member it also empties the markers, because released
+ * members do not skip them. Return: 1; -ERANGE the offset was deleted during the read; -ENOMEM. */
+static int fetch_hide_aborted(const struct fetch *f, const struct fetch_item *item) {
+        size_t n;
+        const struct log_read_slice *slices = log_read_slices(item->read, &n);
+
+        for (size_t i = 0; !f->is_uncommitted && i < n; i++) {
+                const struct batch_header *h = (const struct batch_header *) slices[i].batch.data;
+                uint64_t first, next;
+                struct batch_view v;
+                struct shard *s;
+
+                if (!(be16_get(h->attributes) & BATCH_TRANSACTIONAL) ||
+                    batch_view_init(h, slices[i].batch.size, &v) < 0)
+                        continue;
+                if (broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE)
+                        return -ESTALE;
+                partition_bounds(f->broker, item->partition_id, &first, &next);
+                if (f->member == 0 && item->offset < first)
+                        return -ERANGE;
+                if ((transaction_batch_is_aborted(s->state, item->partition_id, &v) ||
+                     (f->member != 0 && batch_is_control(&v))) &&
+                    log_read_hide(item->read, i) < 0)
+                        return -ENOMEM;
+        }
+        return 1;
+}
+
 /* What became of the item at hand. */
 static void fetch_on_read(struct fetch *f, int r) {
         struct fetch_item *item = f->items + f->at;
         uint64_t index;
 
+        if (r > 0)
+                r = fetch_hide_aborted(f, item);
         if (r > 0) {
                 struct log_position position;
                 size_t n_slices, n_bytes;
@@ -664,6 +700,10 @@ static bool fetch_item_check(struct fetch *f,
                 else if (item->offset < first || item->offset > next)
                         item->error = DRMQ_ERROR_OFFSET_OUT_OF_RANGE;
                 *ret_limit = next;
+                if (!f->is_uncommitted && (*ret_shard)->state->transactions.n_open_writers > 0)
+                        *ret_limit = MIN(next,
+                                         broker_stable_offset(f->broker, item->partition_id) +
+                                                 BUG(STABLE_INCLUSIVE));
         }
 
         return item->error == DRMQ_ERROR_NONE && item->offset < *ret_limit;
@@ -986,6 +1026,7 @@ void handle_fetch(struct request *r) {
         if (!f)
                 return;
         f->from_leader = q->from_leader;
+        f->is_uncommitted = q->uncommitted;
         f->min_bytes = MIN((size_t) q->min_bytes, f->max_bytes);
         for (size_t i = 0; i < n; i++) {
                 f->items[i].partition_id = le64_get(wants[i].partition_id);

@@ -186,6 +186,8 @@ static int query_step(struct query *q) {
 
         partition_bounds(q->broker, asked->partition_id, &first, &next);
         p = state_partition(s->state, asked->partition_id);
+        if (p && !asked->uncommitted)
+                next = partition_stable_offset(p);
         a->offset = next;
         a->append_time_ms = p ? p->last_append_ms : 0;
         switch (asked->kind) {

@@ -191,6 +191,16 @@ static void offsets_answer(const struct offsets_call *call) {
                 rows[i].metadata = (char *) position_metadata(call->shard->state, q->group, id);
                 rows[i].epoch = extras.epoch;
                 rows[i].negative = extras.negative;
+                rows[i].is_pending =
+                        transaction_offset_is_pending(call->shard->state, q->group, id);
+                if (rows[i].is_pending && !q->allow_pending) {
+                        request_fail(call->request,
+                                     DRMQ_ERROR_OFFSET_PENDING,
+                                     "An open transaction is committing offsets of group %s; see "
+                                     "drmqctl transactions list",
+                                     q->group);
+                        return;
+                }
                 if (!rows[i].is_set && p)
                         rows[i].offset = p->first_offset;
                 pointers[i] = rows + i;

@@ -10,6 +10,7 @@
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
+#include "drmqd/core/transactions/transactions.h"
 #include "state/position-metadata.h"
 
 #define POSITIONS_MAX 65536u
@@ -166,6 +167,7 @@ static void answer_other(struct request *r, uint64_t partition_id, bool is_set, 
 /* Returns false if the request is answered. */
 static bool commit_add_metadata(struct request *r,
                                 struct commit_part *part,
+                                struct byte_writer *w,
                                 const char *group,
                                 const Drmq__Proto__Position *p) {
         const struct state *s = part->shard->state;
@@ -174,7 +176,7 @@ static bool commit_add_metadata(struct request *r,
         if (r->type != FRAME_ORDERED_COMMIT)
                 return true;
         if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_KAFKA_GROUPS)
-                position_extras_write(&part->body,
+                position_extras_write(w,
                                       group,
                                       p->partition_id,
                                       (struct position_extras){ p->epoch, p->negative });
@@ -191,7 +193,26 @@ static bool commit_add_metadata(struct request *r,
                              "Offset metadata is limited to 4096 bytes, and to 16 MiB in a shard");
                 return false;
         }
-        position_metadata_write(&part->body, group, p->partition_id, p->metadata);
+        position_metadata_write(w, group, p->partition_id, p->metadata);
+        return true;
+}
+
+/* Returns false if the request is answered. */
+static bool commit_add(struct request *r,
+                       struct commit_part *part,
+                       const Drmq__Proto__PositionCommitRequest *q,
+                       const Drmq__Proto__Position *p) {
+        _cleanup_(byte_writer_done) struct byte_writer pending = {};
+        struct byte_writer *w = q->transaction ? &pending : &part->body;
+
+        byte_writer_string(w, q->group);
+        byte_writer_uleb(w, p->partition_id);
+        byte_writer_uleb(w, p->offset);
+        if (!commit_add_metadata(r, part, w, q->group, p))
+                return false;
+        if (q->transaction)
+                transaction_write_offset(
+                        &part->body, q->transaction->producer_id, q->group, p->partition_id, w);
         return true;
 }
 
@@ -285,10 +306,7 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 part = commit_find_part(c, s, call);
                 if (k == 0)
                         continue;
-                byte_writer_string(&part->body, q->group);
-                byte_writer_uleb(&part->body, id);
-                byte_writer_uleb(&part->body, q->position[i]->offset);
-                if (!commit_add_metadata(r, part, q->group, q->position[i]))
+                if (!commit_add(r, part, q, q->position[i]))
                         return false;
                 part->n_new += !is_set;
                 if (part->n_new > 0 &&
@@ -332,12 +350,18 @@ void handle_position_commit(struct request *r) {
         if (!request_unpack(r, &drmq__proto__position_commit_request__descriptor, (void **) &q))
                 return;
         if (q->n_position == 0 || q->n_position > POSITIONS_MAX ||
-            (q->n_instead_of > 0 && q->n_instead_of != q->n_position)) {
+            (q->n_instead_of > 0 && q->n_instead_of != q->n_position) ||
+            (q->transaction && (r->type != FRAME_ORDERED_COMMIT || q->n_instead_of > 0))) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The offset commit request is malformed");
                 return;
         }
         if (r->type == FRAME_ORDERED_COMMIT && !ordered_may_commit(r, q))
                 return;
+        if (q->transaction) {
+                q->call = 0; /* a transaction can repeat a commit without harm */
+                if (!transaction_admit_commit(r, q, handle_position_commit))
+                        return;
+        }
 
         c = new0(struct commit, 1);
         if (c)

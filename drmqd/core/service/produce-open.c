@@ -63,7 +63,8 @@ static int opening_run(struct io_job *job) {
 
                 if (!b->is_opened)
                         continue;
-                b->result = left_bytes == 0 ? -EAGAIN : batch_verify_produced(&v, /* flags= */ 0);
+                b->result = left_bytes == 0 ? -EAGAIN
+                                            : batch_verify_produced(&v, BATCH_ALLOW_TRANSACTIONAL);
                 if (b->result < 0)
                         continue;
                 b->result = batch_inspect_records(&v, &contents);

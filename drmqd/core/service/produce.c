@@ -28,9 +28,10 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/produce-open.h"
-#include "drmqd/core/service/producer-ids.h"
+#include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
+#include "drmqd/core/transactions/transactions.h"
 #include "proto/table.h"
 
 /* Of a batch whose partition is not here. */
@@ -62,7 +63,8 @@ struct produce {
         size_t n_settles;
         const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
         struct key_hash key;
-        void *message; /* message_free() */
+        const Drmq__Proto__ProducerTransaction *transaction; /* of the message; NULL: none */
+        void *message;                                       /* message_free() */
         unsigned n_results;
         unsigned *part_of; /* by batch */
         struct produce_result *results;
@@ -334,7 +336,7 @@ static enum drmq_error judge_batch(const struct request *request, unsigned i, st
         r = batch_view_init(j->batch, j->batch_bytes, &j->view);
         if (r != 0)
                 return DRMQ_ERROR_CORRUPT_BATCH;
-        r = batch_verify_produced(&j->view, 0);
+        r = batch_verify_produced(&j->view, BATCH_ALLOW_TRANSACTIONAL);
         if (r >= 0 && batch_codec(&j->view) == CODEC_NONE)
                 r = batch_verify_records(&j->view)
                             ?: has_oversized_message(&j->view) ? -EMSGSIZE
@@ -770,6 +772,9 @@ static void produce_go(struct produce *p,
                         j->error = p->parts[j->part].refusal;
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = judge_batch(p->request, i, j);
+                        if (j->error == DRMQ_ERROR_NONE &&
+                            !transaction_owns_batch(p->transaction, &j->view))
+                                j->error = DRMQ_ERROR_MALFORMED;
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = check_settings(p, i, j);
                         /* The key replaces sequence numbers, so a partition can have several batches. */
@@ -916,6 +921,8 @@ void produce_judge(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The produce request is malformed");
                 return;
         }
+        if (q->transaction && !transaction_may_produce(r, q))
+                return;
         if (produce_awaits_groups(r, q))
                 return;
 
@@ -928,7 +935,8 @@ void produce_judge(struct request *r) {
         p->once = is_once ? q->once : NULL;
         p->key = key;
         p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
-        p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER;
+        p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER && !q->transaction;
+        p->transaction = q->transaction;
         p->has_dated_ids = q->has_dated_ids;
 
         if (produce_route(r, rows, judged, n) < 0)
@@ -950,7 +958,8 @@ void produce_judge(struct request *r) {
                         "shards; use drmqctl topics create --with to put topics on the same shard");
                 return;
         }
-        if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged)) {
+        if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged) &&
+            (!q->transaction || transaction_admit_produce(r, q->transaction, produce_judge))) {
                 const bool is_atomic = q->atomic;
 
                 p->message = TAKE_PTR(q);

@@ -200,7 +200,7 @@ int head_add(struct head *h,
         struct head_producer *hp = NULL;
         int r;
 
-        if (batch_has_producer(v)) {
+        if (batch_has_producer(v) && !batch_is_control(v)) {
                 hp = head_producer(h, &key);
                 if (!hp) {
                         const struct producer *p =

@@ -348,7 +348,7 @@ static void shard_append_proposals(struct shard *s) {
         int r;
 
         while (!s->has_failed && (p = list_first(&s->unappended, struct proposal, link))) {
-                if (p->entry.kind == ENTRY_PRODUCE &&
+                if (entry_has_messages(&p->entry) &&
                     (shard_lacks_room(s) || retention_is_full(s->retention))) {
                         shard_refuse_messages(s, -ENOSPC);
                         continue;

@@ -389,6 +389,8 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
         }
         for (unsigned i = 0; i < e->n_slices; i++)
                 watches_wake(&s->watches, e->slices[i].partition_id);
+        for (size_t i = 0; i < s->state->transactions.n_released; i++)
+                watches_wake(&s->watches, s->state->transactions.released[i]);
         if (kind == ENTRY_ADMIN)
                 watches_wake_all(&s->watches);
         if (kind == ENTRY_CHECKPOINT_MARK) {

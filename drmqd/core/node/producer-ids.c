@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/producer-ids.h"
+#include "drmqd/core/node/producer-ids.h"
 
 #include "drmqd/core/node/route.h"
 
