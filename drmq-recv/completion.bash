@@ -6,10 +6,10 @@ _drmq_recv() {
         local cur prev args
 
         _drmq_begin "-g --group --exec -P --parallel --to --take --lease --tries --backoff --from --partition --read-from --rack -n --count --idle -f --format --commit-interval --dir -b \
-                --brokers --ca --cert --cert-key --user --password-file --token-file --timeout --stop-timeout --config"
+                --brokers --ca --cert --cert-key --user --password-file --token-file --timeout --time-limit --stop-timeout --config"
 
         case $prev in
-        -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | --rack | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --stop-timeout)
+        -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | --rack | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --time-limit | --stop-timeout)
                 return
                 ;;
         --to)
@@ -49,7 +49,7 @@ _drmq_recv() {
                 _drmq_offer -g --group= --ordered --exec= -P --parallel= --to= --keep-headers --no-commit --peek --take= --lease= --tries= --backoff= \
                         --single --from= --partition= --read-from= --rack= -e --exit-at-end -n --count= --idle= \
                         --fail-if-empty -0 --null -f --format= --json --framed --commit-interval= --dir= \
-                        --stop-timeout= --config= --uncommitted --progress -b --brokers= \
+                        --time-limit= --stop-timeout= --config= --uncommitted --progress -b --brokers= \
                         --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return

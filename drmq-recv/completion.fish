@@ -9,6 +9,7 @@ complete -c drmq-recv -l exec -x -d 'with -g: run COMMAND with /bin/sh for each 
 complete -c drmq-recv -s P -l parallel -x -d 'with --exec: run up to N commands at once (default 1)'
 complete -c drmq-recv -l to -x -a '(__drmq_ask drmqctl topics list)' -d 'with --exec: send each command\'s output to TOPIC as one message'
 complete -c drmq-recv -l keep-headers -d 'with --to: give the output the headers of the input message'
+complete -c drmq-recv -l time-limit -x -d 'with --exec: end a command after TIME, and count a failed attempt'
 complete -c drmq-recv -l stop-timeout -x -d 'with --exec: after SIGINT or SIGTERM, end commands that still run after TIME'
 complete -c drmq-recv -l config -r -F -d 'read the topics, group and command from FILE; see drmq-worker(5)'
 complete -c drmq-recv -l no-commit -d 'with -g: do not acknowledge; another program does that with the lease that --json prints'

@@ -9,6 +9,7 @@ _arguments -s -S \
         '(-P --parallel)'{-P+,--parallel=}'[with --exec\: run up to N commands at once (default 1)]:n: ' \
         '--to=[with --exec\: send each command'\''s output to TOPIC as one message]:topic:_drmq_topics' \
         '--keep-headers[with --to\: give the output the headers of the input message]' \
+        '--time-limit=[with --exec\: end a command after TIME, and count a failed attempt]:time: ' \
         '--stop-timeout=[with --exec\: after SIGINT or SIGTERM, end commands that still run after TIME]:time: ' \
         '--config=[read the topics, group and command from FILE; see drmq-worker(5)]:file:_files' \
         '--no-commit[with -g\: do not acknowledge; another program does that with the lease that --json prints]' \

@@ -39,6 +39,7 @@ enum {
         ARG_EXEC,
         ARG_TO,
         ARG_KEEP_HEADERS,
+        ARG_TIME_LIMIT,
         ARG_STOP_TIMEOUT,
         ARG_CONFIG,
         ARG_TAKE,
@@ -88,6 +89,11 @@ static const struct option_spec options[] = {
           "keep-headers",
           NULL,
           "with --to: give the output the headers of the input message",
+          false },
+        { ARG_TIME_LIMIT,
+          "time-limit",
+          "TIME",
+          "with --exec: end a command after TIME, and count a failed attempt",
           false },
         { ARG_STOP_TIMEOUT,
           "stop-timeout",
@@ -321,6 +327,14 @@ static int parse_lease(const struct options *o, const char *value) {
         return r;
 }
 
+static int parse_time_limit(const struct options *o, const char *value) {
+        const int r = options_duration(o, value, &arg_share.worker.time_limit_usec);
+
+        if (r >= 0 && arg_share.worker.time_limit_usec < USEC_PER_MSEC)
+                return options_error(o, "Option --time-limit: '%s' is less than 1ms", value);
+        return r;
+}
+
 static int parse_stop_timeout(const struct options *o, const char *value) {
         int r;
 
@@ -451,6 +465,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_KEEP_HEADERS:
                 arg_share.worker.keeps_headers = true;
                 return 0;
+        case ARG_TIME_LIMIT:
+                return parse_time_limit(o, value);
         case ARG_STOP_TIMEOUT:
                 return parse_stop_timeout(o, value);
         case ARG_CONFIG:
@@ -544,6 +560,8 @@ static int check_group_options(const struct options *o) {
                 return options_error(o, "--keep-headers needs --to");
         if (arg_stop_usec > 0 && !arg_share.worker.command)
                 return options_error(o, "--stop-timeout needs --exec");
+        if (arg_share.worker.time_limit_usec > 0 && !arg_share.worker.command)
+                return options_error(o, "--time-limit needs --exec");
         if (arg_peek)
                 return check_peek_options(o);
         if (!arg_share.worker.command && (options_has(o, 'P') || arg_share.worker.to))
@@ -653,6 +671,7 @@ static int apply_setting(struct options *o, enum worker_key key) {
                 [WORKER_TO] = ARG_TO,
                 [WORKER_KEEP_HEADERS] = ARG_KEEP_HEADERS,
                 [WORKER_STOP_TIMEOUT] = ARG_STOP_TIMEOUT,
+                [WORKER_TIME_LIMIT] = ARG_TIME_LIMIT,
         };
         const char *value = arg_file.settings[key].value;
         bool is_on = true;

@@ -124,6 +124,12 @@ static void stream_remember(struct relay_stream *s, const char *p, size_t n) {
         memmove(s->tail, s->tail + n_partial, s->n_tail);
 }
 
+void relay_note(struct relay_stream *s, const char *line) {
+        if (s->n_tail > 0 && s->tail[s->n_tail - 1] != '\n')
+                stream_remember(s, "\n", 1);
+        stream_remember(s, line, strlen(line));
+}
+
 /* Returns whether there may be more to read. */
 static bool stream_read(struct relay *r, struct relay_stream *s) {
         char buffer[READ_BYTES];

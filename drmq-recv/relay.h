@@ -38,6 +38,8 @@ void relay_done(struct relay *r);
 int relay_open(struct relay *r, struct relay_stream **ret, int *ret_fd);
 /* Reads what a command that has ended left in its pipe, so that the tail is complete. */
 void relay_drain(struct relay *r, struct relay_stream *s);
+/* Adds a line to the tail, without printing it. */
+void relay_note(struct relay_stream *s, const char *line);
 /* The caller no longer needs @s. Takes NULL, returns NULL. */
 struct relay_stream *relay_close(struct relay *r, struct relay_stream *s);
 

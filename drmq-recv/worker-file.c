@@ -31,6 +31,7 @@ static const char *const key_names[WORKER_N_KEYS] = {
         [WORKER_TO] = "to",
         [WORKER_KEEP_HEADERS] = "keep_headers",
         [WORKER_STOP_TIMEOUT] = "stop_timeout",
+        [WORKER_TIME_LIMIT] = "time_limit",
 };
 
 static _printf_(3, 4) int reject(struct worker_file *f, unsigned line, const char *format, ...) {

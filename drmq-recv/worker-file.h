@@ -22,6 +22,7 @@ enum worker_key {
         WORKER_TO,
         WORKER_KEEP_HEADERS,
         WORKER_STOP_TIMEOUT,
+        WORKER_TIME_LIMIT,
         WORKER_N_KEYS,
 };
 

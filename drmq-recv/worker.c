@@ -23,6 +23,7 @@
 
 #include "base/plural.h"
 #include "base/alloc.h"
+#include "base/format.h"
 #include "base/fs.h"
 #include "base/list.h"
 #include "base/logging.h"
@@ -36,6 +37,7 @@
 
 /* Exit statuses with a meaning; 126 and 127 are the shell's (sh(1), "EXIT STATUS"). */
 #define STATUS_REJECT 100
+#define STATUS_TIME_LIMIT 124 /* as timeout(1) reports it */
 #define STATUS_NOT_EXECUTABLE 126
 #define STATUS_NOT_FOUND 127
 #define STATUS_SIGNAL 128 /* plus the number of the signal */
@@ -57,6 +59,8 @@
  * frequent failures fast, it is shorter, and the next one starts only after a pause. */
 #define FAILURE_GRACE_USEC (250 * USEC_PER_MSEC)
 #define FAILURE_GRACE_PAUSE_USEC (5 * USEC_PER_SEC)
+/* The time between SIGTERM and SIGKILL for a command that exceeds the time limit. */
+#define TIME_LIMIT_KILL_USEC (5 * USEC_PER_SEC)
 /* How often the process group of a stopped command is checked. */
 #define STOP_CHECK_USEC (20 * USEC_PER_MSEC)
 /* How long the cleanup setting of the --to topic is cached. */
@@ -72,6 +76,8 @@ struct job {
         struct relay_stream *errors;
         usec_t started_usec;
         usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
+        usec_t signal_usec;    /* when the time limit causes the next signal */
+        bool is_overdue;       /* it has exceeded the time limit */
         bool is_busy;
         bool has_printed;
         bool is_tombstone;
@@ -237,7 +243,15 @@ static usec_t proof_wait_usec(const struct worker *w) {
 }
 
 usec_t worker_wait_usec(const struct worker *w) {
-        return MIN(proof_wait_usec(w), w->n_stopped > 0 ? STOP_CHECK_USEC : USEC_INFINITY);
+        usec_t usec = MIN(proof_wait_usec(w), w->n_stopped > 0 ? STOP_CHECK_USEC : USEC_INFINITY);
+        usec_t signal_usec = USEC_INFINITY;
+
+        for (unsigned i = 0; w->config->time_limit_usec > 0 && i < w->config->n_jobs; i++)
+                if (w->jobs[i].pid > 0)
+                        signal_usec = MIN(signal_usec, w->jobs[i].signal_usec);
+        if (signal_usec != USEC_INFINITY)
+                usec = MIN(usec, usec_sub(signal_usec, now_monotonic_usec()));
+        return usec;
 }
 
 void worker_signal(struct worker *w, int signal_number) {
@@ -330,6 +344,16 @@ static int report_failure(struct worker *w, const struct job *j, bool reject) {
                                         j->errors->n_tail));
 }
 
+/* Reports a failure that the command's exit status does not explain. @what follows "the command". */
+static int fail_because(struct worker *w, struct job *j, const char *what) {
+        char line[512];
+
+        tell_failure(w, j, "%s", what);
+        (void) snprintf(line, sizeof(line), "drmq-recv: the command %s\n", what);
+        relay_note(j->errors, line);
+        return report_failure(w, j, /* reject= */ false);
+}
+
 /* Its output as one message, without the newline at its end, and the acknowledgement, or neither. */
 static int ack_with_output(struct worker *w, struct job *j) {
         const struct drmq_outgoing m = {
@@ -352,12 +376,14 @@ static int ack_with_output(struct worker *w, struct job *j) {
                 return 0;
         }
         if (r == -EMSGSIZE) {
-                tell_failure(
-                        w,
-                        j,
+                char what[TOPIC_NAME_MAX + 80];
+
+                (void) snprintf(
+                        what,
+                        sizeof(what),
                         "printed more than the 8M limit for a message, or than topic %s accepts",
                         m.topic);
-                return report_failure(w, j, /* reject= */ false);
+                return fail_because(w, j, what);
         }
         return settled(w, j, r);
 }
@@ -419,8 +445,8 @@ static int cannot_run(struct worker *w, struct job *j, int status) {
 
 static int fail(struct worker *w, struct job *j) {
         if (j->is_too_large)
-                tell_failure(w, j, "printed more than the 8M limit for a message");
-        else if (WIFSIGNALED(j->status))
+                return fail_because(w, j, "printed more than the 8M limit for a message");
+        if (WIFSIGNALED(j->status))
                 tell_failure(w,
                              j,
                              "was killed by signal %d (%s)",
@@ -431,9 +457,23 @@ static int fail(struct worker *w, struct job *j) {
         return report_failure(w, j, /* reject= */ false);
 }
 
+static int fail_overdue(struct worker *w, struct job *j) {
+        char limit[FORMAT_MAX], what[FORMAT_MAX + 32];
+
+        (void) snprintf(what,
+                        sizeof(what),
+                        "exceeded the time limit of %s",
+                        format_duration(limit, w->config->time_limit_usec));
+        w->is_proven = true;
+        j->status = W_EXITCODE(STATUS_TIME_LIMIT, 0);
+        return fail_because(w, j, what);
+}
+
 static int judge(struct worker *w, struct job *j) {
         int status = WIFEXITED(j->status) ? WEXITSTATUS(j->status) : -1;
 
+        if (j->is_overdue)
+                return fail_overdue(w, j);
         if ((status == STATUS_NOT_FOUND || status == STATUS_NOT_EXECUTABLE) && !j->is_excused)
                 return cannot_run(w, j, status);
 
@@ -466,7 +506,7 @@ static void job_clear(struct worker *w, struct job *j) {
         }
         job_forget_message(w, j);
         j->n_output = 0;
-        j->is_busy = j->has_printed = j->is_too_large = j->is_excused = false;
+        j->is_busy = j->has_printed = j->is_too_large = j->is_excused = j->is_overdue = false;
         w->n_busy--;
 }
 
@@ -630,11 +670,22 @@ static usec_t start_grace(struct worker *w, const struct job *j) {
 static int job_on_exit(struct worker *w, struct job *j, int status) {
         j->status = status;
         w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
-        j->grace_end_usec = start_grace(w, j);
+        if (!j->is_overdue)
+                j->signal_usec = USEC_INFINITY;
+        /* An overdue job ends with its last child, unless that survives even SIGKILL. */
+        j->grace_end_usec =
+                j->is_overdue ? now_monotonic_usec() + 2 * TIME_LIMIT_KILL_USEC : start_grace(w, j);
         if (j->grace_end_usec == 0)
                 return job_end(w, j);
         w->n_stopped++;
         return 0;
+}
+
+static bool job_is_in_grace(const struct job *j) {
+        if (j->is_overdue)
+                return now_monotonic_usec() < j->grace_end_usec && kill(-j->pid, 0) == 0;
+        return interrupt_count() > 0 ? is_stop_status(j->status) && kill(-j->pid, 0) == 0
+                                     : now_monotonic_usec() < j->grace_end_usec;
 }
 
 /* A stop signal has ended the shell of some jobs. If the worker is stopping too, such a job ends when
@@ -645,10 +696,7 @@ static int worker_check_stopped(struct worker *w) {
                 struct job *j = &w->jobs[i];
                 int r;
 
-                if (j->grace_end_usec == 0)
-                        continue;
-                if (interrupt_count() > 0 ? is_stop_status(j->status) && kill(-j->pid, 0) == 0
-                                          : now_monotonic_usec() < j->grace_end_usec)
+                if (j->grace_end_usec == 0 || job_is_in_grace(j))
                         continue;
                 j->grace_end_usec = 0;
                 w->n_stopped--;
@@ -657,6 +705,20 @@ static int worker_check_stopped(struct worker *w) {
                         return r;
         }
         return 0;
+}
+
+/* Sends SIGTERM, and later SIGKILL, to the process groups of commands that exceed the time limit. */
+static void worker_check_time_limit(struct worker *w) {
+        const usec_t now = now_monotonic_usec();
+
+        for (struct job *j = w->jobs; j < w->jobs + w->config->n_jobs; j++) {
+                if (j->pid == 0 || now < j->signal_usec)
+                        continue;
+                (void) kill(-j->pid, j->is_overdue ? SIGKILL : SIGTERM);
+                (void) kill(-j->pid, SIGCONT); /* in case it is suspended */
+                j->signal_usec = j->is_overdue ? USEC_INFINITY : now + TIME_LIMIT_KILL_USEC;
+                j->is_overdue = true;
+        }
 }
 
 static int worker_reap(struct worker *w) {
@@ -775,6 +837,7 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         j->is_empty = m->n_value == 0;
         (void) snprintf(j->topic, sizeof(j->topic), "%s", m->topic);
         j->started_usec = now_monotonic_usec();
+        j->signal_usec = usec_add(j->started_usec, w->config->time_limit_usec ?: USEC_INFINITY);
         if (w->first_usec == 0)
                 w->first_usec = j->started_usec;
         w->n_busy++;
@@ -822,6 +885,8 @@ int worker_look(struct worker *w, const struct pollfd *polls) {
                 if (r < 0)
                         return r;
         }
+        if (w->config->time_limit_usec > 0)
+                worker_check_time_limit(w);
         r = worker_check_stopped(w);
         if (r < 0)
                 return r;

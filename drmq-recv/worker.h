@@ -4,7 +4,7 @@
 /*
  * Runs a command for each message, several at a time, and settles the message by its exit status: 0 it is
  * acknowledged, 100 it goes to the dead letters, 126 and 127 say that the command could not be run, all
- * else is a failure.
+ * else is a failure. So is a command that exceeds the time limit, whatever its exit status.
  *
  * What commands print goes to the outlet, one command's behind the other's: whoever has the floor speaks,
  * and all that it prints passes at once. The others are kept, up to JOB_OUTPUT_KEPT bytes; one that
@@ -30,10 +30,11 @@ struct worker;
 
 struct worker_config {
         const char *command;
-        unsigned n_jobs;    /* at once: 1..JOBS_MAX */
-        const char *to;     /* the topic that gets what is printed; NULL: the outlet */
-        uint32_t n_tries;   /* the limit of the group; 0 if unknown */
-        bool keeps_headers; /* with to: the output gets the headers of its input */
+        unsigned n_jobs;        /* at once: 1..JOBS_MAX */
+        const char *to;         /* the topic that gets what is printed; NULL: the outlet */
+        uint32_t n_tries;       /* the limit of the group; 0 if unknown */
+        usec_t time_limit_usec; /* of one command; 0: none */
+        bool keeps_headers;     /* with to: the output gets the headers of its input */
         /* Optional. Gets the outcomes instead of the member, which may then be NULL. Not with to. */
         void (*on_outcome)(void *userdata,
                            const struct drmq_lease *lease,

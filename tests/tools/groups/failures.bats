@@ -1,0 +1,73 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Why an attempt has failed, and the time limit of a command.
+# shellcheck disable=SC2016,SC2154 # commands expand their own variables; workers.bash sets $dir and $worker
+
+load ../../lib/drmq
+load ../../lib/workers
+topic=t$BATS_TEST_NUMBER
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+setup() { cd "$BATS_TEST_TMPDIR" || return; }
+
+teardown() {
+        stop_workers
+        [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
+}
+
+has_letters() { [ "$(drmqctl dlq list g "$topic" --json 2>/dev/null | jq .messages)" = "$1" ]; }
+
+@test "the time limit ends a command and its children, and counts a failed attempt" {
+        drmq-send "$topic" slow quick
+        cat >worker.conf <<END
+topic = $topic
+group = g
+tries = 1
+time_limit = 1s
+command = [ "\$(cat)" = quick ] || { trap 'exit 0' TERM; echo working >&2; env --ignore-signal=TERM sleep 600 & echo \$! >child; wait; }
+END
+        run_timeout drmq-recv --config worker.conf -n 2
+        says '^working$'
+        says 'exceeded the time limit of 1s'
+        is_gone "$(cat child)"
+        wait_until has_letters 1
+        [ "$(dead exit_status)" = 124 ]
+        [ "$(dead stderr)" = $'working\ndrmq-recv: the command exceeded the time limit of 1s' ]
+}
+
+@test "an ordered worker retries a command that exceeds the time limit" {
+        drmq-send "$topic" a
+        run_timeout drmq-recv "$topic" -g g --ordered -n 1 --time-limit 1s --backoff 1ms \
+                --exec '[ "$DRMQ_DELIVERY" -gt 1 ] || sleep 600; cat'
+        expect 0
+        prints a
+        says 'delivery 1: the command exceeded the time limit'
+}
+
+@test "a lost worker and an expired lease are named in the dead letter" {
+        local signal
+
+        for signal in KILL STOP; do
+                drmq-send "$topic" "$signal"
+                start_worker "$topic" --tries 1 --lease 1s --exec 'touch "$dir/$(cat)"; sleep 600'
+                wait_until test -e "$signal"
+                kill "-$signal" "$worker"
+                wait_until has_letters "${#workers[@]}"
+        done
+        dead error >errors
+        grep -Ex "worker .*:${workers[0]} disconnected or stopped responding" errors
+        grep -Ex "the lease of worker .*:${workers[1]} expired" errors
+}
+
+@test "below feature level 8, a dead letter still has the exit status, and nothing new is logged" {
+        start_drmqd_as "$topic" --set cluster.feature_level=7
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+        drmq-send "$topic" a
+        run_timeout drmq-recv "$topic" -g g -e --tries 2 --backoff 1ms --exec 'echo "try $DRMQ_DELIVERY" >&2; exit 3'
+        wait_until has_letters 1
+        [ "$(dead exit_status) $(dead stderr)" = "3 try 2" ]
+        run_timeout drmqctl log dump "$(drmqd_dir "$topic")/data" --shard 1
+        [[ $output == *"delivery 2"* && $output != *"error texts"* ]]
+}
