@@ -24,6 +24,8 @@ _arguments -s -S \
         '--at=[delay delivery to consumer groups until WHEN]:when: ' \
         '--tombstone[send a tombstone for each key in the input]' \
         '--ttl=[do not deliver messages that are older than TIME]:time: ' \
+        '--priority=[0 (default) to 3; lease groups get a higher priority first]:priority:(0 1 2 3)' \
+        '--id=[store the message once, however often it is sent with this ID]:id: ' \
         '--atomic[store all of the input or none of it (up to 16M)]' \
         '--offsets[print the topic, partition and offset of each message once it is stored]' \
         '--progress[show rates and totals on stderr]' \

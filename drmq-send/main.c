@@ -33,6 +33,8 @@ enum {
         ARG_DELAY,
         ARG_AT,
         ARG_TTL,
+        ARG_PRIORITY,
+        ARG_ID,
         ARG_TOMBSTONE,
         ARG_ATOMIC,
         ARG_OFFSETS,
@@ -96,6 +98,16 @@ static const struct option_spec options[] = {
         { ARG_DELAY, "delay", "TIME", "delay delivery to consumer groups by TIME", false },
         { ARG_AT, "at", "WHEN", "delay delivery to consumer groups until WHEN", false },
         { ARG_TTL, "ttl", "TIME", "do not deliver messages that are older than TIME", false },
+        { ARG_PRIORITY,
+          "priority",
+          "N",
+          "0 (default) to 3; lease groups get a higher priority first",
+          false },
+        { ARG_ID,
+          "id",
+          "ID",
+          "store the message once, however often it is sent with this ID",
+          false },
         { ARG_ATOMIC, "atomic", NULL, "store all of the input or none of it (up to 16M)", false },
         { ARG_OFFSETS,
           "offsets",
@@ -293,6 +305,16 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return parse_at(o, value);
         case ARG_TTL:
                 return parse_milliseconds(o, value, &arg_config.times.ttl_ms);
+        case ARG_PRIORITY:
+                r = options_uint(o, value, 0, DRMQ_PRIORITY_MAX, &v);
+                if (r >= 0)
+                        arg_config.priority = (unsigned) v;
+                return r;
+        case ARG_ID:
+                if (!*value || strlen(value) > DRMQ_ID_MAX)
+                        return options_error(o, "Option --id must have 1 to %u bytes", DRMQ_ID_MAX);
+                arg_config.id = value;
+                return 0;
         case ARG_ATOMIC:
                 arg_config.is_atomic = true;
                 return 0;
@@ -333,6 +355,9 @@ static int check_options(const struct options *o) {
                 { ARG_TOMBSTONE, 'K' },
                 { ARG_TOMBSTONE, ARG_JSON },
                 { ARG_TOMBSTONE, ARG_FILE },
+                { ARG_ID, ARG_JSON },
+                { ARG_ID, ARG_ATOMIC },
+                { ARG_ID, 'z' },
         };
         int r;
 
@@ -355,6 +380,8 @@ static int check_options(const struct options *o) {
             (arg_n_messages > 0 || arg_null || arg_has_delimiter || arg_framed))
                 return options_error(
                         o, "--tombstone takes the key from -k or from the input, not from both");
+        if (arg_config.id && arg_n_messages > 1)
+                return options_error(o, ONE_ID_ERROR);
         if (arg_ignore_topic && !arg_json)
                 return options_error(o, "--ignore-topic needs --json");
         if (arg_file && arg_n_messages == 0)

@@ -20,6 +20,8 @@
 #define PACE_BEHIND_USEC (100 * USEC_PER_MSEC)
 /* That a disk is full is said again when it had not been for so long. */
 #define REFUSED_QUIET_USEC (10 * USEC_PER_SEC)
+/* The number of ids with different content that are named. */
+#define DIFFERENT_SHOWN_MAX 10u
 
 static void print_offsets(struct sender *s, const struct drmq_delivery *d) {
         for (uint32_t i = 0; i < d->n_messages; i++) {
@@ -45,6 +47,56 @@ static void on_delivery(void *userdata, const struct drmq_delivery *d) {
                 return;
         s->error = d->error;
         s->error_text = mem_asprintf("Topic %s: %s", d->topic, d->text ?: strerror(-d->error));
+}
+
+/* Takes the result of the oldest message with an id. Returns false if there is none. */
+static bool take_id_result(struct sender *s, bool may_wait) {
+        struct id_result result;
+        bool has_result;
+
+        (void) drmq_client_set_nonblocking(s->client, !may_wait);
+        has_result = id_queue_take(&s->ids, &result);
+        (void) drmq_client_set_nonblocking(s->client, false);
+        if (!has_result)
+                return false;
+
+        on_delivery(s,
+                    &(struct drmq_delivery){
+                            .topic = result.topic,
+                            .partition = result.partition,
+                            .base_offset = result.offset,
+                            .n_messages = 1,
+                            .error = result.error,
+                            .text = drmq_client_error(s->client),
+                    });
+        if (result.error < 0)
+                return true;
+        s->id_sums.n_acknowledged++;
+        s->id_sums.n_bytes_acknowledged += result.n_bytes;
+        s->n_duplicates += result.duplicate != DRMQ_DUPLICATE_NONE;
+        if (result.duplicate == DRMQ_DUPLICATE_DIFFERENT &&
+            s->n_different++ < DIFFERENT_SHOWN_MAX) {
+                progress_clear(&s->progress);
+                log_warning("Id '%s' was already used for different content, at offset %" PRIu64
+                            " of %s/%" PRIu32 ". That message is kept",
+                            result.id,
+                            result.offset,
+                            result.topic,
+                            result.partition);
+        }
+        return true;
+}
+
+static void take_id_results(struct sender *s, bool may_wait) {
+        while (s->ids.n > 0 && take_id_result(s, may_wait))
+                ;
+}
+
+static void sender_sums(const struct sender *s, struct drmq_producer_sums *ret) {
+        drmq_producer_sums(s->producer, ret);
+        ret->n_sent += s->id_sums.n_sent;
+        ret->n_acknowledged += s->id_sums.n_acknowledged;
+        ret->n_bytes_acknowledged += s->id_sums.n_bytes_acknowledged;
 }
 
 static void on_refused(void *userdata, int error, const char *text) {
@@ -107,6 +159,8 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .has_offsets = config->has_offsets,
                 .rate = config->rate,
                 .times = config->times,
+                .ids = { .client = c, .partitioner = config->partitioner },
+                .is_compressed = config->codec != DRMQ_CODEC_NONE,
         };
         r = writer_init(&s->offsets, STDOUT_FILENO, OFFSETS_BYTES);
         if (r < 0)
@@ -118,11 +172,19 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
         if (r < 0)
                 return connect_error(c, r, "Cannot set up the producer");
 
+        sender_label(s, config->priority, config->id);
         progress_init(&s->progress, config->progress, "messages", config->total);
         return 0;
 }
 
+void sender_label(struct sender *s, unsigned priority, const char *id) {
+        (void) drmq_producer_set_priority(s->producer, priority); /* it has been checked */
+        s->priority = priority;
+        s->id = id;
+}
+
 void sender_done(struct sender *s) {
+        id_queue_done(&s->ids);
         s->producer = drmq_producer_free(s->producer);
         s->error_text = mem_free(s->error_text);
         writer_done(&s->offsets);
@@ -133,7 +195,7 @@ void sender_show(struct sender *s) {
 
         if (!s->progress.is_on)
                 return;
-        drmq_producer_sums(s->producer, &sums);
+        sender_sums(s, &sums);
         progress_update(&s->progress,
                         &(struct progress_state){
                                 .n = sums.n_acknowledged,
@@ -145,7 +207,8 @@ void sender_show(struct sender *s) {
 
 /* Waits at most so long, and does what became due. Return: as interrupt_wait(). */
 static int wait_step(struct sender *s, int fd, usec_t timeout_usec) {
-        usec_t linger_usec = drmq_producer_wait_usec(s->producer);
+        usec_t linger_usec = s->ids.n > 0 ? drmq_client_wait_usec(s->client)
+                                          : drmq_producer_wait_usec(s->producer);
         int r, k;
 
         timeout_usec = MIN(timeout_usec, linger_usec);
@@ -159,6 +222,7 @@ static int wait_step(struct sender *s, int fd, usec_t timeout_usec) {
                 k = drmq_producer_poll(s->producer);
                 if (k < 0)
                         return k;
+                take_id_results(s, /* may_wait= */ false);
         }
         sender_show(s);
         return r;
@@ -203,15 +267,41 @@ int sender_pace(struct sender *s) {
         return 0;
 }
 
-int sender_send_timed(struct sender *s,
-                      const struct drmq_outgoing *m,
-                      const struct message_times *times) {
+static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
+        int r;
+
+        if (s->is_compressed && s->id_sums.n_sent == 0) {
+                progress_clear(&s->progress);
+                log_warning("Messages with an id are not compressed");
+        }
+        if (s->ids.n == 0)
+                (void) drmq_producer_flush(s->producer); /* on_delivery() gets the errors */
+        while (!id_queue_has_room(&s->ids, m))
+                (void) take_id_result(s, /* may_wait= */ true);
+
+        /* After an error, each further request could take the whole timeout to fail. */
+        s->id_sums.n_sent++;
+        if (s->error < 0)
+                return 0;
+        r = id_queue_send(&s->ids, s->id, m, s->priority);
+        if (r < 0)
+                s->id_sums.n_sent--;
+        take_id_results(s, /* may_wait= */ false);
+        return r;
+}
+
+int sender_send_slowly(struct sender *s,
+                       const struct drmq_outgoing *m,
+                       const struct message_times *times) {
         struct drmq_outgoing timed = *m;
 
         /* In an atomic request, the messages of a partition must have the same times. */
         if (!s->is_atomic || s->now_ms == 0)
                 s->now_ms = now_wall_ms();
         message_times_apply(times, s->now_ms, /* may_round= */ true, &timed);
+        if (s->id)
+                return send_with_id(s, &timed);
+        take_id_results(s, /* may_wait= */ true);
         return drmq_producer_send(s->producer, &timed);
 }
 
@@ -256,13 +346,20 @@ int sender_finish(struct sender *s, int r) {
                 return exit_code_of(r);
         }
 
+        take_id_results(s, /* may_wait= */ true);
         k = drmq_producer_flush(s->producer);
-        drmq_producer_sums(s->producer, &sums);
+        sender_sums(s, &sums);
         progress_finish(&s->progress,
                         &(struct progress_state){ .n = sums.n_acknowledged,
                                                   .n_bytes = sums.n_bytes_acknowledged,
                                                   .done = s->n_consumed });
 
+        if (s->n_duplicates > 0)
+                log_info("%" PRIu64 " %s not stored again",
+                         s->n_duplicates,
+                         plural(s->n_duplicates, "duplicate was", "duplicates were"));
+        if (s->n_different > DIFFERENT_SHOWN_MAX)
+                log_warning("%" PRIu64 " of them had different content", s->n_different);
         if (s->error < 0)
                 log_error("%s", s->error_text ?: strerror(-s->error));
         else if (k < 0 && r >= 0)

@@ -9,7 +9,10 @@
 #include "cli/progress.h"
 #include "cli/writer.h"
 #include "drmq.h"
+#include "input/id-queue.h"
 #include "input/times.h"
+
+#define ONE_ID_ERROR "--id names one message. To send several, use --json and give each an \"id\""
 
 struct sender {
         drmq_client *client;     /* borrowed */
@@ -29,6 +32,14 @@ struct sender {
         usec_t refused_usec; /* a node last had no space; 0: never */
         int error;           /* of the first delivery that failed; 0: none */
         char *error_text;
+        /* Of the next message. */
+        unsigned priority;
+        const char *id; /* NULL: none */
+        /* Messages with ids bypass the producer. Only one of the two has messages in flight. */
+        struct id_queue ids;
+        struct drmq_producer_sums id_sums;
+        uint64_t n_duplicates, n_different;
+        bool is_compressed;
 };
 
 struct sender_config {
@@ -39,6 +50,8 @@ struct sender_config {
         uint64_t batch_bytes; /* 0: the library's default */
         double rate;
         struct message_times times;
+        unsigned priority;
+        const char *id;
         bool is_atomic, has_offsets;
         enum progress_when progress;
         uint64_t total; /* progress_init() */
@@ -53,10 +66,13 @@ void sender_done(struct sender *s);
  * drmq_producer_poll() says. */
 int sender_pace(struct sender *s);
 
-/* The part of sender_send() for a message with a delay or a time to live. */
-int sender_send_timed(struct sender *s,
-                      const struct drmq_outgoing *m,
-                      const struct message_times *times);
+/* Sets the priority and the id, which may be NULL, of the next message. */
+void sender_label(struct sender *s, unsigned priority, const char *id);
+
+/* The part of sender_send() for a message with a delay, a time to live or an id, or after one with an id. */
+int sender_send_slowly(struct sender *s,
+                       const struct drmq_outgoing *m,
+                       const struct message_times *times);
 
 /* As drmq_producer_send(), at the pace that was asked for. */
 static inline int
@@ -68,8 +84,8 @@ sender_send(struct sender *s, const struct drmq_outgoing *m, const struct messag
                 if (r < 0)
                         return r;
         }
-        if (message_times_are_set(times))
-                return sender_send_timed(s, m, times);
+        if (message_times_are_set(times) || s->id || s->ids.n > 0)
+                return sender_send_slowly(s, m, times);
         return drmq_producer_send(s->producer, m);
 }
 

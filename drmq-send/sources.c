@@ -69,7 +69,8 @@ static int refused(struct sender *s, int r, const char *name) {
         if (r == -ENOMEM)
                 return log_oom();
         /* No fault of this message. */
-        if (r == -ENOTCONN || r == -EAGAIN || r == -ETIMEDOUT || r == -EPERM || r == -EPROTO)
+        if (r == -ENOTCONN || r == -EAGAIN || r == -ETIMEDOUT || r == -EPERM || r == -EPROTO ||
+            r == -EOPNOTSUPP)
                 return log_error_errno(r, "Cannot send: %s", drmq_client_error(s->client));
         return log_error_errno(r, "%s: %s", name, drmq_client_error(s->client));
 }
@@ -166,6 +167,10 @@ static int send_buffered(const struct source *src, struct sender *s, struct inpu
                 if (r < 0)
                         return bad_record(src, s, in->n_records + 1, r);
 
+                if (s->id && in->n_records > 1) {
+                        progress_clear(&s->progress);
+                        return log_error_errno(-EINVAL, "%s 2: " ONE_ID_ERROR, src->unit);
+                }
                 r = send_value(src, s, p, n);
                 if (r < 0)
                         return bad_record(src, s, in->n_records, r);
@@ -256,6 +261,9 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
 
                 warn_of_object(s, j, j->message.field_warning);
                 warn_of_object(s, j, j->message.time_warning);
+                if (j->message.id && s->is_atomic)
+                        return bad_object(s, j, -EBADMSG, "\"id\" cannot be used with --atomic");
+                sender_label(s, j->message.priority, j->message.id);
                 r = sender_send(s, &j->message.outgoing, &j->message.times);
                 if (r < 0)
                         return refused(s, r, place_of(j));
@@ -294,7 +302,8 @@ send_input(const struct source *src, struct sender *s, struct input *in, struct 
 }
 
 int source_send_stream(const struct source *src, struct sender *s, int fd) {
-        struct json_source json = { .message.default_times = s->times };
+        struct json_source json = { .message = { .default_times = s->times,
+                                                 .default_priority = s->priority } };
         struct input in;
         int r;
 

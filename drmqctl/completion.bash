@@ -73,7 +73,7 @@ _drmqctl() {
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics clean scrub top shell topics offsets groups dlq whoami users acl tokens quota connections log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups dlq whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume

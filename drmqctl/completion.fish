@@ -24,6 +24,7 @@ complete -c drmqctl -n '__fish_seen_subcommand_from node; and not __fish_seen_su
 complete -c drmqctl -n '__fish_seen_subcommand_from node; and not __fish_seen_subcommand_from add remove drain undrain replace recover' -a recover -d 'recover from a permanent loss of quorum'
 complete -c drmqctl -n __fish_use_subcommand -a watch -d 'follow elections, membership changes and lag'
 complete -c drmqctl -n __fish_use_subcommand -a metrics -d 'print node metrics in Prometheus format'
+complete -c drmqctl -n __fish_use_subcommand -a dedup -d 'show how many de-duplication ids each shard remembers, and for how long'
 complete -c drmqctl -n __fish_use_subcommand -a clean -d 'free the disk space of deleted messages now, on all nodes'
 complete -c drmqctl -n '__fish_seen_subcommand_from clean; and not __fish_seen_subcommand_from status' -a status -d 'show the cleaner of each replica'
 complete -c drmqctl -n __fish_use_subcommand -a scrub -d 'start, status'

@@ -82,6 +82,7 @@ first)
                 'node:add, remove, drain, undrain, replace, recover'
                 'watch:follow elections, membership changes and lag'
                 'metrics:print node metrics in Prometheus format'
+                'dedup:show how many de-duplication ids each shard remembers, and for how long'
                 'clean:free the disk space of deleted messages now, on all nodes'
                 'scrub:start, status'
                 'top:show rates, leaders, lag and leases live'

@@ -214,6 +214,8 @@ static const struct output_column letter_columns[] = {
         { "EXIT", "exit_status", OUTPUT_NUMBER },
         { "STDERR", "stderr", OUTPUT_TEXT },
         { NULL, "stderr_base64", OUTPUT_TEXT },
+        { "ERROR", "error", OUTPUT_TEXT },
+        { NULL, "error_base64", OUTPUT_TEXT },
 };
 
 /* The index of EXIT. Scripts read VALUE as the last column, so a pipe gets none from here on. */
@@ -289,7 +291,8 @@ static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
         return text || n == 0;
 }
 
-static bool put_stderr(const struct show *s, const drmq_message *m) {
+/* Adds the cells for a header that can hold any bytes: as text, and as base64. */
+static bool put_header(const struct show *s, const drmq_message *m, const char *wanted) {
         const void *text = NULL, *value;
         size_t n_text = 0, n_name, n_value;
         const char *name;
@@ -297,8 +300,7 @@ static bool put_stderr(const struct show *s, const drmq_message *m) {
         for (size_t i = dead_headers_start(m);
              !text && drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0;
              i++)
-                if (n_name == strlen(DEAD_HEADER_STDERR) &&
-                    memcmp(name, DEAD_HEADER_STDERR, n_name) == 0) {
+                if (n_name == strlen(wanted) && memcmp(name, wanted, n_name) == 0) {
                         text = value;
                         n_text = n_value;
                 }
@@ -383,7 +385,7 @@ static int show_letter(const drmq_message *m, void *userdata) {
             !put_base64(o, key, n_key) || !put_base64(o, value, n_value))
                 return log_oom();
         put_number(o, m, DEAD_HEADER_EXIT_STATUS);
-        if (!put_stderr(s, m))
+        if (!put_header(s, m, DEAD_HEADER_STDERR) || !put_header(s, m, DEAD_HEADER_REASON))
                 return log_oom();
         return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
 }

@@ -12,6 +12,7 @@
 #include "cli/verbs.h"
 #include "drmqctl/balance.h"
 #include "drmqctl/quotas.h"
+#include "drmqctl/dedup.h"
 #include "drmqctl/scrub.h"
 #include "drmqctl/users.h"
 #include "drmqctl/view.h"
@@ -420,6 +421,14 @@ static const struct verb verbs[] = {
           "print node metrics in Prometheus format",
           metrics_show,
           .example = "metrics" },
+        { "dedup",
+          "",
+          0,
+          0,
+          NULL,
+          "show how many de-duplication ids each shard remembers, and for how long",
+          dedup_show,
+          .example = "dedup" },
         { "clean",
           "",
           0,

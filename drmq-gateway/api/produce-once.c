@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Produce requests with an Idempotency-Key header. The brokers keep the keys; see drmq_send_once(3). */
+/* Produce requests with an Idempotency-Key header or with ids. The brokers keep both; see drmq_send_once(3). */
 
+#include "base/alloc.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/produce.h"
 #include "drmq-gateway/server/server.h"
+#include "input/id-queue.h"
 
 static void on_sent(void *userdata) {
         struct produce *p = userdata;
@@ -49,9 +51,60 @@ int produce_once(struct produce *p, const char *key) {
         if (!server_charge(q, q->body_size))
                 return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");
 
-        r = drmq_send_once_partitioned(
-                c, key, p->partitioner, p->messages, p->n_messages, &p->operation);
+        r = drmq_send_once_prioritized(
+                c, key, p->partitioner, p->messages, p->priorities, p->n_messages, &p->operation);
         if (r < 0)
                 return http_fail_errno(q, r, drmq_client_error(c));
         return drmq_operation_set_ready_callback(p->operation, on_sent, p);
+}
+
+/* Takes the results that have arrived, and sends more messages. After the last result it replies. */
+static void pump_ids(void *userdata) {
+        struct produce *p = userdata;
+        drmq_client *c = p->queue->client;
+        struct id_result result;
+
+        for (;;) {
+                const size_t i = p->n_started;
+
+                if (id_queue_take(p->queue, &result)) {
+                        if (result.error < 0)
+                                produce_set_error(p, result.error, drmq_client_error(c));
+                        p->results[p->n_finished++] = (struct produce_result){
+                                .offset = result.offset,
+                                .partition = result.partition,
+                                .is_stored = result.error == 0,
+                                .duplicate = result.duplicate,
+                        };
+                } else if (p->error == 0 && i < p->n_messages &&
+                           id_queue_has_room(p->queue, p->messages + i)) {
+                        const int r = id_queue_send(
+                                p->queue, p->ids[i], p->messages + i, p->priorities[i]);
+
+                        if (r < 0)
+                                produce_set_error(p, r, drmq_client_error(c));
+                        p->n_started++;
+                } else
+                        break;
+        }
+        if (p->queue->n == 0)
+                produce_reply(p);
+}
+
+int produce_with_ids(struct produce *p) {
+        struct http_request *q = p->request;
+
+        /* The operations keep copies of the messages. */
+        p->queue = server_charge(q, q->body_size + sizeof(*p->queue)) ? new (struct id_queue, 1)
+                                                                      : NULL;
+        if (!p->queue)
+                return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");
+        *p->queue = (struct id_queue){
+                .client = backend_of(q)->client,
+                .partitioner = p->partitioner,
+                .on_ready = pump_ids,
+                .userdata = p,
+        };
+        pump_ids(p);
+        return 0;
 }

@@ -19,6 +19,7 @@ struct parser {
         struct http_request *request;
         struct drmq_outgoing defaults;
         size_t n_default_headers; /* the first ones of produce->headers */
+        const char *query_id;
         int64_t now_ms;
         int error;
         struct json_stream stream;
@@ -51,6 +52,30 @@ static int add_header(struct parser *s, struct drmq_header h) {
         return 0;
 }
 
+/* Adds the priority and the id of the message that is being read. */
+static int add_labels(struct parser *s) {
+        struct produce *p = s->produce;
+        const char *id = s->message.id ?: s->query_id;
+
+        if (s->query_id && (s->message.id || p->n_messages > 0))
+                return fail_message(
+                        s,
+                        400,
+                        "the query parameter \"id\" names one message. To send several, give each an \"id\" field");
+        if (p->n_messages > 0 && !id != !p->ids)
+                return fail_message(
+                        s, 400, "either all messages of a request have an \"id\", or none");
+        if (!server_charge(s->request, sizeof(id) + 1) ||
+            !grow(p->priorities, p->n_priorities_allocated, p->n_messages + 1) ||
+            (id && !grow(p->ids, p->n_ids_allocated, p->n_messages + 1)))
+                return fail_memory(s);
+        if (id)
+                p->ids[p->n_messages] = id;
+        p->priorities[p->n_messages] = (uint8_t) s->message.priority;
+        p->priority_max = MAX(p->priority_max, s->message.priority);
+        return 0;
+}
+
 /* The last m->n_headers of produce->headers belong to this message. link_headers() sets the pointer. */
 static int add_message(struct parser *s, const struct drmq_outgoing *m) {
         struct produce *p = s->produce;
@@ -68,6 +93,8 @@ static int add_message(struct parser *s, const struct drmq_outgoing *m) {
         if (!server_charge(s->request, sizeof(*m) + sizeof(*p->results)) ||
             !grow(p->messages, p->n_messages_allocated, p->n_messages + 1))
                 return fail_memory(s);
+        if (add_labels(s) < 0)
+                return -EINVAL;
         p->messages[p->n_messages++] = *m;
         return 0;
 }
@@ -92,6 +119,14 @@ static enum MHD_Result on_query(void *userdata,
         if (streq(name, "key")) {
                 s->defaults.key = value ?: "";
                 s->defaults.key_size = value_size;
+        } else if (streq(name, "id")) {
+                s->query_id = value;
+                if (!value || value_size == 0 || value_size > DRMQ_ID_MAX ||
+                    strlen(value) != value_size)
+                        s->error = http_fail(s->request,
+                                             400,
+                                             "\"id\" must have 1 to %u bytes, without NUL.",
+                                             DRMQ_ID_MAX);
         } else if (strncmp(name, "header.", strlen("header.")) == 0)
                 s->error = add_header(
                         s, (struct drmq_header){ name + strlen("header."), value, value_size });
@@ -130,10 +165,12 @@ static int parse_query(struct parser *s) {
         struct http_request *q = s->request;
         struct message_times *times = &s->message.default_times;
         const char *partitioner = http_query(q, "partitioner") ?: "murmur2";
-        uint64_t partition = DRMQ_PARTITION_ANY;
+        uint64_t partition = DRMQ_PARTITION_ANY, priority = 0;
 
-        if (http_query_allow(q, "partition partitioner key header.* delay delay_ms ttl ttl_ms") <
+        if (http_query_allow(
+                    q, "partition partitioner key header.* delay delay_ms ttl ttl_ms priority id") <
                     0 ||
+            http_query_uint(q, "priority", 0, DRMQ_PRIORITY_MAX, &priority) < 0 ||
             http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
             parse_query_duration(s, "delay", "delay_ms", &times->delay_ms) < 0 ||
             parse_query_duration(s, "ttl", "ttl_ms", &times->ttl_ms) < 0)
@@ -143,6 +180,7 @@ static int parse_query(struct parser *s) {
         else if (!streq(partitioner, "murmur2"))
                 return http_fail(q, 400, "\"partitioner\" must be murmur2 or crc32.");
 
+        s->message.priority = s->message.default_priority = (unsigned) priority;
         s->defaults =
                 (struct drmq_outgoing){ .topic = q->topic, .partition = (uint32_t) partition };
         (void) MHD_get_connection_values_n(q->connection, MHD_GET_ARGUMENT_KIND, on_query, s);
@@ -165,11 +203,11 @@ static int add_with_headers(struct parser *s, struct drmq_outgoing m) {
 /* ---- JSON ---- */
 
 static bool is_message_field(struct json_text name) {
-        static const char *const names[] = { "value",        "key",        "headers",
-                                             "value_base64", "key_base64", "partition",
-                                             "timestamp",    "topic",      "offset",
-                                             "delay_ms",     "ttl_ms",     "deliver_at_ms",
-                                             "expires_at_ms" };
+        static const char *const names[] = { "value",         "key",        "headers",
+                                             "value_base64",  "key_base64", "partition",
+                                             "timestamp",     "topic",      "offset",
+                                             "delay_ms",      "ttl_ms",     "deliver_at_ms",
+                                             "expires_at_ms", "priority",   "id" };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
                 if (json_text_equals(name, names[i]))
@@ -187,7 +225,7 @@ static int check_fields(struct parser *s, struct json_text object) {
                         (void) snprintf(
                                 why,
                                 sizeof(why),
-                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms",
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority id",
                                 (int) MIN(name.n, (size_t) 64),
                                 name.p);
                         return fail_message(s, 400, why);
@@ -206,6 +244,7 @@ static void keep_bytes(struct json_message *m, char *dest) {
         memcpy(dest, m->bytes, m->n_bytes);
         m->outgoing.key = relocate(m, m->outgoing.key, dest);
         m->outgoing.value = relocate(m, m->outgoing.value, dest);
+        m->id = relocate(m, m->id, dest);
         for (size_t i = 0; i < m->outgoing.n_headers; i++) {
                 m->headers[i].name = relocate(m, m->headers[i].name, dest);
                 m->headers[i].value = relocate(m, m->headers[i].value, dest);

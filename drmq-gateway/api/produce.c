@@ -9,11 +9,17 @@
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/sender.h"
+#include "input/id-queue.h"
 
 static void produce_free(struct http_request *q) {
         struct produce *p = q->userdata;
 
         drmq_operation_free(p->operation);
+        if (p->queue)
+                id_queue_done(p->queue);
+        mem_free(p->queue);
+        mem_free(p->priorities);
+        mem_free((void *) p->ids);
         mem_free(p->messages);
         mem_free(p->headers);
         mem_free(p->results);
@@ -34,6 +40,10 @@ static void put_position(struct writer *w, const struct produce_result *result) 
         writer_put_uint(w, result->partition);
         writer_put_string(w, ",\"offset\":");
         writer_put_uint(w, result->offset);
+        if (result->duplicate != DRMQ_DUPLICATE_NONE)
+                writer_put_string(w, ",\"duplicate\":true");
+        if (result->duplicate == DRMQ_DUPLICATE_DIFFERENT)
+                writer_put_string(w, ",\"content_differs\":true");
 }
 
 static void put_results(struct writer *w, const struct produce *p, size_t n_stored) {
@@ -73,14 +83,16 @@ static void reply_partly_stored(struct produce *p, size_t n_stored) {
 void produce_reply(struct produce *p) {
         struct http_request *q = p->request;
         struct MHD_Response *response;
-        size_t n_stored = 0;
+        size_t n_stored = 0, n_duplicates = 0;
         struct writer w;
 
-        for (size_t i = 0; i < p->n_messages; i++)
+        for (size_t i = 0; i < p->n_messages; i++) {
                 n_stored += p->results[i].is_stored;
-        q->gateway->n_produced += p->is_replayed ? 0 : n_stored;
+                n_duplicates += p->results[i].duplicate != DRMQ_DUPLICATE_NONE;
+        }
+        q->gateway->n_produced += p->is_replayed ? 0 : n_stored - n_duplicates;
         if (p->error < 0) {
-                if (n_stored > 0)
+                if (n_stored > 0 && !p->ids) /* with ids, repeating the request is safe */
                         reply_partly_stored(p, n_stored);
                 else
                         (void) http_fail_errno(q, p->error, p->error_text);
@@ -124,6 +136,10 @@ static int produce(struct http_request *q) {
                 r = produce_parse(p);
         if (r < 0)
                 return r;
+        if (key && p->ids)
+                return http_fail(q, 400, "\"id\" and Idempotency-Key cannot be used together.");
+        if (p->ids)
+                return produce_with_ids(p);
         if (key)
                 return produce_once(p, key);
         sender_submit(backend_of(q)->sender, p);

@@ -224,32 +224,29 @@ static void on_settled(void *userdata) {
         (void) http_reply_problem(q, problem);
 }
 
-static int settle(struct http_request *q,
-                  const struct leases *l,
-                  enum drmq_outcome outcome,
-                  usec_t delay_usec) {
+static int ack(struct http_request *q) {
         drmq_operation *op = NULL;
-        const int r =
-                drmq_receipts_settle(client_of(q), outcome, l->receipts, l->n, delay_usec, &op);
+        struct leases l;
+        int r;
 
+        r = parse_leases(q, "lease leases", &l);
+        if (r < 0)
+                return r;
+        r = drmq_receipts_settle(client_of(q), DRMQ_OUTCOME_ACK, l.receipts, l.n, 0, &op);
         return await_operation(q, r, op, on_settled);
 }
 
-static int ack(struct http_request *q) {
-        struct leases l;
-        const int r = parse_leases(q, "lease leases", &l);
-
-        return r < 0 ? r : settle(q, &l, DRMQ_OUTCOME_ACK, 0);
-}
-
 static int nack(struct http_request *q) {
+        drmq_operation *op = NULL;
+        const char *reason = "";
         bool is_rejected = false;
         uint64_t delay_ms = 0;
         struct leases l;
-        int has_delay;
+        int has_delay, r;
 
-        if (parse_leases(q, "lease leases delay_ms reject", &l) < 0 ||
-            http_json_bool(q, "reject", &is_rejected) < 0)
+        if (parse_leases(q, "lease leases delay_ms reject reason", &l) < 0 ||
+            http_json_bool(q, "reject", &is_rejected) < 0 ||
+            http_json_string(q, "reason", &reason) < 0)
                 return -EINVAL;
         has_delay = http_json_uint(q, "delay_ms", 0, DELAY_MS_MAX, &delay_ms);
         if (has_delay < 0)
@@ -260,10 +257,15 @@ static int nack(struct http_request *q) {
                         400,
                         "A rejected message is not redelivered, so it cannot have \"delay_ms\".");
         /* To libdrmq, a delay of 0 means the group's back-off. */
-        return settle(q,
-                      &l,
-                      is_rejected ? DRMQ_OUTCOME_REJECT : DRMQ_OUTCOME_NACK,
-                      has_delay ? MAX(delay_ms, UINT64_C(1)) * USEC_PER_MSEC : 0);
+        r = drmq_receipts_nack_with_reason(client_of(q),
+                                           l.receipts,
+                                           l.n,
+                                           is_rejected,
+                                           has_delay ? MAX(delay_ms, UINT64_C(1)) * USEC_PER_MSEC
+                                                     : 0,
+                                           reason,
+                                           &op);
+        return await_operation(q, r, op, on_settled);
 }
 
 static int extend(struct http_request *q) {

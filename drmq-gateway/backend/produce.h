@@ -14,6 +14,7 @@ struct produce_result {
         uint64_t offset;
         uint32_t partition;
         bool is_stored;
+        enum drmq_duplicate duplicate; /* of a message with an id */
 };
 
 struct produce {
@@ -27,6 +28,10 @@ struct produce {
         struct drmq_outgoing *messages;
         struct drmq_header *headers;
         struct produce_result *results;
+        uint8_t *priorities;
+        const char **ids; /* NULL if the messages have none */
+        size_t n_priorities_allocated, n_ids_allocated;
+        unsigned priority_max;
         size_t n_messages, n_messages_allocated, n_headers, n_headers_allocated;
 
         int error; /* the first one */
@@ -35,6 +40,10 @@ struct produce {
         /* With an Idempotency-Key. */
         drmq_operation *operation;
         bool is_replayed;
+
+        /* With ids. */
+        struct id_queue *queue;
+        size_t n_started, n_finished;
 
         /* For the sender. */
         struct list link;
@@ -49,6 +58,8 @@ struct produce {
 int produce_parse(struct produce *p);
 /* Sends the messages under an idempotency key, and replies. */
 int produce_once(struct produce *p, const char *key);
+/* Sends the messages under their ids, and replies. */
+int produce_with_ids(struct produce *p);
 /* Records the error, unless there is one already. */
 void produce_set_error(struct produce *p, int error, const char *text);
 /* Replies with the results or the error. */

@@ -82,9 +82,12 @@ static uint32_t on_partition(void *userdata,
 }
 
 /* Sets o->n_partitions. The producer reveals the number only to a partition callback; ours returns a
- * partition that does not exist, so nothing is sent. Returns -EAGAIN while the topic is looked up. */
-static int count_partitions(struct outlet *o, const char *topic) {
+ * partition that does not exist, so nothing is sent. Returns -EAGAIN while the topic is looked up,
+ * and -EOPNOTSUPP if the cluster would ignore @priority. */
+static int count_partitions(struct outlet *o, const char *topic, unsigned priority) {
         int r;
+
+        (void) drmq_producer_set_priority(o->producer, priority);
 
         o->n_partitions = 0;
         r = drmq_producer_send(
@@ -161,6 +164,7 @@ static void send_messages(struct sender *s, struct produce *p, uint32_t n_partit
                 p->results[i].produce = p;
                 m.tag = (uintptr_t) &p->results[i];
                 p->n_pending++;
+                (void) drmq_producer_set_priority(producer, p->priorities[i]);
                 r = drmq_producer_send(producer, &m);
                 if (r < 0) {
                         p->n_pending--;
@@ -177,7 +181,8 @@ static usec_t deadline_of(const struct sender *s, const struct produce *p) {
 
 /* Returns false if the request has to go on waiting. */
 static bool try_send(struct sender *s, struct produce *p) {
-        int r = p->outlet ? count_partitions(p->outlet, p->request->topic) : -ENOMEM;
+        int r = p->outlet ? count_partitions(p->outlet, p->request->topic, p->priority_max)
+                          : -ENOMEM;
 
         /* The lookup has the same timeout and a better message, so it gets a moment longer. */
         if (r == -EAGAIN && now_monotonic_usec() < deadline_of(s, p) + 5 * POLL_USEC)

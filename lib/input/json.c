@@ -30,6 +30,8 @@ enum field {
         FIELD_DELAY_MS,
         FIELD_EXPIRES_AT,
         FIELD_TTL_MS,
+        FIELD_PRIORITY,
+        FIELD_ID,
         /* kcat's names for the value and the timestamp. */
         FIELD_PAYLOAD,
         FIELD_TS,
@@ -58,6 +60,8 @@ static const char *const field_names[N_FIELDS] = {
         [FIELD_DELAY_MS] = "delay_ms",
         [FIELD_EXPIRES_AT] = "expires_at_ms",
         [FIELD_TTL_MS] = "ttl_ms",
+        [FIELD_PRIORITY] = "priority",
+        [FIELD_ID] = "id",
         [FIELD_PAYLOAD] = "payload",
         [FIELD_TS] = "ts",
         [FIELD_OFFSET] = "offset",
@@ -480,6 +484,45 @@ static int read_times(struct json_message *m, const struct fields *f) {
         return r;
 }
 
+/* ---- Priority and id ---- */
+
+static int read_priority(struct json_message *m, struct json_text v) {
+        int64_t priority;
+        char *text;
+        size_t n;
+        int r;
+
+        m->priority = m->default_priority;
+        r = read_text(m, v, FIELD_PRIORITY, &text, &n);
+        if (r < 0 || !text)
+                return r;
+        if (strlen(text) != n || parse_int64(without_zero_fraction(text), &priority) < 0 ||
+            priority < 0 || priority > DRMQ_PRIORITY_MAX)
+                return reject(m, "\"priority\" must be 0, 1, 2 or 3");
+        m->priority = (unsigned) priority;
+        return 0;
+}
+
+/* A number is the same id as the string of its digits. */
+static int read_id(struct json_message *m, struct json_text v) {
+        const bool is_number = is_set(v) && (*v.p == '-' || (*v.p >= '0' && *v.p <= '9'));
+        char *text;
+        size_t n;
+        int r;
+
+        r = read_text(m, v, FIELD_ID, &text, &n);
+        m->id = text;
+        if (r < 0 || !text)
+                return r;
+        if ((!is_string(v) && !is_number) || n == 0 || n > DRMQ_ID_MAX || strlen(text) != n)
+                return reject(m,
+                              "\"id\" must be a number, or a string of 1 to %u bytes without NUL",
+                              DRMQ_ID_MAX);
+        if (is_number)
+                (void) without_zero_fraction(text);
+        return 0;
+}
+
 /* ---- Ignored fields ---- */
 
 /* Whether the user's data is lost by ignoring this field. */
@@ -549,6 +592,10 @@ static int read_fields(struct json_message *m, const struct fields *f, bool igno
                 r = read_timestamp(m, f->of[f->timestamp], f->timestamp);
         if (r >= 0)
                 r = read_times(m, f);
+        if (r >= 0)
+                r = read_priority(m, f->of[FIELD_PRIORITY]);
+        if (r >= 0)
+                r = read_id(m, f->of[FIELD_ID]);
         return r < 0 ? r : read_headers(m, f->of[FIELD_HEADERS]);
 }
 

@@ -26,8 +26,11 @@
 struct json_message {
         size_t headers_max;                 /* may be set to a lower limit than JSON_HEADERS_MAX */
         struct message_times default_times; /* may be set: for an object without its own */
+        unsigned default_priority;          /* likewise */
         struct drmq_outgoing outgoing;
         struct message_times times; /* the caller applies them to outgoing */
+        unsigned priority;
+        const char *id; /* for de-duplication; NULL: none */
         /* The id of the cluster that the message was read from, if its "topic" field still names
          * the topic that it was read from. Otherwise absent. */
         struct json_text returns_to;

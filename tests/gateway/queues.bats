@@ -241,3 +241,51 @@ take() {
         post ack "{\"lease\":$acked}"
         replies 200
 }
+
+@test "ids and priorities: a repetition through another gateway is a duplicate" {
+        local produce=/topics/$topic/produce
+
+        create 4
+        seq 300 | jq -c '{id: "job\(.)", value: ., priority: (. % 4)}' >"$BATS_TEST_TMPDIR/jobs"
+        http POST "$produce" --data-binary "@$BATS_TEST_TMPDIR/jobs"
+        replies 200 '.count == 300 and (.results | all(has("duplicate") | not))'
+        first=$(jq -c '.results[2]' "$reply")
+        via two
+        http POST "$produce" -d '{"id":"job3","value":3}'
+        replies 200 "{partition, offset} == $first and .duplicate and (has(\"content_differs\") | not)"
+        http POST "$produce?id=job3" -H 'Content-Type: application/octet-stream' -d other
+        replies 200 "{partition, offset} == $first and .duplicate and .content_differs"
+        http POST "$produce?priority=1" -d '{"value":301}'
+        http POST "$produce" -H 'Idempotency-Key: job3' -d '[{"value":302,"priority":2},{"value":303,"priority":3}]'
+        replies 200 '.count == 2'
+        take 303
+        jq -e '.messages | all((.priority // 0) == (.value | tonumber % 4))' "$reply"
+
+        http POST "$produce" -d '[{"id":"a","value":1},{"value":2}]'
+        replies 400 '.detail | contains("\"id\"")'
+        http POST "$produce?id=" -d '{"value":1}'
+        replies 400 '.detail | contains("\"id\"")'
+        http POST "$produce?priority=4" -d '{"value":1}'
+        replies 400 '.detail | contains("priority")'
+}
+
+@test "the reason of a nack is on every replica, and in the dead letter" {
+        local shard node
+
+        create 1
+        shard=$(drmqctl topics describe "$topic" --json | jq '.partitions[0].shard')
+        text_bytes() { drmqctl -b "$(cluster_address "$1")" metrics | sed -n "s/^drmq_failure_texts_bytes{shard=\"$shard\"} //p"; }
+        has_texts() { [ "$(text_bytes "$1")" -ge 1152 ]; }
+        drmq-send "$topic" a
+        take 1 '"max_attempts":2'
+        post nack "{\"lease\":$(lease),\"delay_ms\":0,\"reason\":\"$(printf %02000d 0)\"}"
+        replies 200
+        for node in 1 2 3; do
+                wait_until has_texts "$node"
+        done
+        take 1
+        post nack "{\"lease\":$(lease),\"reason\":\"no such user\"}"
+        wait_until dead_letters_are 1
+        [ "$(drmqctl dlq show "$group" "$topic" --json | jq -r .error)" = "no such user" ]
+        grep -q 'no such user' "$reply"
+}

@@ -227,6 +227,23 @@ serves_store() { # NODE
         grep 'The log of shard 1 is .* ahead of the clock' "$(drmqd_dir ahead)/log"
 }
 
+@test "a directory with an error text and a de-duplication window is read" {
+        local data socket
+        data=$(drmqd_dir failures)/data
+        socket=unix:$(drmqd_dir failures)/socket
+        mkdir "$(drmqd_dir failures)"
+        tar -C "$(drmqd_dir failures)" -xzf "$golden/failures/stopped.tar.gz"
+        drmqctl log dump "$data" --shard 1 | grep 'remember 500 ids'
+        drmqctl log dump "$data" --shard 1 | grep 'error texts for the next operation: 1, of 13 bytes'
+        grep -raq --include="checkpoint*" 'no such user' "$data"
+        drmqctl log verify "$data"
+        start_drmqd_as failures
+        run drmqctl -b "$socket" metrics
+        stop_drmqd failures
+        [[ $output == *'drmq_failure_texts_bytes{shard="1"} 141'* ]]
+        [[ $output == *'drmq_dedup_ids_limit{shard="1"} 500'* ]]
+}
+
 @test "a directory with Kafka configs, message limits and a compaction lag is read" {
         local data
         data=$(drmqd_dir tuned)/data

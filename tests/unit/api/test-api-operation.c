@@ -94,3 +94,63 @@ TEST(another_client_settles_a_receipt) {
         drmq_client_free(c);
         server_end(&s, SIGKILL);
 }
+
+static bool has_header(const drmq_message *m, const char *name, const void *value, size_t n) {
+        size_t n_name, n_value;
+        const char *found;
+        const void *p;
+
+        for (size_t i = 0; drmq_message_header(m, i, &found, &n_name, &p, &n_value) >= 0; i++)
+                if (n_name == strlen(name) && memcmp(found, name, n_name) == 0)
+                        return n_value == n && memcmp(p, value, n) == 0;
+        return false;
+}
+
+TEST(each_message_of_a_nack_keeps_its_own_reason) {
+        char reasons[40][DRMQ_FAILURE_TEXT_MAX + 2] = {};
+        struct drmq_lease leases[ELEMENTSOF(reasons)];
+        struct server s = {};
+        drmq_consumer *k;
+        drmq_member *m;
+        drmq_client *c;
+        uint64_t offset;
+
+        server_start(&s);
+        ASSERT_OK(drmq_client_new(s.brokers, &c));
+        for (size_t i = 0; i < ELEMENTSOF(reasons); i++) {
+                reasons[i][0] = (char) ('A' + i);
+                ASSERT_EQ(send_once(c, reasons[i], "v", &offset), 0);
+        }
+        /* The limit falls inside the last character. */
+        memset(reasons[0], 'x', DRMQ_FAILURE_TEXT_MAX - 1);
+        memcpy(reasons[0] + DRMQ_FAILURE_TEXT_MAX - 1, "\xc3\xa9", 3);
+
+        ASSERT_OK(drmq_member_new(c, "g", &m));
+        ASSERT_OK(drmq_member_set_window(m, ELEMENTSOF(reasons)));
+        ASSERT_OK(drmq_member_subscribe(m, "t", DRMQ_FROM_BEGINNING, 0));
+        for (size_t i = 0; i < ELEMENTSOF(reasons); i++) {
+                ASSERT_EQ(drmq_member_poll(m, 1, 30 * USEC_PER_SEC), 1);
+                drmq_member_lease(m, 0, leases + i);
+        }
+        /* Without a dispatch in between, they share a request and a row. */
+        ASSERT_OK(drmq_client_set_nonblocking(c, true));
+        for (size_t i = 0; i < ELEMENTSOF(reasons); i++)
+                ASSERT_OK(drmq_member_nack_with_reason(
+                        m, leases + i, true, 0, reasons[leases[i].offset]));
+        ASSERT_OK(drmq_client_set_nonblocking(c, false));
+        ASSERT_OK(drmq_member_flush(m));
+
+        ASSERT_OK(drmq_consumer_new(c, &k));
+        ASSERT_OK(drmq_consumer_subscribe(k, "dlq.g.t", NULL, 0, DRMQ_FROM_BEGINNING, 0));
+        for (size_t i = 0; i < ELEMENTSOF(reasons); i++) {
+                ASSERT_EQ(drmq_consumer_poll(k, 1, 30 * USEC_PER_SEC), 1);
+                ASSERT_TRUE(has_header(drmq_consumer_message(k, 0),
+                                       "drmq-dead-reason",
+                                       reasons[i],
+                                       i == 0 ? DRMQ_FAILURE_TEXT_MAX - 1 : 1));
+        }
+        drmq_consumer_free(k);
+        drmq_member_free(m);
+        drmq_client_free(c);
+        server_end(&s, SIGKILL);
+}

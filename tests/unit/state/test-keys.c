@@ -78,6 +78,42 @@ TEST(the_oldest_keys_make_room) {
         ASSERT_EQ(s->keys.n_results, KEY_RESULTS_MAX);
 }
 
+static void set_window(struct state *s, uint64_t n_max, int64_t age_ms) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+
+        key_window_write(&w, &(struct key_window){ n_max, age_ms, START_MS });
+        ASSERT_OK(state_apply(s,
+                              &(struct entry){ .index = s->index + 1,
+                                               .term = 1,
+                                               .append_time_ms = s->time_ms,
+                                               .kind = ENTRY_GROUP,
+                                               .body = w.data,
+                                               .body_bytes = (uint32_t) w.size }));
+}
+
+TEST(a_logged_window_takes_effect_at_its_entry_and_survives_a_checkpoint) {
+        _cleanup_(state_freep) struct state *s = NULL, *copy = NULL;
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+
+        ASSERT_OK(state_new(&s));
+        apply(s, START_MS, 0, 20, 1);
+        set_window(s, 10, 1000);
+        ASSERT_TRUE(!find(s, 9, START_MS) && find(s, 10, START_MS));
+        ASSERT_EQ(s->keys.n_evicted, 10);
+        ASSERT_EQ(keys_oldest_ms(&s->keys, START_MS + 400), 400);
+        apply(s, START_MS + 1001, 0, 0, 0);
+        ASSERT_TRUE(!keys_are_used(s));
+        ASSERT_EQ(s->keys.n_evicted, 10); /* those had their time */
+
+        set_window(s, KEYS_MAX + 1, 2 * KEY_AGE_MS_MAX);
+        apply(s, s->time_ms, 0, KEYS_MAX + 1, 1);
+        ASSERT_OK(state_encode(s, &w));
+        ASSERT_OK(state_new(&copy));
+        ASSERT_OK(state_decode(copy, w.data, w.size));
+        keys_expire(&copy->keys, s->time_ms + 2 * KEY_AGE_MS_MAX);
+        ASSERT_EQ(copy->keys.by_hash.n_nodes, KEYS_MAX + 1);
+}
+
 TEST(a_checkpoint_keeps_the_keys_and_rejects_unknown_sections) {
         _cleanup_(state_freep) struct state *s = NULL, *copy = NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 }, section = { 0 };
