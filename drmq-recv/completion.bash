@@ -5,11 +5,11 @@
 _drmq_recv() {
         local cur prev args
 
-        _drmq_begin "-g --group --exec -P --parallel --to --take --lease --tries --backoff --from --partition --read-from --rack -n --count --idle -f --format --commit-interval --dir -b \
+        _drmq_begin "-g --group --exec -P --parallel --to --take --lease --tries --backoff --per-key --rate --concurrency --from --partition --read-from --rack -n --count --idle -f --format --commit-interval --dir -b \
                 --brokers --ca --cert --cert-key --user --password-file --token-file --timeout --time-limit --stop-timeout --config"
 
         case $prev in
-        -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --partition | --rack | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --time-limit | --stop-timeout)
+        -g | --group | --exec | -P | --parallel | --take | --lease | --tries | --backoff | --per-key | --rate | --concurrency | --partition | --rack | -n | --count | --idle | -f | --format | --commit-interval | --timeout | --time-limit | --stop-timeout)
                 return
                 ;;
         --to)
@@ -47,6 +47,7 @@ _drmq_recv() {
 
         if [[ $cur == -* ]]; then
                 _drmq_offer -g --group= --ordered --exec= -P --parallel= --to= --keep-headers --no-commit --peek --take= --lease= --tries= --backoff= \
+                        --per-key= --rate= --concurrency= \
                         --single --from= --partition= --read-from= --rack= -e --exit-at-end -n --count= --idle= \
                         --fail-if-empty -0 --null -f --format= --json --framed --commit-interval= --dir= \
                         --time-limit= --stop-timeout= --config= --uncommitted --progress -b --brokers= \

@@ -19,6 +19,9 @@ _arguments -s -S \
         '--lease=[with -g\: redeliver an unresponsive member'\''s messages after TIME (default 30s)]:time: ' \
         '--tries=[with -g\: dead-letter a message after N failed attempts (default 5)]:n: ' \
         '--backoff=[with -g\: retry delay, which doubles from MIN up to MAX (default 1s\:5min)]:min[\:max]: ' \
+        '--per-key=[with -g\: let the group process up to N messages of one key at a time; 1 keeps each key in order]:value: ' \
+        '--rate=[with -g\: limit the whole group to RATE messages, such as 10/s]:value: ' \
+        '--concurrency=[with -g\: let the whole group process up to N messages at a time]:value: ' \
         '--single[read as a standalone consumer; with -g\: resume at GROUP'\''s committed offset and commit progress]' \
         '--from=[where to start\: beginning (default), end, a time, an offset, or -N for the last N messages]:where:(beginning end today yesterday)' \
         '--partition=[read only these partitions]:nm: ' \

@@ -12,10 +12,12 @@
 #include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/group-settings.h"
 #include "cli/interrupt.h"
 #include "cli/options.h"
 #include "cli/where.h"
 #include "drmq-recv/directory.h"
+#include "drmq-recv/group-options.h"
 #include "drmq-recv/ordered.h"
 #include "drmq-recv/receiver.h"
 #include "drmq-recv/share.h"
@@ -46,6 +48,9 @@ enum {
         ARG_LEASE,
         ARG_TRIES,
         ARG_BACKOFF,
+        ARG_PER_KEY,
+        ARG_RATE,
+        ARG_CONCURRENCY,
         ARG_PROGRESS,
         ARG_TIMEOUT,
         ARG_DIR,
@@ -54,9 +59,6 @@ enum {
 };
 
 #define PARTITIONS_MAX 1024u
-/* Of drmq_member_set_lease() and drmq_member_set_backoff(). */
-#define LEASE_MAX_USEC (12 * USEC_PER_HOUR)
-#define BACKOFF_MAX_USEC (5 * USEC_PER_MINUTE)
 /* drmq-worker@.service has a TimeoutStopSec= that is longer than this maximum. */
 #define STOP_TIMEOUT_MAX_USEC USEC_PER_HOUR
 #define STOP_TIMEOUT_OF_FILE_USEC USEC_PER_MINUTE
@@ -130,6 +132,21 @@ static const struct option_spec options[] = {
           "backoff",
           "MIN[:MAX]",
           "with -g: retry delay, which doubles from MIN up to MAX (default 1s:5min)",
+          false },
+        { ARG_PER_KEY,
+          "per-key",
+          "N",
+          "with -g: let the group process up to N messages of one key at a time; 1 keeps each key in order",
+          false },
+        { ARG_RATE,
+          "rate",
+          "RATE",
+          "with -g: limit the whole group to RATE messages, such as 10/s",
+          false },
+        { ARG_CONCURRENCY,
+          "concurrency",
+          "N",
+          "with -g: let the whole group process up to N messages at a time",
           false },
         { ARG_SINGLE,
           "single",
@@ -233,6 +250,7 @@ static struct receiver_config arg_config = {
 
 /* With -g, and without --single. */
 static struct share_config arg_share = { .worker.n_jobs = 1 };
+static struct drmq_group_setting arg_settings[DRMQ_GROUP_KEYS]; /* value 0: not given */
 
 static const char *arg_file_path;
 static struct worker_file arg_file;
@@ -317,16 +335,6 @@ static int parse_number(const struct options *o, const char *value, uint64_t max
         return r;
 }
 
-static int parse_lease(const struct options *o, const char *value) {
-        int r;
-
-        r = options_duration(o, value, &arg_share.lease_usec);
-        if (r >= 0 &&
-            (arg_share.lease_usec < USEC_PER_SEC || arg_share.lease_usec > LEASE_MAX_USEC))
-                return options_error(o, "Option --lease: '%s' is not between 1s and 12h", value);
-        return r;
-}
-
 static int parse_time_limit(const struct options *o, const char *value) {
         const int r = options_duration(o, value, &arg_share.worker.time_limit_usec);
 
@@ -345,30 +353,14 @@ static int parse_stop_timeout(const struct options *o, const char *value) {
         return r;
 }
 
-static int parse_backoff(const struct options *o, const char *value) {
-        usec_t *min = &arg_share.backoff_min_usec, *max = &arg_share.backoff_max_usec;
-        const char *colon = strchr(value, ':');
-        _cleanup_(mem_freep) char *first = NULL;
+static int parse_setting(const struct options *o, enum drmq_group_key key, const char *value) {
+        const int r = group_setting_parse(o, key, value, arg_settings + key);
 
-        first = mem_strndup(value, colon ? (size_t) (colon - value) : strlen(value));
-        if (!first)
-                return log_oom();
-        if (parse_duration(first, min) < 0 || (colon && parse_duration(colon + 1, max) < 0) ||
-            *min == 0)
-                return options_error(
-                        o, "Option --backoff: '%s' is not MIN[:MAX], such as 1s or 1s:5min", value);
-        if (*min < USEC_PER_MSEC || MAX(*min, *max) > USEC_PER_DAY)
-                return options_error(
-                        o, "Option --backoff: '%s' is not between 1ms and a day", value);
-        options_check_unit(o, first, /* min_usec= */ 100 * USEC_PER_SEC);
-        if (colon)
-                options_check_unit(o, colon + 1, OPTIONS_UNITLESS_USEC);
-        else
-                *max = MAX(*min, BACKOFF_MAX_USEC);
-        if (*max < *min)
-                return options_error(
-                        o, "Option --backoff: '%s' has a MAX that is less than MIN", value);
-        return 0;
+        arg_share.lease_usec = arg_settings[DRMQ_GROUP_LEASE].value * USEC_PER_MSEC;
+        arg_share.worker.n_tries = arg_settings[DRMQ_GROUP_TRIES].value;
+        arg_share.backoff_min_usec = arg_settings[DRMQ_GROUP_BACKOFF].value * USEC_PER_MSEC;
+        arg_share.backoff_max_usec = arg_settings[DRMQ_GROUP_BACKOFF].second * USEC_PER_MSEC;
+        return r;
 }
 
 static int parse_topic(const struct options *o, const char *value, const char **ret) {
@@ -475,11 +467,17 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_TAKE:
                 return parse_number(o, value, WINDOW_MAX, &arg_share.window);
         case ARG_LEASE:
-                return parse_lease(o, value);
+                return parse_setting(o, DRMQ_GROUP_LEASE, value);
         case ARG_TRIES:
-                return parse_number(o, value, UINT32_MAX, &arg_share.worker.n_tries);
+                return parse_setting(o, DRMQ_GROUP_TRIES, value);
         case ARG_BACKOFF:
-                return parse_backoff(o, value);
+                return parse_setting(o, DRMQ_GROUP_BACKOFF, value);
+        case ARG_PER_KEY:
+                return parse_setting(o, DRMQ_GROUP_PER_KEY, value);
+        case ARG_RATE:
+                return parse_setting(o, DRMQ_GROUP_RATE, value);
+        case ARG_CONCURRENCY:
+                return parse_setting(o, DRMQ_GROUP_CONCURRENCY, value);
         case ARG_PROGRESS:
                 arg_config.progress = PROGRESS_ALWAYS;
                 return 0;
@@ -584,6 +582,15 @@ static int check_group_options(const struct options *o) {
         return exclude_all(o, ARG_EXEC, of_printing, ELEMENTSOF(of_printing));
 }
 
+static int check_limit_options(const struct options *o) {
+        for (enum drmq_group_key key = DRMQ_GROUP_PER_KEY; key < DRMQ_GROUP_KEYS; key++)
+                if (arg_settings[key].value > 0 && (!is_shared() || arg_ordered))
+                        return options_error(o,
+                                             "--%s needs -g, without --single, --ordered or --peek",
+                                             group_setting_name(key));
+        return 0;
+}
+
 static int check_options(const struct options *o) {
         static const int forms[] = { '0', 'f', ARG_JSON, ARG_FRAMED };
         static const int of_network[] = { 'g',        ARG_SINGLE,          ARG_READ_FROM,
@@ -606,7 +613,9 @@ static int check_options(const struct options *o) {
                 return options_error(o, "--rack needs --read-from any");
         if (!arg_group && options_has(o, ARG_COMMIT_INTERVAL))
                 return options_error(o, "--commit-interval needs --single and -g");
-        r = arg_ordered ? check_ordered_options(o) : 0;
+        r = check_limit_options(o);
+        if (r >= 0 && arg_ordered)
+                r = check_ordered_options(o);
         return r < 0 ? r : check_group_options(o);
 }
 
@@ -668,6 +677,9 @@ static int apply_setting(struct options *o, enum worker_key key) {
                 [WORKER_TRIES] = ARG_TRIES,
                 [WORKER_BACKOFF] = ARG_BACKOFF,
                 [WORKER_LEASE] = ARG_LEASE,
+                [WORKER_PER_KEY] = ARG_PER_KEY,
+                [WORKER_RATE] = ARG_RATE,
+                [WORKER_CONCURRENCY] = ARG_CONCURRENCY,
                 [WORKER_TO] = ARG_TO,
                 [WORKER_KEEP_HEADERS] = ARG_KEEP_HEADERS,
                 [WORKER_STOP_TIMEOUT] = ARG_STOP_TIMEOUT,
@@ -818,7 +830,7 @@ static int run_directory(void) {
 }
 
 static int run_shared(void) {
-        const int r = arg_stop_usec > 0 ? interrupt_repeat(arg_stop_usec, STOP_KILL_USEC) : 0;
+        int r = arg_stop_usec > 0 ? interrupt_repeat(arg_stop_usec, STOP_KILL_USEC) : 0;
 
         if (r < 0)
                 return log_error_errno(r, "Cannot create the timer for --stop-timeout: %m");
@@ -840,8 +852,12 @@ static int run_shared(void) {
         arg_share.idle_usec = arg_config.idle_usec;
         arg_share.fail_if_empty = arg_config.fail_if_empty;
         arg_share.progress = arg_config.progress;
-        return arg_ordered ? ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share)
-                           : share_run(client, &arg_share);
+        if (arg_ordered)
+                return ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share);
+        r = group_options_apply(client, &arg_share, arg_settings);
+        if (r == -ECANCELED && interrupt_count() > 0)
+                return EXIT_DONE;
+        return r < 0 ? r : share_run(client, &arg_share);
 }
 
 /* What is read is what the group has not done yet; it commits nothing. */

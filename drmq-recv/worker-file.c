@@ -28,6 +28,9 @@ static const char *const key_names[WORKER_N_KEYS] = {
         [WORKER_TRIES] = "tries",
         [WORKER_BACKOFF] = "backoff",
         [WORKER_LEASE] = "lease",
+        [WORKER_PER_KEY] = "per_key",
+        [WORKER_RATE] = "rate",
+        [WORKER_CONCURRENCY] = "concurrency",
         [WORKER_TO] = "to",
         [WORKER_KEEP_HEADERS] = "keep_headers",
         [WORKER_STOP_TIMEOUT] = "stop_timeout",
@@ -45,7 +48,7 @@ static _printf_(3, 4) int reject(struct worker_file *f, unsigned line, const cha
 }
 
 static int reject_key(struct worker_file *f, const struct ini_line *line) {
-        char known[160];
+        char known[200];
         size_t n = 0;
 
         for (size_t i = 0; i < WORKER_N_KEYS; i++) {

@@ -5,10 +5,14 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --produce --consume --requests --connections --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --produce --consume --requests --connections --timeout"
 
         case $prev in
-        --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
+        --breaker)
+                _drmq_offer on off default
+                return
+                ;;
+        --concurrency | --per-key | --lease | --tries | --backoff | --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
                 return
                 ;;
         --before)
@@ -66,6 +70,7 @@ _drmqctl() {
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --expires= --label= \
+                        --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
                         --produce= --consume= --requests= --connections= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
@@ -97,7 +102,7 @@ _drmqctl() {
                 _drmq_offer list create describe alter purge delete
                 ;;
         groups)
-                _drmq_offer list describe why reset ack nack commit pause resume delete
+                _drmq_offer list describe alter why reset ack nack commit pause resume delete
                 ;;
         users)
                 _drmq_offer list add passwd role remove

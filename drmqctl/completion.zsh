@@ -33,7 +33,13 @@ _arguments -C -s -S \
         '--auto[transfer-leader\: let the balancer choose the leader again]' \
         '--partition=[topics purge, groups why, commit, reset\: the partition]:n: ' \
         '--delay=[groups nack\: redeliver after TIME]:time: ' \
-        '--rate=[dlq redrive\: maximum message rate]:rate: ' \
+        '--rate=[dlq redrive, groups alter\: maximum message rate]:rate: ' \
+        '--concurrency=[groups alter\: lease up to N messages at a time, or none]:value: ' \
+        '--per-key=[groups alter\: lease up to N messages of one key, or none]:value: ' \
+        '--lease=[groups alter\: the time of a lease (default 30s)]:value: ' \
+        '--tries=[groups alter\: dead-letter after N failures (default 5)]:value: ' \
+        '--backoff=[groups alter\: retry delay (default 1s\:5min)]:value: ' \
+        '--breaker=[groups alter\: pause if most messages become dead letters]:value:(on off default)' \
         '--interval=[top\: refresh every TIME (default 1s)]:time: ' \
         '(-n --count)'{-n+,--count=}'[top\: print N reports (default 1) and exit]:n: ' \
         '--replicas=[topics create, shards add, alter\: number of replicas]:n: ' \
@@ -89,7 +95,7 @@ first)
                 'shell:send, receive and acknowledge messages interactively or from a script on stdin'
                 'topics:list, create, describe, alter, purge, delete'
                 'offsets:show the offset of each partition of a topic'
-                'groups:list, describe, why, reset, ack, nack, commit, pause, resume, delete'
+                'groups:list, describe, alter, why, reset, ack, nack, commit, pause, resume, delete'
                 'dlq:list, show, redrive, purge'
                 'whoami:show the user and the role that the node sees'
                 'users:list, add, passwd, role, remove'
@@ -175,6 +181,7 @@ rest)
                         verbs=(
                                 'list:list consumer groups with their topics and lag'
                                 'describe:show a group with its partitions, members and leases'
+                                'alter:change the settings and limits of a group'
                                 'why:show the delivery state of a message in a group'
                                 'reset:move a group to another offset'
                                 'ack:acknowledge messages; drmq-recv --no-commit --json prints their leases'
@@ -185,7 +192,7 @@ rest)
                                 'delete:delete a group and its progress'
                         )
                         _describe verb verbs
-                elif [[ $words[2] == (describe|why|reset|commit|pause|resume|delete) ]]; then
+                elif [[ $words[2] == (describe|alter|why|reset|commit|pause|resume|delete) ]]; then
                         if ((CURRENT == 3)); then
                                 _drmq_groups
                         elif ((CURRENT == 4)); then

@@ -10,9 +10,11 @@
 #include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/group-settings.h"
 #include "cli/lease.h"
 #include "cli/survey.h"
 #include "cli/where.h"
+#include "drmqctl/groups-alter.h"
 #include "drmqctl/groups-ordered.h"
 #include "dlq/letters.h"
 #include "drmqctl/view.h"
@@ -327,8 +329,9 @@ int groups_describe(char **args, size_t n_args, void *userdata) {
                 { "Partitions", "partitions", OUTPUT_LIST },
                 { "Members", "member_list", OUTPUT_LIST },
                 { "Positions", "positions", OUTPUT_LIST }, /* of topics that it reads alone */
+                { "Settings", "settings", OUTPUT_LIST },
         };
-        _cleanup_(output_freep) struct output *o = NULL, *positions = NULL;
+        _cleanup_(output_freep) struct output *o = NULL, *positions = NULL, *settings = NULL;
         const struct drmq_group_info *infos;
         const struct view *v = userdata;
         struct sum s = { 0 };
@@ -347,8 +350,13 @@ int groups_describe(char **args, size_t n_args, void *userdata) {
         r = drmq_groups(v->client, args[0], /* with_members= */ true, &infos, &n);
         if ((r == -ENOENT || r == -EINVAL) && output_size(positions) > 0)
                 return describe_single(v, args[0], &positions, n_left);
+        if (r == -ENOENT)
+                return group_describe_unused(v, args[0]);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", args[0]);
+        r = group_setting_rows(v, args[0], infos, n, &settings);
+        if (r < 0)
+                return r;
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
                 return log_oom();
@@ -377,6 +385,7 @@ int groups_describe(char **args, size_t n_args, void *userdata) {
         output_list(o, group_partition_rows(v, infos, n));
         output_list(o, group_member_rows(infos, n));
         output_list(o, TAKE_PTR(positions));
+        output_list(o, TAKE_PTR(settings));
         return view_show(v, o);
 }
 
@@ -509,9 +518,11 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 { "Failures", "failures", OUTPUT_NUMBER },
                 { "Member", "member_name", OUTPUT_TEXT },
                 { "For", "left_usec", OUTPUT_DURATION, "Time left" },
+                { "Limited by", "limited_by", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
+        char limit[GROUP_SETTING_TEXT_MAX] = "";
         struct drmq_group_why why;
         uint32_t partition;
         uint64_t offset;
@@ -541,6 +552,11 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 r = find_end(v, args, partition, offset, &why);
                 if (r < 0)
                         return r;
+        } else {
+                r = group_explain_throttle(v->client, args[0], args[1], partition, &why, limit);
+                if (r < 0)
+                        return connect_error(
+                                v->client, r, "Cannot get the limits of group %s", args[0]);
         }
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
@@ -564,6 +580,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 output_number(o, why.left_usec);
         else
                 output_none(o);
+        output_text(o, limit[0] ? limit : NULL);
         return view_show(v, o);
 }
 

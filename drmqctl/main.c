@@ -11,6 +11,7 @@
 #include "cli/rate.h"
 #include "cli/verbs.h"
 #include "drmqctl/balance.h"
+#include "drmqctl/groups-alter.h"
 #include "drmqctl/quotas.h"
 #include "drmqctl/dedup.h"
 #include "drmqctl/scrub.h"
@@ -153,7 +154,41 @@ static const struct option_spec options[] = {
           "topics purge, groups why, commit, reset: the partition",
           true },
         { ARG_DELAY, "delay", "TIME", "groups nack: redeliver after TIME", true },
-        { ARG_RATE, "rate", "N[/s|/min|/h]", "dlq redrive: maximum message rate", true },
+        { ARG_RATE,
+          "rate",
+          "N[/s|/min|/h]",
+          "dlq redrive, groups alter: maximum message rate",
+          true },
+        { ARG_GROUP_CONCURRENCY,
+          "concurrency",
+          "N",
+          "groups alter: lease up to N messages at a time, or none",
+          true },
+        { ARG_GROUP_PER_KEY,
+          "per-key",
+          "N",
+          "groups alter: lease up to N messages of one key, or none",
+          true },
+        { ARG_GROUP_LEASE,
+          "lease",
+          "TIME",
+          "groups alter: the time of a lease (default 30s)",
+          true },
+        { ARG_GROUP_TRIES,
+          "tries",
+          "N",
+          "groups alter: dead-letter after N failures (default 5)",
+          true },
+        { ARG_GROUP_BACKOFF,
+          "backoff",
+          "MIN[:MAX]",
+          "groups alter: retry delay (default 1s:5min)",
+          true },
+        { ARG_GROUP_BREAKER,
+          "breaker",
+          "on|off",
+          "groups alter: pause if most messages become dead letters",
+          true },
         { ARG_INTERVAL, "interval", "TIME", "top: refresh every TIME (default 1s)", true },
         { 'n', "count", "N", "top: print N reports (default 1) and exit", true },
         { ARG_REPLICAS,
@@ -241,6 +276,10 @@ static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, 0 };
 static const int quota_options[] = {
         ARG_QUOTA_PRODUCE, ARG_QUOTA_CONSUME, ARG_QUOTA_REQUESTS, ARG_QUOTA_CONNECTIONS, 0
 };
+static const int group_alter_options[] = { ARG_RATE,          ARG_GROUP_CONCURRENCY,
+                                           ARG_GROUP_PER_KEY, ARG_GROUP_LEASE,
+                                           ARG_GROUP_TRIES,   ARG_GROUP_BACKOFF,
+                                           ARG_GROUP_BREAKER, 0 };
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
@@ -551,6 +590,17 @@ static const struct verb verbs[] = {
           "show a group with its partitions, members and leases",
           groups_describe,
           .example = "groups describe billing" },
+        { "groups alter",
+          "GROUP",
+          1,
+          1,
+          group_alter_options,
+          "change the settings and limits of a group",
+          groups_alter,
+          .example = "groups alter billing --rate 10/s --tries 8",
+          .details =
+                  "The settings hold for all topics and workers of the group, and override the "
+                  "workers' options. The group need not exist. The value \"default\" removes a setting." },
         { "groups why",
           "GROUP TOPIC OFFSET",
           3,
@@ -853,6 +903,7 @@ static const struct program program = {
 };
 
 static const char *arg_brokers;
+static const char *arg_rate; /* its form depends on the verb */
 static usec_t arg_timeout_usec = CONNECT_TIMEOUT_USEC;
 static struct view arg_view;
 static const struct verb *arg_verb;
@@ -874,6 +925,8 @@ static int parse_option(struct options *o, int id, const char *value) {
 
         if (id >= ARG_ADMIN && id < _ARG_USERS_END)
                 return users_parse_option(o, id, value);
+        if (id >= ARG_GROUP_LEASE && id <= ARG_GROUP_CONCURRENCY)
+                return groups_alter_parse_option(o, id - ARG_GROUP_SETTING, value);
         if (id >= ARG_QUOTA_PRODUCE && id <= ARG_QUOTA_CONNECTIONS)
                 return quota_parse_option(o, id, value);
 
@@ -961,7 +1014,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_DELAY:
                 return options_delay(o, value, &arg_view.delay_usec);
         case ARG_RATE:
-                return options_rate(o, value, &arg_view.rate);
+                arg_rate = value;
+                return 0;
         case ARG_INTERVAL:
                 r = options_duration(o, value, &arg_view.interval_usec);
                 if (r >= 0 && arg_view.interval_usec < INTERVAL_MIN_USEC)
@@ -1014,6 +1068,10 @@ static int parse_argv(int argc, char **argv) {
         if (r < 0)
                 return r;
         r = verbs_find(&o, &arg_verb, &arg_args, &arg_n_args);
+        if (r >= 0 && arg_rate)
+                r = arg_verb->run == groups_alter
+                            ? groups_alter_parse_option(&o, DRMQ_GROUP_RATE, arg_rate)
+                            : options_rate(&o, arg_rate, &arg_view.rate);
         return r < 0 ? r : users_finish_options(&o, arg_verb->name);
 }
 

@@ -1620,7 +1620,7 @@ struct drmq_receive_request {
         const char *name;          /* shown by drmqctl; NULL: "HOST:PID" */
         uint32_t n_max;            /* 1 to DRMQ_RECEIPTS_MAX */
         uint32_t n_tries;          /* as drmq_member_set_tries(); 0: unchanged */
-        uint64_t lease_usec;       /* of these messages only: 1 s to 12 h; 0: 30 s */
+        uint64_t lease_usec;       /* of these messages only: 1 s to 12 h; 0: stored, or 30 s */
         uint64_t wait_usec;        /* for the first message */
 };
 /* Leases messages of a consumer group. Each lease lasts for its time, whatever happens to this client or to the

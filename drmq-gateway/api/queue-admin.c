@@ -8,6 +8,7 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "cli/group-settings.h"
 #include "dlq/redrive.h"
 
 #include "drmq-gateway/server/areas.h"
@@ -282,6 +283,7 @@ static json_t *number_or_null(bool is_known, uint64_t v) {
 }
 
 static int explain_message(struct http_request *q, drmq_client *c) {
+        char limit[GROUP_SETTING_TEXT_MAX] = "";
         struct drmq_group_why why;
         bool has_member;
         uint64_t offset;
@@ -298,6 +300,8 @@ static int explain_message(struct http_request *q, drmq_client *c) {
                 why = (struct drmq_group_why){ .state = r > 0 ? "dead" : "done",
                                                .member_name = "" };
         }
+        if (r >= 0)
+                r = group_explain_throttle(c, q->group, q->topic, q->partition, &why, limit);
         if (r < 0)
                 return r;
 
@@ -305,7 +309,9 @@ static int explain_message(struct http_request *q, drmq_client *c) {
         return http_reply_json(
                 q,
                 200,
-                json_pack("{ss ss sI sI ss ss? so so ss? so}",
+                json_pack("{ss? ss ss sI sI ss ss? so so ss? so}",
+                          "limited_by",
+                          limit[0] ? limit : NULL,
                           "group",
                           q->group,
                           "topic",

@@ -11,7 +11,6 @@
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/server.h"
 
-#define LEASE_MS_DEFAULT 30000u
 #define LEASE_MS_MIN 1000u
 #define LEASE_MS_MAX (UINT64_C(12) * 60 * 60 * 1000)
 #define DELAY_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
@@ -113,7 +112,7 @@ static void on_receive_interrupted(struct http_request *q, _unused_ enum http_wa
 }
 
 static int receive(struct http_request *q) {
-        uint64_t n_max = 1, lease_ms = LEASE_MS_DEFAULT, wait_ms = 0, n_tries = 0;
+        uint64_t n_max = 1, lease_ms = 0, wait_ms = 0, n_tries = 0;
         drmq_operation *op = NULL;
         const char *name = NULL;
         int r;
@@ -269,7 +268,7 @@ static int nack(struct http_request *q) {
 }
 
 static int extend(struct http_request *q) {
-        uint64_t lease_ms = LEASE_MS_DEFAULT;
+        uint64_t lease_ms = 0;
         drmq_operation *op = NULL;
         struct leases l;
         int r;

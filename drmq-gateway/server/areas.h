@@ -21,6 +21,7 @@
         X(dashboard) \
         X(queues) \
         X(queue_admin) \
+        X(group_settings) \
         X(consumer_groups) \
         X(openapi) \
         /* end */

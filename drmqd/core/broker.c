@@ -27,6 +27,7 @@
 #include "drmqd/core/kafka/classic.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/kafka/rejections.h"
+#include "drmqd/core/groups/settings.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
@@ -305,6 +306,8 @@ static void on_settle(struct broker *b) {
 
         for (size_t i = 0; i < b->n_shards; i++)
                 enforcer_settle(b->shards[i]->enforcer);
+        for (size_t i = 0; i < b->n_shards; i++)
+                settings_sync_settle(b->shards[i]->settings);
         transaction_service_settle(b->transactions);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
@@ -540,8 +543,11 @@ static int broker_open_shard(struct broker *b,
 
         r = coordinator_new(b, s, &s->coordinator);
         if (r >= 0 && number != SHARD_METADATA)
+                r = settings_sync_new(b, s, &s->settings);
+        if (r >= 0 && number != SHARD_METADATA)
                 r = enforcer_new(b, s, &s->enforcer);
         if (r < 0) {
+                s->settings = settings_sync_free(s->settings);
                 s->coordinator = coordinator_free(s->coordinator);
                 shard_free(s);
                 return r;
@@ -585,6 +591,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         mender_forget(b->mender, number);
         scrubber_forget(b->scrubber, s);
         s->enforcer = enforcer_free(s->enforcer);
+        s->settings = settings_sync_free(s->settings);
         s->coordinator = coordinator_free(s->coordinator);
         shard_free(s);
         mesh_touch(b->mesh);
@@ -875,6 +882,8 @@ struct broker *broker_free(struct broker *b) {
         b->balancer = balancer_free(b->balancer);
         for (size_t i = 0; i < b->n_shards; i++)
                 b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);
+        for (size_t i = 0; i < b->n_shards; i++)
+                b->shards[i]->settings = settings_sync_free(b->shards[i]->settings);
         b->ships = ships_free(b->ships);
         b->mender = mender_free(b->mender);
         b->range_reads = range_reads_free(b->range_reads);

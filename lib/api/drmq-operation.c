@@ -17,7 +17,6 @@
 #include "client/once.h"
 #include "client/receiver.h"
 
-#define LEASE_USEC_DEFAULT (30 * USEC_PER_SEC)
 #define LEASE_USEC_MAX (12 * USEC_PER_HOUR)
 #define DELAY_USEC_MAX (30 * USEC_PER_DAY)
 
@@ -365,7 +364,7 @@ _public_ int drmq_operation_position(const drmq_operation *op,
 /* ---- Receiving ---- */
 
 static bool lease_is_valid(drmq_client *c, uint64_t usec) {
-        if (usec >= USEC_PER_SEC && usec <= LEASE_USEC_MAX)
+        if (usec == 0 || (usec >= USEC_PER_SEC && usec <= LEASE_USEC_MAX))
                 return true;
         client_say(c, "the lease time must be between 1 second and 12 hours");
         return false;
@@ -382,12 +381,10 @@ _public_ int
 drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operation **ret) {
         char name[SHARER_NAME_MAX + 1], host[65] = "";
         drmq_operation *op;
-        usec_t lease_usec;
         int r;
 
         assert_return(c && q && q->group && q->topic && ret, -EINVAL);
 
-        lease_usec = q->lease_usec ?: LEASE_USEC_DEFAULT;
         if (!group_name_is_valid(q->group)) {
                 client_say(c, "\"%.249s\" is not a valid group name: " GROUP_NAME_RULE, q->group);
                 return -EINVAL;
@@ -396,7 +393,7 @@ drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operatio
                 client_say(c, "the consumer's name is longer than %u bytes", SHARER_NAME_MAX);
                 return -EINVAL;
         }
-        if (!lease_is_valid(c, lease_usec) || !count_is_valid(c, q->n_max))
+        if (!lease_is_valid(c, q->lease_usec) || !count_is_valid(c, q->n_max))
                 return -EINVAL;
         (void) gethostname(host, sizeof(host) - 1); /* the name then lacks it */
         (void) snprintf(name, sizeof(name), "%s:%d", host, (int) getpid());
@@ -410,7 +407,7 @@ drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operatio
                                  .topic = q->topic,
                                  .name = q->name ?: name,
                                  .n_max = q->n_max,
-                                 .lease_ms = (uint32_t) (lease_usec / USEC_PER_MSEC),
+                                 .lease_ms = (uint32_t) (q->lease_usec / USEC_PER_MSEC),
                                  .tries = q->n_tries,
                                  .wait_usec = q->wait_usec,
                                  .timeout_usec = c->timeout_usec,

@@ -30,7 +30,7 @@
 #include "base/macro.h"
 #include "base/time.h"
 
-#define OPTIONS_MAX 64u
+#define OPTIONS_MAX 96u
 #define OPTION_WIDTH 80u
 
 /* Identities of options without a letter. */

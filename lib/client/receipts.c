@@ -6,6 +6,8 @@
 #include "base/alloc.h"
 
 /* The request to one shard. */
+#define LEASE_MS_DEFAULT 30000u
+
 struct part {
         struct list link;
         struct receipts *receipts;
@@ -78,6 +80,7 @@ static int part_start(struct receipts *t,
 
         if (!p)
                 return -ENOMEM;
+        hold.is_default = is_hold && config->time_ms == 0;
         p->receipts = t;
         p->first = t->n_rows;
         call_init(&p->call, on_part_done, p);
@@ -97,7 +100,7 @@ static int part_start(struct receipts *t,
                         .last_offset = le64_of(run->first_offset),
                         .n_resets = le32_of(run->n_resets),
                         .delivery = le32_of(run->delivery),
-                        .delay_ms = le32_of(config->time_ms),
+                        .delay_ms = le32_of(hold.is_default ? LEASE_MS_DEFAULT : config->time_ms),
                         .kind = (uint8_t) config->kind,
                 };
         }

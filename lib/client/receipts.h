@@ -20,10 +20,11 @@ struct receipts_config {
         const struct receipt *receipts; /* 1 to RECEIPTS_MAX */
         size_t n;
         enum settle_kind kind; /* SETTLE_EXTEND holds the leases (state/group.h) */
-        uint32_t time_ms;      /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND */
-        const char *reason;    /* of SETTLE_NACK or SETTLE_REJECT */
-        size_t n_reason;       /* 0: there is none */
-        uint64_t member; /* that has the messages, if they are to be held for the first time */
+        uint32_t
+                time_ms; /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND (0: the default) */
+        const char *reason; /* of SETTLE_NACK or SETTLE_REJECT */
+        size_t n_reason;    /* 0: there is none */
+        uint64_t member;    /* that has the messages, if they are to be held for the first time */
         usec_t deadline_usec;
 };
 

@@ -1041,6 +1041,17 @@ static int salvage_groups(struct writer_log *l, const struct state *messages) {
                 if (r < 0)
                         return r;
         }
+        /* The limits come last, because they would hold back the stand-in. */
+        MAP_FOREACH(&messages->groups.pools.by_name, n) {
+                const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
+                struct byte_writer w = {};
+                int r;
+
+                group_write_limits(&w, p->name, &p->rules);
+                r = append_operations(l, &w);
+                if (r < 0)
+                        return r;
+        }
         return 0;
 }
 

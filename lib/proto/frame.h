@@ -123,6 +123,7 @@ enum frame_type {
         FRAME_TRANSACTION_PEER = 75, /* between nodes */
         FRAME_SCHEDULES = 79,
         FRAME_SCHEDULE_CHANGE = 80,
+        FRAME_GROUP_ALTER = 81,
         _FRAME_TYPE_MAX,
 };
 

@@ -3,7 +3,8 @@
 
 /*
  * Kafka's group configs, which shard 0 stores by group name. A group need not exist to have any, and
- * keeps them when it is deleted. Only the Kafka front end acts on them.
+ * keeps them when it is deleted. Only the Kafka front end acts on them. The settings of
+ * state/group-stored.h are stored in the same way, and override them.
  *
  * ADMIN_GROUP_CONFIG needs FEATURE_LEVEL_SHARE_GROUPS. It holds three strings: the group, the key and
  * the value. An empty value deletes the config. Applying it does not validate the key or the value, so a

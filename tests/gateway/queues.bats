@@ -289,3 +289,33 @@ take() {
         [ "$(drmqctl dlq show "$group" "$topic" --json | jq -r .error)" = "no such user" ]
         grep -q 'no such user' "$reply"
 }
+
+@test "stored settings set the lease, the attempts and the concurrency of HTTP workers" {
+        local settings=/consumer-groups/$group/settings
+
+        http PATCH "$settings" -d '{"lease_ms":7200000,"max_attempts":1,"concurrency":2,"rate":"1000/s"}'
+        replies 200 '.rate == "1000/s" and .concurrency == 2 and .per_key == null and .set_by.lease_ms == "administrator"'
+        create 1
+        seq 5 | drmq-send "$topic"
+        post receive '{"max_messages":1,"wait_ms":30000,"max_attempts":9}'
+        post nack "{\"lease\":$(lease)}"
+        wait_until dead_letters_are 1
+
+        take 1
+        post receive '{"max_messages":9,"wait_ms":30000}'
+        replies 200 '.messages | length == 1'
+        http GET "$queue/partitions/0/messages/2"
+        replies 200 '.left_ms > 3600000'
+        post receive '{"max_messages":9}'
+        replies 200 '.messages == []'
+        http GET "$queue/partitions/0/messages/3"
+        replies 200 '.limited_by | test("concurrency limit of 2")'
+
+        http PATCH "$settings" -d '{"concurrency":null}'
+        replies 200 '.concurrency == null and .max_attempts == 1'
+        take 2
+        for bad in '{}' '{"rate":10}' '{"rate":"10/x"}' '{"concurrency":0}' '{"backoff_max_ms":5}' '{"breaker":"on"}'; do
+                http PATCH "$settings" -d "$bad"
+                replies 400
+        done
+}

@@ -27,6 +27,7 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 @test "group configs are validated, stored and listed" { py_case share_admin validation; }
 @test "share.auto.offset.reset says where a new group starts" { py_case share_admin starts; }
 @test "the share configs take effect in a running session" { py_case share_admin share_settings; }
+@test "drmqctl groups alter overrides the configs, and limits a share consumer" { py_case share_admin altered; }
 @test "the consumer configs take effect for a running member" { py_case share_admin consumer_settings; }
 @test "a share group is listed, described, reset and deleted" { py_case share_admin offsets; }
 

@@ -174,6 +174,25 @@ def level_seven():
     assert Member("seven").fetch() == [(0, 0, "a", 1)]
 
 
+def altered():
+    make_queue("altered", "a b c d")
+    a, m = Admin(), Member("altered")
+    assert a.configure("altered", {LEASE: "40000"}) == 0
+    run("drmqctl groups alter altered --lease 50s --tries 1 --concurrency 2")
+    assert a.configure("altered", {TRIES: "3"}) == 40
+    response = m.request("share_fetch", wait=20000)
+    assert (response.lease, [r[2] for r in acquired(response)]) == (50000, ["a", "b"])
+    assert m.fetch(wait=0) == []
+    assert m.fetch({0: [(0, 0, RELEASE)]}) == [(0, 2, "c", 1)]
+    until(lambda: dead_letters("altered") == ["a"])
+
+    run("drmqctl groups alter altered --lease default --concurrency none --rate 1/h")
+    response = m.request("share_fetch", {0: [(1, 2, ACCEPT)]}, wait=20000)
+    assert (response.lease, [r[2] for r in acquired(response)]) == (40000, ["d"])
+    run("drmq-send altered e")
+    assert m.fetch(wait=200) == []
+
+
 def make_golden():
     make_queue("go.ld", "x " * 602)
     a, m = Admin(), Member("go.ld")

@@ -62,6 +62,8 @@ GET /consumer-groups/{group}/topics/{topic}/dead-letters 403 200
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/redrive 403 200
 POST /consumer-groups/{group}/topics/{topic}/pause 403 200
 POST /consumer-groups/{group}/topics/{topic}/resume 403 200
+GET /consumer-groups/{group}/settings 403 200
+PATCH /consumer-groups/{group}/settings 403 200 {"max_attempts":5}
 POST /consumer-groups/{consumer_group}/register 403 200 {"consumer_id":"m","topics":["orders-2"]}
 POST /consumer-groups/{consumer_group}/heartbeat 403 200 {"consumer_id":"m"}
 GET /consumer-groups/{consumer_group} 403 200

@@ -307,6 +307,14 @@ void check_group_change(struct check *k, const void *message) {
         }
 }
 
+/* A worker sets limits with the right that lets it set the tries when it joins. */
+void check_group_alter(struct check *k, const void *message) {
+        const Drmq__Proto__GroupAlterRequest *q = message;
+        const unsigned to_change = q->is_worker ? RIGHT_READ : RIGHT_MANAGE;
+
+        need(k, q->n_setting > 0 ? to_change : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+}
+
 void check_group_config(struct check *k, const void *message) {
         need(k,
              RIGHT_MANAGE,
@@ -468,6 +476,14 @@ void describe_group_change(const struct broker *b, const void *message, char *de
                                 word_of(verbs, ELEMENTSOF(verbs), (int) q->change),
                                 q->group,
                                 topic_of(b, q->partition[0]->partition_id));
+}
+
+void describe_group_alter(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__GroupAlterRequest *q = message;
+
+        (void) b;
+        if (q->n_setting > 0)
+                (void) snprintf(dest, n, "change the settings of group \"%.249s\"", q->group);
 }
 
 void describe_group_config(const struct broker *b, const void *message, char *dest, size_t n) {

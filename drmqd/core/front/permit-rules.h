@@ -40,6 +40,7 @@ void check_group_hold(struct check *k, const void *message);
 void check_group_settle(struct check *k, const void *message);
 void check_group_leave(struct check *k, const void *message);
 void check_group_change(struct check *k, const void *message);
+void check_group_alter(struct check *k, const void *message);
 void check_group_config(struct check *k, const void *message);
 void check_group_why(struct check *k, const void *message);
 void check_groups(struct check *k, const void *message);
@@ -57,6 +58,7 @@ void describe_topic_alter(const struct broker *b, const void *message, char *des
 void describe_topic_delete(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_purge(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_group_change(const struct broker *b, const void *message, char *dest, size_t n);
+void describe_group_alter(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_group_config(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n);

@@ -17,6 +17,7 @@
 #include "drmqd/core/report/users.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/clean.h"
+#include "drmqd/core/service/group-alter.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -126,6 +127,11 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "configure groups", .role = ROLE_USER, .is_change = true,
                 .descriptor = MESSAGE(group_config), .check = check_group_config,
                 .describe = describe_group_config },
+        [FRAME_GROUP_ALTER] = {
+                .name = "group_alter", .client = handle_group_alter, .is_forwarded = true,
+                .what = "configure groups", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(group_alter), .check = check_group_alter,
+                .describe = describe_group_alter },
         [FRAME_GROUP_WHY] = {
                 .name = "group_why", .client = handle_group_why,
                 .what = "describe groups", .role = ROLE_USER,

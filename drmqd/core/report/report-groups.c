@@ -22,6 +22,7 @@ enum group_value {
         VALUE_REDELIVERED,
         VALUE_DEAD,
         VALUE_LOST,
+        VALUE_THROTTLED,
         _GROUP_VALUE_MAX,
 };
 
@@ -46,6 +47,10 @@ static const struct {
                             "gauge",
                             "Messages scheduled for later delivery, because of a retry back-off "
                             "or their own delay." },
+        [VALUE_THROTTLED] = { "drmq_group_throttled_partitions",
+                              "gauge",
+                              "Partitions whose messages wait for the consumer group's rate or "
+                              "concurrency limit." },
         [VALUE_REDELIVERED] = { "drmq_group_redelivered_total",
                                 "counter",
                                 "Redeliveries of previously delivered messages." },
@@ -121,6 +126,11 @@ static void series_add(struct series *s, const struct shard *shard, struct group
         s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         s->values[VALUE_REDELIVERED] += g->n_redelivered;
         s->values[VALUE_DEAD] += g->n_dead;
+        s->values[VALUE_THROTTLED] +=
+                g->limits.is_queued &&
+                shard_group_lag(shard, g) > g->n_leased + group_n_pending(g) +
+                                                    g->n_waiting[WAITING_DELAYED] +
+                                                    g->n_waiting[WAITING_DYING];
         s->values[VALUE_LOST] += g->n_lost;
 }
 

@@ -5,6 +5,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
+#include "state/group-stored.h"
 
 struct config_change {
         struct waiter waiter;
@@ -58,6 +59,29 @@ static bool change_is_valid(struct request *r,
         return false;
 }
 
+/* Rejects a config that would have no effect. */
+static bool
+is_overridden(struct request *r, const struct state *s, const Drmq__Proto__GroupConfigRequest *q) {
+        for (size_t i = 0; i < q->n_config; i++) {
+                const enum group_config_key config = group_config_find_key(q->config[i]->key);
+                const enum stored_key key =
+                        config == CONFIG_SHARE_LEASE ? STORED_LEASE : STORED_TRIES;
+
+                if ((config != CONFIG_SHARE_LEASE && config != CONFIG_SHARE_TRIES) ||
+                    !q->config[i]->value[0] || stored_get(s, q->group, key).value == 0)
+                        continue;
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "%s is overridden by a setting of the group. Remove that with: "
+                             "drmqctl groups alter %s --%s default",
+                             q->config[i]->key,
+                             q->group,
+                             stored_name(key));
+                return true;
+        }
+        return false;
+}
+
 void handle_group_config(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupConfigRequest *q = NULL;
         _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
@@ -76,7 +100,7 @@ void handle_group_config(struct request *r) {
         }
         if (!request_unpack(r, &drmq__proto__group_config_request__descriptor, (void **) &q) ||
             !share_groups_are_known(r, "Group configs", handle_group_config) ||
-            !change_is_valid(r, s->state, q))
+            !change_is_valid(r, s->state, q) || is_overridden(r, s->state, q))
                 return;
 
         for (size_t i = 0; i < q->n_config; i++)

@@ -65,6 +65,13 @@ static struct shard *hold_route(struct request *r, const struct settle_row *rows
         return group_route(r, ids, n, handle_group_hold, &s) ? s : NULL;
 }
 
+static uint32_t hold_ms(const struct shard *s, const struct settle_row *row, bool is_default) {
+        const struct group *g =
+                is_default ? groups_find_id(&s->state->groups, le64_get(row->group_id)) : NULL;
+
+        return (g ? group_rules_of(g)->lease_ms : 0) ?: le32_get(row->delay_ms);
+}
+
 void handle_group_hold(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupHoldRequest *q = NULL;
         const struct settle_row *rows = (const void *) r->frame.table.data;
@@ -95,7 +102,7 @@ void handle_group_hold(struct request *r) {
                                          .n_resets = le32_get(rows[i].n_resets),
                                          .first = le64_get(rows[i].first_offset),
                                          .delivery = le32_get(rows[i].delivery),
-                                         .delay_ms = le32_get(rows[i].delay_ms),
+                                         .delay_ms = hold_ms(s, rows + i, q->is_default),
                                  },
                                  q->member);
 }

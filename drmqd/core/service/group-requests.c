@@ -12,6 +12,7 @@
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/group-alter.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/settle-reports.h"
@@ -468,6 +469,7 @@ void handle_group_join(struct request *r) {
         for (size_t i = 0; i < call->n; i++)
                 ids[i] = q->partition[i]->partition_id;
         if (!group_route(r, ids, call->n, handle_group_join, &call->shard) ||
+            join_awaits_settings(r, call->shard, q->group, ids, call->n, handle_group_join) ||
             !ordered_name_is_free(r, q->group, ids, call->n, handle_group_join) ||
             !join_sort_single(r, call) || !has_dead_letter_names(r, q->group, ids, call->n_known) ||
             !join_has_room(r, call->shard, q, call->n))
@@ -503,6 +505,9 @@ void handle_group_join(struct request *r) {
                                 .settings = settings,
                                 .is_share = q->is_share && has_share_level(r),
                         });
+        for (size_t i = 0; i < call->n; i++) /* join_sort_single() has reordered them */
+                ids[i] = q->partition[i]->partition_id;
+        join_log_settings(r->broker, call->shard, q->group, ids, call->n);
         join_note_members(TAKE_PTR(call));
 }
 

@@ -578,6 +578,12 @@ static void explain(struct shard *s,
         }
 }
 
+static const char *const throttle_names[] = {
+        [THROTTLE_NONE] = "",
+        [THROTTLE_RATE] = "rate",
+        [THROTTLE_CONCURRENCY] = "concurrency",
+};
+
 void handle_group_why(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupWhyRequest *q = NULL;
         Drmq__Proto__GroupWhyResponse answer = DRMQ__PROTO__GROUP_WHY_RESPONSE__INIT;
@@ -596,5 +602,6 @@ void handle_group_why(struct request *r) {
         }
 
         explain(s, g, q->offset, io_now(r->broker->io), &answer);
+        answer.throttle = (char *) throttle_names[group_throttle_of(g, shard_timer_ms(s))];
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }

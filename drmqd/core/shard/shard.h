@@ -230,6 +230,7 @@ struct shard {
                 member_watches; /* when a member of a group has something to be sent, by its id */
         struct coordinator *coordinator; /* the broker's */
         struct enforcer *enforcer;       /* the broker's; NULL on shard 0 */
+        struct settings_sync *settings;  /* the broker's; NULL on shard 0 */
         struct scheduler *scheduler;     /* the broker's; NULL on shard 0 */
         struct list reads;
         struct io_timer reads_due;

@@ -179,6 +179,26 @@ serves_store() { # NODE
         jq -e '.paused and [.notes[] | [.shard, .kind]] == [[1, "pinned"]]' <<<"$output"
 }
 
+@test "the settings and limits of a group are read, salvaged, and restored from a backup" {
+        mkdir "$(drmqd_dir limits)" "$(drmqd_dir salvaged-limits)" "$(drmqd_dir restored-limits)"
+        tar -C "$(drmqd_dir limits)" -xzf "$golden/group-limits/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir limits)/data" --shard 1 | grep -q 'settings of group workers: .*concurrency 2,'
+        drmqctl log salvage "$(drmqd_dir limits)/data" --to "$(drmqd_dir salvaged-limits)/data"
+        for node in limits salvaged-limits restored-limits; do
+                start_drmqd_as $node
+                export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+                if [ $node = limits ]; then
+                        drmq-snapshot create --to limits.tar.zst
+                        drmq-snapshot restore limits.tar.zst --data-dir "$(drmqd_dir restored-limits)/data"
+                fi
+                drmq-recv jobs -g workers --no-commit --idle 500ms >taken
+                drmqctl groups describe workers --json >group.json
+                stop_drmqd $node
+                [ "$(xargs <taken)" = "4 5" ]
+                jq -e '.tries == 9 and [.settings[].value] == ["9", "1000/s", "2"]' group.json
+        done
+}
+
 @test "a produce entry that commits the offset of an ordered group is read, and salvaged" {
         mkdir "$(drmqd_dir rejected)" "$(drmqd_dir rescued)"
         tar -C "$(drmqd_dir rejected)" -xzf "$golden/rejected/killed.tar.gz"

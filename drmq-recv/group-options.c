@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmq-recv/group-options.h"
+
+#include "base/logging.h"
+#include "cli/connect.h"
+#include "cli/group-settings.h"
+#include "cli/interrupt.h"
+
+#define SHARDS_MAX 4096u
+
+/* Returns the number of shards that have the worker's topics, or 0 if they cannot be listed. */
+static uint32_t count_shards(drmq_client *c, const struct subscription_config *config) {
+        const struct drmq_topic_info *topics;
+        bool is_seen[SHARDS_MAX] = {};
+        uint32_t n_shards = 0;
+        size_t n;
+
+        if (drmq_topics_list(c, &topics, &n) < 0)
+                return 0;
+        for (const struct drmq_topic_info *t = topics; t < topics + n; t++) {
+                bool is_read = false;
+
+                for (size_t i = 0; i < config->n_topics && !is_read; i++)
+                        is_read = topic_matches(config->topics[i], t->name);
+                for (size_t i = 0; is_read && i < t->n_partitions; i++) {
+                        n_shards += !is_seen[t->partitions[i].shard % SHARDS_MAX];
+                        is_seen[t->partitions[i].shard % SHARDS_MAX] = true;
+                }
+        }
+        return n_shards;
+}
+
+/* The worker can do without these warnings, and an older node has no stored settings. */
+static void warn_of_conflicts(drmq_client *c,
+                              const struct share_config *config,
+                              const struct drmq_group_setting *wanted) {
+        struct drmq_group_setting stored[DRMQ_GROUP_KEYS];
+        char text[GROUP_SETTING_TEXT_MAX];
+
+        if (drmq_group_settings(c, config->group, stored, ELEMENTSOF(stored)) < 0)
+                return;
+        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++)
+                if (wanted[key].value > 0 && stored[key].source == DRMQ_GROUP_BY_ADMIN &&
+                    (wanted[key].value != stored[key].value ||
+                     wanted[key].second != stored[key].second))
+                        log_warning("--%s has no effect: drmqctl groups alter has set it to %s for "
+                                    "group %s",
+                                    group_setting_name(key),
+                                    group_setting_format(text, stored + key),
+                                    config->group);
+        if (wanted[DRMQ_GROUP_CONCURRENCY].value > 0)
+                group_warn_of_shards(config->group,
+                                     stored[DRMQ_GROUP_CONCURRENCY].value,
+                                     count_shards(c, &config->topics));
+}
+
+int group_options_apply(drmq_client *c,
+                        const struct share_config *config,
+                        const struct drmq_group_setting wanted[static DRMQ_GROUP_KEYS]) {
+        struct drmq_group_setting limits[DRMQ_GROUP_KEYS];
+        bool has_any = false;
+        size_t n = 0;
+        int r;
+
+        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
+                has_any = has_any || wanted[key].value > 0;
+                if (key >= DRMQ_GROUP_PER_KEY && wanted[key].value > 0)
+                        limits[n++] = wanted[key];
+        }
+        r = n > 0 ? drmq_group_alter(c, config->group, DRMQ_GROUP_BY_WORKER, limits, n) : 0;
+        if (r == -ECANCELED && interrupt_count() > 0)
+                return r;
+        if (r < 0)
+                return connect_error(c, r, "Cannot set the limits of group %s", config->group);
+        if (has_any)
+                warn_of_conflicts(c, config, wanted);
+        return 0;
+}

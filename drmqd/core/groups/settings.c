@@ -1,0 +1,394 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of settings.h. */
+#include "drmqd/core/groups/settings.h"
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/messages.h"
+#include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "state/group-stored.h"
+
+#define ROUND_USEC (50 * USEC_PER_MSEC)
+/* A round that has logged or requested something is checked after this time. */
+#define RETRY_USEC USEC_PER_SEC
+#define CALL_USEC (5 * USEC_PER_SEC)
+#define LOGGED_PER_ROUND_MAX 256u
+
+/* A change of any of these starts a round. */
+struct inputs {
+        uint64_t term, n_pool_changes;
+        uint64_t n_config_changes, n_cluster_changes, next_partition_id, n_topics;
+};
+
+struct settings_sync {
+        struct broker *broker;
+        struct shard *shard;
+        struct inputs seen;
+        struct io_timer timer;
+        usec_t timer_usec; /* USEC_INFINITY: not set */
+        usec_t round_usec; /* the earliest start of the next round */
+        struct shard_read barrier;
+        bool is_reading;
+        /* A report of topics is in flight to another node, or to shard 0 on this one. */
+        struct peer_call call;
+        struct waiter waiter;
+        bool is_proposing;
+};
+
+/* ---- A shard's share ---- */
+
+struct share {
+        const struct state *metadata;
+        struct offsets counted;                 /* topics, by their first partition */
+        uint32_t weights[SHARD_NUMBER_MAX + 1]; /* partitions, by shard */
+};
+
+static void share_count(struct share *x, uint64_t partition_id) {
+        const struct topic_partition *tp = state_topic_partition(x->metadata, partition_id);
+        const struct topic *t = tp ? tp->topic : NULL;
+
+        if (!t || offsets_has(&x->counted, t->partitions[0]->id))
+                return;
+        /* Without memory the topic counts again, and the next round corrects the share. */
+        (void) offsets_add(&x->counted, t->partitions[0]->id, t->partitions[0]->id);
+        for (uint32_t i = 0; i < t->n_partitions; i++)
+                if (t->partitions[i]->shard <= SHARD_NUMBER_MAX)
+                        x->weights[t->partitions[i]->shard]++;
+}
+
+static void share_count_known(struct share *x, const struct shard *s, const char *group) {
+        const struct group_pool *p = group_pool_find(&s->state->groups, group);
+
+        for (const struct group_config *c = stored_first_topic(x->metadata, group); c;
+             c = stored_next_topic(c))
+                share_count(x, stored_topic_id(c));
+        if (p) {
+                LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
+                        share_count(x, g->partition->id);
+                return;
+        }
+        MAP_FOREACH(&s->state->groups.by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                if (streq(g->name, group))
+                        share_count(x, g->partition->id);
+        }
+}
+
+/* Reduces the limits in @r to the share of shard @number. Returns the number of shards that have one. */
+static uint32_t share_divide(const struct share *x, uint64_t number, struct group_rules *r) {
+        const uint64_t own = MAX(x->weights[number], 1u);
+        uint64_t before = 0, total = own, spare;
+        uint32_t n_shards = 1;
+
+        for (uint64_t i = 0; i <= SHARD_NUMBER_MAX; i++) {
+                if (i == number || x->weights[i] == 0)
+                        continue;
+                before += i < number ? x->weights[i] : 0;
+                total += x->weights[i];
+                n_shards++;
+        }
+        if (r->rate > 0) {
+                const uint64_t scale = (total - 1) / GROUP_WEIGHT_MAX + 1;
+
+                r->weight = n_shards == 1 ? 1 : (uint32_t) MAX(own / scale, UINT64_C(1));
+                r->total_weight = n_shards == 1 ? 1 : (uint32_t) (total / scale);
+        }
+        spare = r->concurrency - MIN(n_shards, r->concurrency); /* I3 */
+        if (r->concurrency > 0)
+                r->concurrency =
+                        (uint32_t) (1 + spare * (before + own) / total - spare * before / total);
+        return n_shards;
+}
+
+static uint32_t limit_of(struct stored v) {
+        return v.value == STORED_OFF ? 0 : v.value;
+}
+
+/* Returns the rules of the whole group. */
+static struct group_rules rules_stored(const struct state *metadata, const char *group) {
+        const struct stored backoff = stored_get(metadata, group, STORED_BACKOFF);
+        const struct stored breaker = stored_get(metadata, group, STORED_BREAKER);
+        const struct stored rate = stored_get(metadata, group, STORED_RATE);
+
+        return (struct group_rules){
+                .lease_ms = stored_get(metadata, group, STORED_LEASE).value,
+                .tries = stored_get(metadata, group, STORED_TRIES).value,
+                .backoff_min_ms = backoff.value,
+                .backoff_max_ms = backoff.second,
+                .breaker = breaker.value == STORED_OFF ? BREAKER_OFF : breaker.value,
+                .per_key = limit_of(stored_get(metadata, group, STORED_PER_KEY)),
+                .concurrency = limit_of(stored_get(metadata, group, STORED_CONCURRENCY)),
+                .rate = limit_of(rate),
+                .period_ms = rate.second,
+        };
+}
+
+static bool rules_are_empty(const struct group_rules *r) {
+        return memcmp(r, &(struct group_rules){}, sizeof(*r)) == 0;
+}
+
+static bool rules_have_limit(const struct group_rules *r) {
+        return r->rate > 0 || r->concurrency > 0;
+}
+
+/* Logs the group's rules. If @only_if_changed, it returns false instead if the shard has them. */
+static bool log_rules(struct broker *b,
+                      struct shard *s,
+                      const char *group,
+                      const uint64_t *ids,
+                      size_t n,
+                      bool only_if_changed) {
+        const struct group_pool *p = group_pool_find(&s->state->groups, group);
+        struct group_rules rules = rules_stored(broker_metadata_state(b), group);
+        const uint32_t concurrency = rules.concurrency;
+        uint32_t n_shards = 0;
+
+        if (rules_have_limit(&rules)) {
+                struct share x = { .metadata = broker_metadata_state(b) };
+
+                offsets_init(&x.counted);
+                share_count_known(&x, s, group);
+                for (size_t i = 0; i < n; i++)
+                        share_count(&x, ids[i]);
+                offsets_done(&x.counted);
+                n_shards = share_divide(&x, s->number, &rules);
+        }
+        if (p ? only_if_changed && memcmp(&rules, &p->rules, sizeof(rules)) == 0
+              : rules_are_empty(&rules))
+                return false;
+
+        if (concurrency > 0 && concurrency < n_shards)
+                trace(b->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_GROUP_LIMIT_RAISED,
+                      FIELDS(FIELD_SHARD(s->number), FIELD_GROUP(group)),
+                      "Group %s has a concurrency of %" PRIu32
+                      ", but its partitions are on %" PRIu32
+                      " shards, and each of them can lease one message",
+                      group,
+                      concurrency,
+                      n_shards);
+        group_write_limits(coordinator_write(s->coordinator), group, &rules);
+        return true;
+}
+
+void settings_log(
+        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
+        if (stored_has_any(broker_metadata_state(b), group) ||
+            group_pool_find(&s->state->groups, group))
+                (void) log_rules(b, s, group, ids, n, /* only_if_changed= */ false);
+}
+
+/* Returns whether it has logged anything. */
+static bool log_changes(struct settings_sync *y) {
+        const struct state *metadata = broker_metadata_state(y->broker);
+        const struct groups *gs = &y->shard->state->groups;
+        const char *logged[LOGGED_PER_ROUND_MAX];
+        size_t n = 0;
+
+        for (struct map_node *i = map_first(&gs->pools.by_name); i && n < ELEMENTSOF(logged);
+             i = map_next(i)) {
+                const struct group_pool *p = CONTAINER_OF(i, struct group_pool, by_name);
+
+                if (log_rules(y->broker, y->shard, p->name, NULL, 0, /* only_if_changed= */ true))
+                        logged[n++] = p->name;
+        }
+        for (struct map_node *i = map_first(&gs->by_id); i && n < ELEMENTSOF(logged);
+             i = map_next(i)) {
+                const struct group *g = CONTAINER_OF(i, struct group, by_id);
+                bool is_wanted = !g->limits.pool && stored_has_any(metadata, g->name);
+
+                for (size_t k = 0; is_wanted && k < n; k++)
+                        is_wanted = !streq(logged[k], g->name);
+                if (is_wanted &&
+                    log_rules(y->broker, y->shard, g->name, NULL, 0, /* only_if_changed= */ true))
+                        logged[n++] = g->name;
+        }
+        return n > 0;
+}
+
+/* ---- The list of a group's topics ---- */
+
+/* Adds a topic to a request, which is for one group. */
+static void note_topic(Drmq__Proto__GroupAlterRequest *q, char *group, uint64_t id, bool is_read) {
+        if (q->n_add_topic + q->n_remove_topic == SETTINGS_TOPICS_MAX ||
+            (q->group[0] && !streq(q->group, group)))
+                return;
+        q->group = group;
+        if (is_read)
+                q->add_topic[q->n_add_topic++] = id;
+        else
+                q->remove_topic[q->n_remove_topic++] = id;
+}
+
+static void find_topic_changes(const struct settings_sync *y, Drmq__Proto__GroupAlterRequest *q) {
+        const struct state *metadata = broker_metadata_state(y->broker);
+        const struct groups *gs = &y->shard->state->groups;
+
+        MAP_FOREACH(&metadata->group_configs, n) {
+                const struct group_config *c = CONTAINER_OF(n, struct group_config, by_key);
+                const uint64_t id = stored_topic_id(c);
+                const struct topic_partition *tp = state_topic_partition(metadata, id);
+                const struct group *g = groups_find(gs, id, c->group);
+
+                if (id > 0 && (!tp || tp->shard == y->shard->number) &&
+                    !(tp && g && rules_have_limit(group_rules_of(g))))
+                        note_topic(q, c->group, id, /* is_read= */ false);
+        }
+        MAP_FOREACH(&gs->pools.by_name, n) {
+                const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
+
+                LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+                        const struct topic_partition *tp =
+                                state_topic_partition(metadata, g->partition->id);
+
+                        if (rules_have_limit(&p->rules) && tp && tp->number == 0 &&
+                            !stored_has_topic(metadata, p->name, tp->id))
+                                note_topic(q, p->name, tp->id, /* is_read= */ true);
+                }
+        }
+}
+
+/* The next round sees whether a report has arrived. */
+static void
+on_called(_unused_ struct peer_call *c, _unused_ int error, _unused_ const struct frame *answer) {}
+
+static void on_proposed(struct waiter *w, _unused_ int error) {
+        CONTAINER_OF(w, struct settings_sync, waiter)->is_proposing = false;
+}
+
+static void propose_topics(struct settings_sync *y, const Drmq__Proto__GroupAlterRequest *q) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct shard *s = broker_metadata(y->broker);
+
+        settings_write_topics(&w, q);
+        if (!p || proposal_take_body(p, &w) < 0)
+                return;
+        y->is_proposing = true;
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &y->waiter, on_proposed);
+}
+
+void settings_write_topics(struct byte_writer *w, const Drmq__Proto__GroupAlterRequest *q) {
+        for (size_t i = 0; i < q->n_add_topic; i++)
+                stored_write_topic(w, q->group, q->add_topic[i], /* is_read= */ true);
+        for (size_t i = 0; i < q->n_remove_topic; i++)
+                stored_write_topic(w, q->group, q->remove_topic[i], /* is_read= */ false);
+}
+
+/* Returns whether shard 0 has yet to learn something. */
+static bool report_topics(struct settings_sync *y) {
+        Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        uint64_t added[SETTINGS_TOPICS_MAX], removed[SETTINGS_TOPICS_MAX];
+        struct shard *s = broker_metadata(y->broker);
+
+        q.add_topic = added;
+        q.remove_topic = removed;
+        find_topic_changes(y, &q);
+        if (!q.group[0])
+                return false;
+        if (y->is_proposing || peer_call_is_pending(&y->call))
+                return true;
+        if (shard_is_writable(s))
+                propose_topics(y, &q);
+        else if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s))
+                (void) peers_call(y->broker->peers,
+                                  raft_leader(s->raft),
+                                  &y->call,
+                                  FRAME_GROUP_ALTER,
+                                  &q,
+                                  /* table= */ NULL,
+                                  0,
+                                  CALL_USEC);
+        return true;
+}
+
+/* ---- Rounds ---- */
+
+static bool may_act(const struct settings_sync *y) {
+        return y->broker->stage == BROKER_SERVING && shard_is_writable(y->shard) &&
+               !y->shard->is_stopping;
+}
+
+static bool start_round_at(struct settings_sync *y, usec_t usec) {
+        if (usec < y->timer_usec && io_timer_set(y->broker->io, &y->timer, usec) >= 0)
+                y->timer_usec = usec;
+        return y->timer_usec <= usec;
+}
+
+static void on_barrier(struct shard_read *read, int error) {
+        struct settings_sync *y = CONTAINER_OF(read, struct settings_sync, barrier);
+
+        y->is_reading = false;
+        if (error == -ECANCELED || !may_act(y)) {
+                y->seen.term = 0;
+                return;
+        }
+        /* Topics are reported by the rules that have been applied. */
+        if (error < 0 || log_changes(y) || report_topics(y))
+                (void) start_round_at(y, usec_add(io_now(y->broker->io), RETRY_USEC));
+}
+
+static void on_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct settings_sync *y = userdata;
+
+        y->timer_usec = USEC_INFINITY;
+        y->round_usec = usec_add(io_now(y->broker->io), ROUND_USEC);
+        if (!may_act(y))
+                y->seen.term = 0;
+        else if (!y->is_reading) {
+                y->is_reading = true;
+                shard_read_barrier(broker_metadata(y->broker), &y->barrier, on_barrier); /* I2 */
+        }
+        broker_settle(y->broker);
+}
+
+void settings_sync_settle(struct settings_sync *y) {
+        const struct state *metadata;
+        struct inputs now;
+
+        if (!y || !may_act(y))
+                return;
+        metadata = broker_metadata_state(y->broker);
+        if (!group_configs_are_used(metadata) && !group_limits_are_used(y->shard->state))
+                return;
+        now = (struct inputs){
+                .term = y->shard->led_term,
+                .n_pool_changes = y->shard->state->groups.pools.n_changes,
+                .n_config_changes = metadata->n_group_config_changes,
+                .n_cluster_changes = metadata->cluster.n_changes,
+                .next_partition_id = metadata->next_partition_id,
+                .n_topics = metadata->topics.n_nodes,
+        };
+        if (memcmp(&now, &y->seen, sizeof(now)) != 0 && start_round_at(y, y->round_usec))
+                y->seen = now;
+}
+
+int settings_sync_new(struct broker *b, struct shard *s, struct settings_sync **ret) {
+        struct settings_sync *y = new0(struct settings_sync, 1);
+
+        if (!y)
+                return -ENOMEM;
+        y->broker = b;
+        y->shard = s;
+        y->timer = (struct io_timer){ .on_timer = on_timer, .userdata = y };
+        y->timer_usec = USEC_INFINITY;
+        y->call.on_done = on_called;
+        *ret = y;
+        return 0;
+}
+
+struct settings_sync *settings_sync_free(struct settings_sync *y) {
+        if (!y)
+                return NULL;
+        io_timer_cancel(y->broker->io, &y->timer);
+        shard_read_cancel(&y->barrier);
+        peers_call_cancel(&y->call);
+        if (y->is_proposing)
+                list_remove(&y->waiter.link);
+        return mem_free(y);
+}

@@ -1,0 +1,248 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/group-alter.h"
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "drmqd/core/groups/settings.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
+#include "state/group-stored.h"
+
+struct alteration {
+        struct waiter waiter;
+        struct request *request;
+        char group[TOPIC_NAME_MAX + 1];
+};
+
+static bool has_level(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_GROUP_LIMITS;
+}
+
+/* ---- Joins ---- */
+
+static bool creates_group(const struct shard *s, const char *group, const uint64_t *ids, size_t n) {
+        for (size_t i = 0; i < n; i++)
+                if (!groups_find(&s->state->groups, ids[i], group))
+                        return true;
+        return false;
+}
+
+bool join_awaits_settings(struct request *r,
+                          const struct shard *s,
+                          const char *group,
+                          const uint64_t *ids,
+                          size_t n,
+                          void (*handler)(struct request *r)) {
+        return has_level(r->broker) && creates_group(s, group, ids, n) &&
+               request_await_news(r, handler);
+}
+
+void join_log_settings(
+        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
+        if (stored_has_any(broker_metadata_state(b), group) &&
+            (!group_pool_find(&s->state->groups, group) || creates_group(s, group, ids, n)))
+                settings_log(b, s, group, ids, n);
+}
+
+/* ---- Reading ---- */
+
+static struct stored setting_shown(const struct state *s, const char *group, enum stored_key key) {
+        const enum group_config_key config =
+                key == STORED_LEASE ? CONFIG_SHARE_LEASE : CONFIG_SHARE_TRIES;
+        const struct stored v = stored_get(s, group, key);
+
+        if (v.value > 0 || key > STORED_TRIES || !group_config_text(s, group, config))
+                return v;
+        return (struct stored){ .value = (uint32_t) group_config_number(s, group, config),
+                                .source = STORED_BY_KAFKA };
+}
+
+static void answer_settings(struct request *r, const char *group) {
+        Drmq__Proto__GroupAlterResponse answer = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
+        Drmq__Proto__GroupStoredSetting rows[_STORED_KEY_MAX], *pointers[_STORED_KEY_MAX];
+
+        answer.setting = pointers;
+        for (enum stored_key key = 0; key < _STORED_KEY_MAX; key++) {
+                const struct stored v = setting_shown(broker_metadata_state(r->broker), group, key);
+
+                drmq__proto__group_stored_setting__init(rows + key);
+                rows[key].key = key;
+                rows[key].value = v.value;
+                rows[key].second = v.second;
+                rows[key].source = v.source;
+                if (v.value > 0)
+                        pointers[answer.n_setting++] = rows + key;
+        }
+        request_answer(r, &answer, NULL, 0, NULL, 0);
+}
+
+/* ---- Changes ---- */
+
+/* Returns the shard if this node leads it, or NULL if the request is answered or deferred. */
+static struct shard *lead(struct request *r, uint64_t number) {
+        struct shard *s = broker_find_shard(r->broker, number);
+        const enum drmq_error error = s ? broker_refusal(r->broker, s) : DRMQ_ERROR_NOT_LEADER;
+
+        if (error != DRMQ_ERROR_NONE) {
+                request_fail_of(
+                        r, number, error, "Shard %" PRIu64 ": %s", number, drmq_error_text(error));
+                return NULL;
+        }
+        return !request_await_metadata(r, handle_group_alter) &&
+                               share_groups_are_known(r, "Group settings", handle_group_alter)
+                       ? s
+                       : NULL;
+}
+
+static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
+        if (q->n_setting > _STORED_KEY_MAX ||
+            q->n_add_topic + q->n_remove_topic > (r->peer ? SETTINGS_TOPICS_MAX : 0)) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
+                return false;
+        }
+        for (size_t i = 0; i < q->n_setting; i++) {
+                const Drmq__Proto__GroupStoredSetting *v = q->setting[i];
+                const char *rule = "is not known to this node";
+
+                if (v->key < _STORED_KEY_MAX)
+                        rule = q->is_worker && v->key < STORED_PER_KEY ? "is not for workers to set"
+                               : v->value > 0 ? stored_check(v->key, v->value, v->second)
+                                              : NULL;
+                if (rule) {
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_ARGUMENT,
+                                     "The setting %s %s",
+                                     v->key < _STORED_KEY_MAX ? stored_name(v->key) : "key",
+                                     rule);
+                        return false;
+                }
+        }
+        return true;
+}
+
+/* Returns the number of configs that the changes add. */
+static size_t write_changes(struct byte_writer *w,
+                            const struct state *s,
+                            const Drmq__Proto__GroupAlterRequest *q) {
+        const enum stored_source source = q->is_worker ? STORED_BY_WORKER : STORED_BY_ADMIN;
+        size_t n_new = q->n_add_topic;
+
+        for (size_t i = 0; i < q->n_setting; i++) {
+                const Drmq__Proto__GroupStoredSetting *v = q->setting[i];
+                const struct stored old = stored_by(s, q->group, v->key, source);
+
+                /* Every worker repeats its limits when it starts. */
+                if (q->is_worker && old.value == v->value && old.second == v->second)
+                        continue;
+                n_new += old.value == 0 && v->value > 0;
+                stored_write(w, q->group, v->key, (struct stored){ v->value, v->second, source });
+                if (!q->is_worker && v->value == 0 && v->key >= STORED_PER_KEY)
+                        stored_write(
+                                w, q->group, v->key, (struct stored){ .source = STORED_BY_WORKER });
+        }
+        settings_write_topics(w, q);
+        return n_new;
+}
+
+static void on_stored(struct waiter *w, int error) {
+        _cleanup_(mem_freep) struct alteration *a = CONTAINER_OF(w, struct alteration, waiter);
+        const enum drmq_error code = broker_outcome(broker_metadata(a->request->broker), error);
+
+        if (error < 0)
+                request_fail_of(a->request,
+                                SHARD_METADATA,
+                                code,
+                                "The group settings were not committed: %s",
+                                drmq_error_text(code));
+        else
+                answer_settings(a->request, a->group);
+}
+
+/* Changes in flight are not counted, so they can exceed GROUP_CONFIGS_MAX by a little. */
+static void store(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
+        _cleanup_(proposal_freep) struct proposal *p = NULL;
+        _cleanup_(mem_freep) struct alteration *a = NULL;
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct shard *s = changes_are_valid(r, q) ? lead(r, SHARD_METADATA) : NULL;
+        size_t n_new;
+
+        if (!s)
+                return;
+        n_new = write_changes(&w, s->state, q);
+        if ((w.size == 0 && !w.failed) || state_has_done(s->state, q->call)) {
+                answer_settings(r, q->group);
+                return;
+        }
+        if (n_new > 0 && s->state->group_configs.n_nodes + n_new > GROUP_CONFIGS_MAX) {
+                request_fail(r,
+                             DRMQ_ERROR_TOO_MANY,
+                             "The cluster has reached the limit of %u group settings",
+                             GROUP_CONFIGS_MAX);
+                return;
+        }
+
+        if (broker_logs_call(r->broker, q->call))
+                state_write_call(&w, q->call);
+        p = proposal_new(ENTRY_ADMIN, 0);
+        a = new0(struct alteration, 1);
+        if (!p || !a || proposal_take_body(p, &w) < 0) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        a->request = r;
+        memcpy(a->group, q->group, strlen(q->group));
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &TAKE_PTR(a)->waiter, on_stored);
+}
+
+static void on_applied(struct group_ask *ask, int error, _unused_ const uint8_t *results) {
+        _cleanup_(group_call_freep) struct group_call *call =
+                CONTAINER_OF(ask, struct group_call, ask);
+        const Drmq__Proto__GroupAlterResponse answer = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
+
+        if (error < 0)
+                group_call_fail(call, error);
+        else
+                request_answer(call->request, &answer, NULL, 0, NULL, 0);
+}
+
+/* The shard would get the settings anyway, but the caller waits until it has them. */
+static void apply_on_shard(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
+        struct shard *s = lead(r, q->shard);
+        struct group_call *call;
+
+        if (!s)
+                return;
+        call = new0(struct group_call, 1);
+        if (!call) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        call->request = r;
+        call->shard = s;
+        coordinator_ask(s->coordinator, &call->ask, on_applied);
+        settings_log(r->broker, s, q->group, /* ids= */ NULL, 0);
+}
+
+void handle_group_alter(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__GroupAlterRequest *q = NULL;
+        bool is_change;
+
+        if (!request_unpack(r, &drmq__proto__group_alter_request__descriptor, (void **) &q))
+                return;
+        is_change = q->n_setting + q->n_add_topic + q->n_remove_topic > 0;
+        if (!group_name_is_valid(q->group))
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_NAME,
+                             "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
+                             q->group);
+        else if (is_change && q->shard != SHARD_METADATA)
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
+        else if (is_change)
+                store(r, q);
+        else if (q->shard != SHARD_METADATA)
+                apply_on_shard(r, q);
+        else if (!request_await_news(r, handle_group_alter))
+                answer_settings(r, q->group);
+}

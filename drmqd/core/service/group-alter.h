@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Requests that read and change the stored settings of a lease group (state/group-stored.h). */
+
+#include "drmqd/core/conn/request.h"
+
+void handle_group_alter(struct request *r);
+
+/* Call these around a join of @n partitions (I1 of groups/settings.h). The first returns true if the request
+ * is deferred to @handler, because it creates a group and shard 0 may not be current here. */
+bool join_awaits_settings(struct request *r,
+                          const struct shard *s,
+                          const char *group,
+                          const uint64_t *ids,
+                          size_t n,
+                          void (*handler)(struct request *r));
+void join_log_settings(
+        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n);

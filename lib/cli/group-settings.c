@@ -1,0 +1,245 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/group-settings.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "base/alloc.h"
+#include "base/format.h"
+#include "base/logging.h"
+#include "base/parse.h"
+
+/* The limits of drmq_group_alter(). */
+#define LEASE_MAX_USEC (12 * USEC_PER_HOUR)
+#define RATE_MAX 10000000u
+#define PER_KEY_MAX 65536u
+#define BACKOFF_MAX_DEFAULT_USEC (5 * USEC_PER_MINUTE)
+
+const char *group_setting_name(enum drmq_group_key key) {
+        static const char *const names[DRMQ_GROUP_KEYS] = {
+                "lease", "tries", "backoff", "breaker", "per-key", "rate", "concurrency",
+        };
+
+        return names[key];
+}
+
+const char *group_source_name(enum drmq_group_source source) {
+        static const char *const names[] = { NULL, "administrator", "worker", "kafka" };
+
+        return source < ELEMENTSOF(names) ? names[source] : "unknown";
+}
+
+/* ---- Parsing ---- */
+
+bool group_rate_parse(const char *text, struct drmq_group_setting *ret) {
+        const size_t n_digits = strspn(text, "0123456789");
+        const char *unit = text + n_digits + strspn(text + n_digits, " \t");
+        char number[16], period[32] = "1s";
+        usec_t usec;
+        uint64_t n;
+
+        if (n_digits >= sizeof(number) || (*unit && *unit != '/'))
+                return false;
+        (void) snprintf(number, sizeof(number), "%.*s", (int) n_digits, text);
+        if (*unit == '/') {
+                unit += 1 + strspn(unit + 1, " \t");
+                if (snprintf(period,
+                             sizeof(period),
+                             "%s%s",
+                             *unit >= 'a' && *unit <= 'z' ? "1" : "",
+                             unit) >= (int) sizeof(period))
+                        return false;
+        }
+        if (parse_uint64_range(number, 1, RATE_MAX, &n) < 0 || parse_duration(period, &usec) < 0 ||
+            duration_lacks_unit(period) || usec == 0 || usec % USEC_PER_MSEC != 0 ||
+            usec > USEC_PER_DAY)
+                return false;
+        *ret = (struct drmq_group_setting){ .key = DRMQ_GROUP_RATE,
+                                            .value = (uint32_t) n,
+                                            .second = (uint32_t) (usec / USEC_PER_MSEC) };
+        return true;
+}
+
+static int parse_lease(const struct options *o, const char *value, uint32_t *ret_ms) {
+        usec_t usec;
+        int r;
+
+        r = options_duration(o, value, &usec);
+        if (r < 0)
+                return r;
+        if (usec < USEC_PER_SEC || usec > LEASE_MAX_USEC)
+                return options_error(o, "Option --lease: '%s' is not between 1s and 12h", value);
+        *ret_ms = (uint32_t) (usec / USEC_PER_MSEC);
+        return 0;
+}
+
+static int parse_backoff(const struct options *o, const char *value, struct drmq_group_setting *s) {
+        const char *colon = strchr(value, ':');
+        _cleanup_(mem_freep) char *first = NULL;
+        usec_t min, max = 0;
+
+        first = mem_strndup(value, colon ? (size_t) (colon - value) : strlen(value));
+        if (!first)
+                return log_oom();
+        if (parse_duration(first, &min) < 0 || (colon && parse_duration(colon + 1, &max) < 0) ||
+            min == 0)
+                return options_error(
+                        o, "Option --backoff: '%s' is not MIN[:MAX], such as 1s or 1s:5min", value);
+        if (min < USEC_PER_MSEC || MAX(min, max) > USEC_PER_DAY)
+                return options_error(
+                        o, "Option --backoff: '%s' is not between 1ms and a day", value);
+        options_check_unit(o, first, /* min_usec= */ 100 * USEC_PER_SEC);
+        if (colon)
+                options_check_unit(o, colon + 1, OPTIONS_UNITLESS_USEC);
+        else
+                max = MAX(min, BACKOFF_MAX_DEFAULT_USEC);
+        if (max < min)
+                return options_error(
+                        o, "Option --backoff: '%s' has a MAX that is less than MIN", value);
+        s->value = (uint32_t) (min / USEC_PER_MSEC);
+        s->second = (uint32_t) (max / USEC_PER_MSEC);
+        return 0;
+}
+
+int group_setting_parse(const struct options *o,
+                        enum drmq_group_key key,
+                        const char *value,
+                        struct drmq_group_setting *ret) {
+        const uint32_t max = key == DRMQ_GROUP_PER_KEY ? PER_KEY_MAX : UINT32_MAX - 1;
+        uint64_t n = 0;
+        bool is_on;
+        int r;
+
+        *ret = (struct drmq_group_setting){ .key = key, .value = DRMQ_GROUP_OFF };
+        if (key >= DRMQ_GROUP_PER_KEY && strcasecmp(value, "none") == 0)
+                return 0;
+        switch (key) {
+        case DRMQ_GROUP_LEASE:
+                return parse_lease(o, value, &ret->value);
+        case DRMQ_GROUP_BACKOFF:
+                return parse_backoff(o, value, ret);
+        case DRMQ_GROUP_BREAKER:
+                if (parse_bool(value, &is_on) < 0)
+                        return options_error(o, "Option --breaker: '%s' is not on or off", value);
+                ret->value = is_on ? 1 : DRMQ_GROUP_OFF;
+                return 0;
+        case DRMQ_GROUP_RATE:
+                if (group_rate_parse(value, ret))
+                        return 0;
+                return options_error(
+                        o, "Option --rate: '%s' is not none or a rate, " GROUP_RATE_FORMS, value);
+        case DRMQ_GROUP_TRIES:
+                r = options_uint(o, value, 1, UINT32_MAX, &n);
+                break;
+        default:
+                r = parse_uint64_range(value, 1, max, &n);
+                if (r < 0)
+                        return options_error(o,
+                                             "Option --%s: '%s' is not none or a number from 1 to "
+                                             "%" PRIu32,
+                                             group_setting_name(key),
+                                             value,
+                                             max);
+        }
+        ret->value = (uint32_t) n;
+        return r;
+}
+
+/* ---- Showing ---- */
+
+/* Writes @ms exactly, in the largest unit that divides it. */
+static const char *format_ms(char dest[static FORMAT_MAX], uint32_t ms) {
+        static const struct {
+                uint32_t ms;
+                const char *name;
+        } units[] = {
+                { 86400000, "d" }, { 3600000, "h" }, { 60000, "min" }, { 1000, "s" }, { 1, "ms" }
+        };
+        size_t i = 0;
+
+        while (ms % units[i].ms != 0)
+                i++;
+        (void) snprintf(dest, FORMAT_MAX, "%" PRIu32 "%s", ms / units[i].ms, units[i].name);
+        return dest;
+}
+
+const char *group_setting_format(char dest[static GROUP_SETTING_TEXT_MAX],
+                                 const struct drmq_group_setting *s) {
+        char first[FORMAT_MAX], second[FORMAT_MAX];
+
+        (void) format_ms(first, s->value);
+        (void) format_ms(second, s->second);
+        if (s->key == DRMQ_GROUP_BREAKER)
+                return s->value == DRMQ_GROUP_OFF ? "off" : "on";
+        if (s->key >= DRMQ_GROUP_PER_KEY && s->value == DRMQ_GROUP_OFF)
+                return "none";
+        if (s->key == DRMQ_GROUP_LEASE)
+                (void) snprintf(dest, GROUP_SETTING_TEXT_MAX, "%.16s", first);
+        else if (s->key == DRMQ_GROUP_BACKOFF)
+                (void) snprintf(dest, GROUP_SETTING_TEXT_MAX, "%.16s:%.16s", first, second);
+        else if (s->key == DRMQ_GROUP_RATE)
+                (void) snprintf(dest,
+                                GROUP_SETTING_TEXT_MAX,
+                                "%" PRIu32 "/%.16s",
+                                s->value,
+                                second + (second[0] == '1' && second[1] > '9'));
+        else
+                (void) snprintf(dest, GROUP_SETTING_TEXT_MAX, "%" PRIu32, s->value);
+        return dest;
+}
+
+uint32_t group_n_shards(const struct drmq_group_info *infos, size_t n) {
+        uint64_t last = 0;
+
+        for (uint32_t n_shards = 0;; n_shards++) {
+                uint64_t next = UINT64_MAX;
+
+                for (size_t i = 0; i < n; i++)
+                        if (infos[i].shard > last)
+                                next = MIN(next, infos[i].shard);
+                if (next == UINT64_MAX)
+                        return n_shards;
+                last = next;
+        }
+}
+
+void group_warn_of_shards(const char *group, uint32_t concurrency, uint32_t n_shards) {
+        if (concurrency > 0 && concurrency < n_shards)
+                log_warning("Group %s has a concurrency of %" PRIu32 ", but up to %" PRIu32
+                            " messages can be in progress: its partitions are on that many "
+                            "shards, and each shard gets at least 1. For an exact limit, use "
+                            "one topic with one partition",
+                            group,
+                            concurrency,
+                            n_shards);
+}
+
+int group_explain_throttle(drmq_client *c,
+                           const char *group,
+                           const char *topic,
+                           uint32_t partition,
+                           struct drmq_group_why *why,
+                           char ret[static GROUP_SETTING_TEXT_MAX]) {
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
+        char value[GROUP_SETTING_TEXT_MAX];
+        enum drmq_group_key key;
+        int r;
+
+        if (!streq(why->state, "new") && !streq(why->state, "waiting"))
+                return 0;
+        why->state = streq(why->state, "new") ? "new" : "waiting";
+        why->member_name = "";
+        r = drmq_group_throttle(c, group, topic, partition, &key);
+        if (r <= 0)
+                return r;
+        r = drmq_group_settings(c, group, settings, ELEMENTSOF(settings));
+        if (r < 0 || settings[key].value == 0)
+                return r;
+        (void) snprintf(ret,
+                        GROUP_SETTING_TEXT_MAX,
+                        "the group's %s limit of %.40s",
+                        group_setting_name(key),
+                        group_setting_format(value, settings + key));
+        return 0;
+}

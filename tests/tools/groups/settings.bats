@@ -1,0 +1,79 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmqctl groups alter, and the limits of drmq-recv. Rates are so low that no test depends on timing.
+
+load ../../lib/drmq
+topic=t$BATS_TEST_NUMBER
+group=g$BATS_TEST_NUMBER
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+
+fill() { # TOPIC PARTITIONS
+        drmqctl topics create "$1" --partitions "$2" >/dev/null
+        seq 12 | jq -c "{value: tostring, partition: (. % $2)}" | drmq-send "$1" --json
+}
+
+field() { drmqctl groups describe "$group" --json | jq -c "$1"; }
+settings() { field '[.settings[] | "\(.setting) \(.value) \(.set_by)"] | join(", ")' | jq -r; }
+# Leases what it can without acknowledging it, and prints the number of messages.
+take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
+
+@test "settings hold before the group exists, and override a worker's options" {
+        drmqctl groups alter "$group" --tries 9 --lease 90s --backoff 2s:1h --breaker off
+        [ "$(field .kind)" = '"unused"' ]
+        [ "$(settings)" = 'lease 90s administrator, tries 9 administrator, backoff 2s:1h administrator, breaker off administrator' ]
+
+        fill "$topic" 2
+        run drmq-recv "$topic" -g "$group" -n 1 --tries 2 --lease 90s
+        [[ $output == *"--tries has no effect: drmqctl groups alter has set it to 9 for group $group"* ]]
+        [[ $output != *--lease* ]]
+        [ "$(field '[.tries, .lease_usec, .backoff_min_usec, .backoff_max_usec]')" = '[9,90000000,2000000,3600000000]' ]
+
+        drmqctl groups alter "$group" --tries default
+        [ "$(field '[.tries, .lease_usec]')" = '[5,90000000]' ]
+}
+
+@test "a concurrency holds for all partitions and topics, and for a worker without the option" {
+        fill "$topic" 4
+        fill "$topic-b" 1
+        [ "$(take "$topic" --concurrency 3 --lease 1h)" = 3 ]
+        [ "$(take "$topic" "$topic-b")" = 0 ]
+        [ "$(settings)" = 'concurrency 3 worker' ]
+        [ "$(drmqctl groups why "$group" "$topic-b" 0 --json | jq -r .limited_by)" = "the group's concurrency limit of 3" ]
+
+        drmqctl groups alter "$group" --concurrency 5
+        [ "$(take "$topic" --concurrency none)" = 2 ]
+        drmqctl groups alter "$group" --concurrency default
+        [ "$(take "$topic")" = 7 ]
+}
+
+@test "a rate from a worker file holds messages back until it is raised" {
+        fill "$topic" 3
+        printf '%s\n' "topic = $topic" "group = $group" "command = cat >>$BATS_TEST_TMPDIR/done" 'rate = 1/h' >"$BATS_TEST_TMPDIR/conf"
+        drmq-recv --config "$BATS_TEST_TMPDIR/conf" -e 3>&- &
+        throttled() { drmqctl metrics | grep -qx "drmq_group_throttled_partitions{group=\"$group\",topic=\"$topic\"} 3"; }
+        acknowledged() { [ "$(field .acknowledged)" = 1 ]; }
+        wait_until throttled
+        wait_until acknowledged
+        [ "$(drmqctl groups why "$group" "$topic" 3 --partition 0 --json | jq -r .limited_by)" = "the group's rate limit of 1/h" ]
+
+        drmqctl groups alter "$group" --rate 20/s
+        wait $!
+        [ "$(field .acknowledged)" = 12 ]
+}
+
+@test "bad settings are rejected with the name of the option" {
+        local setting
+
+        for setting in rate=0/s rate=1.5/s rate=10/ rate=10/5 rate=1/2d rate=10000001/s concurrency=0 per-key=65537 \
+                lease=500ms tries=0 tries=none backoff=2s:1s breaker=maybe; do
+                run -2 drmqctl groups alter "$group" "--$setting"
+                [[ $output == *"Option --${setting%=*}: "* ]]
+        done
+        run -2 drmqctl groups alter "$group"
+        run -2 drmq-recv "$topic" --rate 1/s
+        run -2 drmq-recv "$topic" -g "$group" --ordered --concurrency 1
+        run -1 drmqctl groups describe "$group"
+}
