@@ -519,7 +519,11 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 { "Member", "member_name", OUTPUT_TEXT },
                 { "For", "left_usec", OUTPUT_DURATION, "Time left" },
                 { "Limited by", "limited_by", OUTPUT_TEXT },
+                { "Priority", "priority", OUTPUT_NUMBER },
+                { "Blocked by", "blocking_offset", OUTPUT_NUMBER, "Blocking offset" },
         };
+        struct drmq_message_order order = {};
+        char text[MESSAGE_ORDER_TEXT_MAX];
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
         char limit[GROUP_SETTING_TEXT_MAX] = "";
@@ -538,7 +542,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 r = find_partition(v, args[1], &partition);
         if (r != 0)
                 return r;
-        r = drmq_group_why(v->client, args[0], args[1], partition, offset, &why);
+        r = drmq_group_why_with_order(v->client, args[0], args[1], partition, offset, &why, &order);
         if (r == -ENOENT) {
                 r = find_by_position(v, args, partition, offset, &why);
                 if (r == 0)
@@ -567,7 +571,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         output_number(o, partition);
         output_number(o, offset);
         output_text(o, why.state);
-        output_text(o, message_state_text(why.state));
+        output_text(o, message_order_text(why.state, &order, text));
         if (why.n_deliveries > 0) {
                 output_number(o, why.n_deliveries);
                 output_number(o, why.n_failures);
@@ -581,6 +585,11 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         else
                 output_none(o);
         output_text(o, limit[0] ? limit : NULL);
+        output_number(o, order.priority);
+        if (order.is_blocked)
+                output_number(o, order.blocking_offset);
+        else
+                output_none(o);
         return view_show(v, o);
 }
 

@@ -575,6 +575,8 @@ int drmq_member_nack_with_reason(drmq_member *m,
                                  bool reject,
                                  uint64_t delay_usec,
                                  const char *reason);
+/* Like drmq_producer_set_priority(), for the messages that drmq_member_ack_with() sends. */
+int drmq_member_set_priority(drmq_member *m, unsigned priority);
 /**
  * drmq_member_ack_with() - acknowledge, and send messages, both or neither
  * @messages: @n_messages of them, to topics on the shards of the one that is acknowledged (drmqctl
@@ -1309,6 +1311,23 @@ int drmq_group_why(drmq_client *c,
                    uint32_t partition,
                    uint64_t offset,
                    struct drmq_group_why *ret);
+/* What priorities and the group's limit per key mean for one message. */
+struct drmq_message_order {
+        unsigned priority;
+        uint64_t n_higher; /* undelivered messages of the partition that go first */
+        bool is_blocked;   /* it waits until the message at blocking_offset is finished */
+        /* That message may have another key, whose backlog holds up all later messages. */
+        bool is_blocked_by_backlog;
+        uint64_t blocking_offset;
+};
+/* Like drmq_group_why(). @ret_order may be NULL. */
+int drmq_group_why_with_order(drmq_client *c,
+                              const char *group,
+                              const char *topic,
+                              uint32_t partition,
+                              uint64_t offset,
+                              struct drmq_group_why *ret,
+                              struct drmq_message_order *ret_order);
 
 /* The settings that the cluster stores for a group; see drmq_group_alter(3). */
 enum drmq_group_key {

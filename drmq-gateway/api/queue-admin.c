@@ -285,6 +285,8 @@ static json_t *number_or_null(bool is_known, uint64_t v) {
 static int explain_message(struct http_request *q, drmq_client *c) {
         char limit[GROUP_SETTING_TEXT_MAX] = "";
         struct drmq_group_why why;
+        struct drmq_message_order order;
+        char text[MESSAGE_ORDER_TEXT_MAX];
         bool has_member;
         uint64_t offset;
         int r;
@@ -294,7 +296,7 @@ static int explain_message(struct http_request *q, drmq_client *c) {
         if (parse_uint64_range(http_param(q, "offset"), 0, INT64_MAX, &offset) < 0)
                 return http_fail(
                         q, 400, "The offset must be an integer from 0 to %" PRId64 ".", INT64_MAX);
-        r = drmq_group_why(c, q->group, q->topic, q->partition, offset, &why);
+        r = drmq_group_why_with_order(c, q->group, q->topic, q->partition, offset, &why, &order);
         if (r >= 0 && streq(why.state, "done")) {
                 r = is_dead(q, c, offset); /* this invalidates the strings of why */
                 why = (struct drmq_group_why){ .state = r > 0 ? "dead" : "done",
@@ -309,7 +311,7 @@ static int explain_message(struct http_request *q, drmq_client *c) {
         return http_reply_json(
                 q,
                 200,
-                json_pack("{ss? ss ss sI sI ss ss? so so ss? so}",
+                json_pack("{ss? ss ss sI sI ss ss? sI so so so ss? so}",
                           "limited_by",
                           limit[0] ? limit : NULL,
                           "group",
@@ -323,7 +325,11 @@ static int explain_message(struct http_request *q, drmq_client *c) {
                           "state",
                           why.state,
                           "explanation",
-                          message_state_text(why.state),
+                          message_order_text(why.state, &order, text),
+                          "priority",
+                          (json_int_t) order.priority,
+                          "blocking_offset",
+                          number_or_null(order.is_blocked, order.blocking_offset),
                           "deliveries",
                           number_or_null(why.n_deliveries > 0, why.n_deliveries),
                           "failures",

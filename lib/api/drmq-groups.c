@@ -1101,6 +1101,7 @@ _public_ int drmq_group_reset(drmq_client *c,
 struct why {
         drmq_client *client;
         struct drmq_group_why *why;
+        struct drmq_message_order *order; /* optional */
 };
 
 static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {
@@ -1109,6 +1110,14 @@ static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {
 
         if (r < 0)
                 return r;
+        if (w->order)
+                *w->order = (struct drmq_message_order){
+                        .priority = m->priority,
+                        .n_higher = m->n_higher,
+                        .is_blocked = m->is_blocked,
+                        .is_blocked_by_backlog = m->is_blocked_by_backlog,
+                        .blocking_offset = m->blocking_offset,
+                };
         *w->why = (struct drmq_group_why){
                 .state = client_keep_string(w->client, m->state),
                 .n_deliveries = m->delivery,
@@ -1127,8 +1136,19 @@ _public_ int drmq_group_why(drmq_client *c,
                             uint32_t partition,
                             uint64_t offset,
                             struct drmq_group_why *ret) {
+        return drmq_group_why_with_order(
+                c, group, topic, partition, offset, ret, /* ret_order= */ NULL);
+}
+
+_public_ int drmq_group_why_with_order(drmq_client *c,
+                                       const char *group,
+                                       const char *topic,
+                                       uint32_t partition,
+                                       uint64_t offset,
+                                       struct drmq_group_why *ret,
+                                       struct drmq_message_order *ret_order) {
         Drmq__Proto__GroupWhyRequest m = DRMQ__PROTO__GROUP_WHY_REQUEST__INIT;
-        struct why w = { .client = c, .why = ret };
+        struct why w = { .client = c, .why = ret, .order = ret_order };
         const struct drmq_topic_info *t;
         int r;
 

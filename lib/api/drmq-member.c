@@ -32,6 +32,7 @@ struct drmq_member {
         usec_t polled_usec;
         uint64_t n_stale_told;
         drmq_producer *producer; /* NULL: nothing was sent with an acknowledgement */
+        unsigned priority;       /* of those messages */
 };
 
 static int member_fail(drmq_member *m, int r) {
@@ -746,6 +747,8 @@ static int member_send_with(drmq_member *m,
                 if (r >= 0)
                         r = drmq_producer_set_atomic(m->producer, true);
         }
+        if (r >= 0)
+                r = drmq_producer_set_priority(m->producer, m->priority);
         for (size_t i = 0; i < n && r >= 0; i++)
                 r = member_put(m, &messages[i], number);
         if (r >= 0)
@@ -754,6 +757,13 @@ static int member_send_with(drmq_member *m,
         if (r < 0)
                 m->producer = drmq_producer_free(m->producer);
         return r;
+}
+
+_public_ int drmq_member_set_priority(drmq_member *m, unsigned priority) {
+        assert_return(m && priority <= DRMQ_PRIORITY_MAX, -EINVAL);
+
+        m->priority = priority;
+        return 0;
 }
 
 _public_ int drmq_member_ack_with(drmq_member *m,

@@ -111,7 +111,8 @@ struct seat {
         struct list shares;
         struct list unjoined; /* the shares that have never joined */
         uint32_t window;
-        struct call call; /* JOIN, then LEAVE */
+        bool has_priorities; /* a message with one has arrived */
+        struct call call;    /* JOIN, then LEAVE */
         bool is_joined;
         bool needs_join;      /* after the one that is under way */
         bool needs_full_join; /* the next JOIN names all shares, not only the unjoined ones */

@@ -484,6 +484,8 @@ static void on_seat_call(
 void share_on_settled(struct share *sh, uint64_t n) {
         struct seat *t = sh->seat;
         struct sharer *s = t->sharer;
+        const usec_t quick_usec = t->has_priorities ? SHARER_URGENT_QUICK_USEC : SHARER_QUICK_USEC;
+        const usec_t slow_usec = t->has_priorities ? SHARER_URGENT_SLOW_USEC : SHARER_SLOW_USEC;
         uint32_t window = t->window;
         usec_t now, took;
 
@@ -493,9 +495,10 @@ void share_on_settled(struct share *sh, uint64_t n) {
 
         now = io_now(s->io);
         took = usec_sub(now, sh->round_usec);
-        if (took <= SHARER_QUICK_USEC && sh->has_run_dry)
-                window = MIN(window * 2, SHARER_WINDOW_MAX);
-        for (; took > SHARER_SLOW_USEC && window > SHARER_WINDOW_MIN; took /= 2)
+        if (took <= quick_usec && sh->has_run_dry)
+                window *= 2;
+        window = MIN(window, t->has_priorities ? SHARER_URGENT_WINDOW_MAX : SHARER_WINDOW_MAX);
+        for (; took > slow_usec && window > SHARER_WINDOW_MIN; took /= 2)
                 window /= 2;
         sh->n_round = 0;
         sh->round_usec = now;

@@ -142,6 +142,18 @@ void share_forget(struct share *sh) {
 
 /* ---- What waits here ---- */
 
+/* Puts a parcel after all others of its priority or a higher one. */
+static void parcel_enqueue(struct parcel *p) {
+        struct list *parcels = &p->share->parcels, *next = parcels;
+
+        while (next->prev != parcels &&
+               list_entry(next->prev, struct parcel, link)->priority < p->priority)
+                next = next->prev;
+        list_append(next, &p->link);
+        if (p->priority > 0)
+                p->share->seat->has_priorities = true;
+}
+
 int share_add_parcel(struct share *sh,
                      struct slice bytes,
                      const struct batch_view *v,
@@ -165,7 +177,7 @@ int share_add_parcel(struct share *sh,
         memcpy(p->runs, runs, n * sizeof(runs[0]));
         if (sh->n_round == 0 && list_is_empty(&sh->parcels))
                 sh->round_usec = io_now(s->io); /* there was nothing to be settled */
-        list_append(&sh->parcels, &p->link);
+        parcel_enqueue(p);
         if (list_is_empty(&sh->in_ready))
                 list_append(&s->ready, &sh->in_ready); /* I6 */
         s->buffered_bytes += bytes.size;               /* I4 */

@@ -15,7 +15,8 @@
  * Its window is how many messages of a partition may be leased to it. Where that is not given it begins
  * with SHARER_WINDOW_MIN, doubles while a whole window is settled within SHARER_QUICK_USEC and there is
  * nothing left to hand out, and shrinks when one takes longer than SHARER_SLOW_USEC: who is slow takes
- * little from the others.
+ * little from the others. An urgent message cannot be leased to a member whose window is full, so after a
+ * message with a priority the window is kept smaller. Messages that wait here are handed out by priority.
  *
  * Leases are extended while the loop runs, whether messages were handed out or wait here.
  */
@@ -30,6 +31,10 @@
 #define SHARER_NAME_MAX 128u
 #define SHARER_QUICK_USEC (100 * USEC_PER_MSEC)
 #define SHARER_SLOW_USEC (2 * USEC_PER_SEC)
+/* These replace SHARER_WINDOW_MAX and the two above once a message with a priority has arrived. */
+#define SHARER_URGENT_WINDOW_MAX 4096u
+#define SHARER_URGENT_QUICK_USEC (50 * USEC_PER_MSEC)
+#define SHARER_URGENT_SLOW_USEC (200 * USEC_PER_MSEC)
 /* Under way at a shard's leader, each for other partitions. */
 #define SHARER_FETCHES_MAX 4u
 /* Requests that settle, under way at a shard's leader; what comes then waits, and goes together. */

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "dlq/letters.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "base/plural.h"
 #include "base/time.h"
 
 #define POLL_USEC (500 * USEC_PER_MSEC)
@@ -252,4 +256,26 @@ const char *message_state_text(const char *state) {
                 if (streq(texts[i].state, state))
                         return texts[i].text;
         return NULL;
+}
+
+const char *message_order_text(const char *state,
+                               const struct drmq_message_order *order,
+                               char buffer[static MESSAGE_ORDER_TEXT_MAX]) {
+        if (order->is_blocked)
+                (void) snprintf(buffer,
+                                MESSAGE_ORDER_TEXT_MAX,
+                                "the message waits for offset %" PRIu64 ", %s",
+                                order->blocking_offset,
+                                order->is_blocked_by_backlog
+                                        ? "whose key has a backlog that holds up all later messages"
+                                        : "which has the same key");
+        else if (order->n_higher > 0)
+                (void) snprintf(buffer,
+                                MESSAGE_ORDER_TEXT_MAX,
+                                "the message waits for %" PRIu64 " %s with a higher priority",
+                                order->n_higher,
+                                plural(order->n_higher, "message", "messages"));
+        else
+                return message_state_text(state);
+        return buffer;
 }

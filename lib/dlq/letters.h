@@ -60,3 +60,8 @@ int dead_letters_search(drmq_client *c,
 
 /* Describes a state of drmq_group_why(), or "acknowledged", "expired" or "dead". NULL: it is unknown. */
 const char *message_state_text(const char *state);
+#define MESSAGE_ORDER_TEXT_MAX 200u
+/* Like message_state_text(), but names what the message waits for, if that is a key or a higher priority. */
+const char *message_order_text(const char *state,
+                               const struct drmq_message_order *order,
+                               char buffer[static MESSAGE_ORDER_TEXT_MAX]);

@@ -165,7 +165,7 @@ int redrive_send(struct redrive *d) {
                 .partition = drmq_message_partition(m),
                 .timestamp_ms = drmq_message_timestamp_ms(m),
         };
-        uint64_t partition, ttl_ms;
+        uint64_t partition, ttl_ms, priority;
         int r;
 
         d->destination = out.topic;
@@ -174,6 +174,10 @@ int redrive_send(struct redrive *d) {
                 out.partition = (uint32_t) partition;
         if (!is_kept && dead_header_number(m, DEAD_HEADER_TTL, &ttl_ms))
                 out.expires_at_ms = now_wall_ms() + (int64_t) MIN(ttl_ms, (uint64_t) INT64_MAX / 2);
+        if (is_kept || !dead_header_number(m, DEAD_HEADER_PRIORITY, &priority))
+                priority = 0;
+        (void) drmq_member_set_priority(d->member,
+                                        (unsigned) MIN(priority, (uint64_t) DRMQ_PRIORITY_MAX));
         out.key = drmq_message_key(m, &out.key_size);
         out.value = drmq_message_value(m, &out.value_size);
         r = copy_headers(d, m, is_kept, &out);

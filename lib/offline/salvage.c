@@ -854,6 +854,13 @@ static int append_operations(struct writer_log *l, struct byte_writer *w) {
         return r;
 }
 
+static int append_index_priorities(struct writer_log *l) {
+        struct byte_writer w = {};
+
+        group_write_index_priorities(&w);
+        return append_operations(l, &w);
+}
+
 static int compare_lengths(const void *a, const void *b) {
         const struct offset_range *x = a, *y = b;
 
@@ -973,12 +980,14 @@ static void tell_lease(struct byte_writer *w,
                        struct group *was,
                        int64_t due_ms) {
         uint64_t at = offsets_next_gap(&g->done, l->first);
+        /* Messages with a priority are leased first, and must not fill the window. */
+        const uint64_t limit = l->level > 0 ? UINT64_MAX : was->next_offset;
 
-        while (at <= l->last && at < was->next_offset) {
+        while (at <= l->last && at < limit) {
                 const bool is_done = offsets_has(&was->done, at);
                 const uint64_t end =
                         is_done ? offsets_next_gap(&was->done, at) : offsets_next(&was->done, at);
-                const uint64_t last = MIN(MIN(end, was->next_offset) - 1, l->last);
+                const uint64_t last = MIN(MIN(end, limit) - 1, l->last);
 
                 group_write_settle(w,
                                    &(struct group_settle){
@@ -1081,7 +1090,9 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 return r;
 
         c.messages = messages;
-        r = salvage_store(&c, &l);
+        r = messages->groups.has_priorities ? append_index_priorities(&l) : 0;
+        if (r >= 0)
+                r = salvage_store(&c, &l);
         while (r >= 0 && (r = walk_next(c.walk, &e)) > 0) {
                 /* A running daemon may have moved the missing entries to the store (I2). */
                 r = e.index > c.next_index ? salvage_store(&c, &l) : 0;

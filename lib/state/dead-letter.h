@@ -31,6 +31,8 @@
 #define DEAD_HEADER_TIME "drmq-dead-time-ms"
 /* The time to live that the message had, if any. The letter does not expire. */
 #define DEAD_HEADER_TTL "drmq-dead-ttl-ms"
+/* The priority that the message had, unless it was 0. The letter itself has none. */
+#define DEAD_HEADER_PRIORITY "drmq-dead-priority"
 /* Only if the member reported them for the last attempt. The standard error can be any bytes. */
 #define DEAD_HEADER_EXIT_STATUS "drmq-dead-exit-status"
 #define DEAD_HEADER_STDERR "drmq-dead-stderr"

@@ -465,8 +465,15 @@ uint64_t group_keys_n_wanted(const struct group *g, unsigned level) {
         return MIN(n_enough, room_to_admit(g, level));
 }
 
-bool group_keys_are_full(const struct group *g, unsigned level) {
-        return has_unread(g, level) && room_to_admit(g, level) == 0;
+static bool is_stalled(const struct group *g, unsigned level) {
+        return has_unread(g, level) && g->keys->n_blocked > 0 && room_to_admit(g, level) == 0;
+}
+
+bool group_keys_are_stalled(const struct group *g) {
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                if (is_stalled(g, level))
+                        return true;
+        return false;
 }
 
 uint64_t group_keys_n_blocked(const struct group *g) {
@@ -502,17 +509,15 @@ bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *r
         struct group_keys *k = g->keys;
         const struct admitted *a = k ? id_table_find(&k->messages, offset) : NULL;
         const unsigned level = priority_of(g->partition, offset);
-        const struct key_queue *key;
 
         if (a && !a->is_leased && !a->is_placed) {
                 *ret_blocker = key_first_placed(k, a->key);
                 return true;
         }
-        if (!k || !group_keys_are_full(g, level) || !offsets_has(&k->unread[level], offset))
+        if (!k || !is_stalled(g, level) || !offsets_has(&k->unread[level], offset))
                 return false;
 
-        key = busiest_key(k);
-        *ret_blocker = key ? key_first_placed(k, key) : offsets_next(&k->admitted, 0);
+        *ret_blocker = key_first_placed(k, busiest_key(k));
         return true;
 }
 

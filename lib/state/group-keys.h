@@ -50,8 +50,8 @@ void group_write_admit(struct byte_writer *w,
 struct offsets *group_keys_unread(const struct group *g, unsigned level);
 /* Returns how many unread messages of a level the leader should admit now, from the lowest offset on. */
 uint64_t group_keys_n_wanted(const struct group *g, unsigned level);
-/* Whether messages of a level stay unread because too many are admitted. */
-bool group_keys_are_full(const struct group *g, unsigned level);
+/* Whether blocked messages take all the room for admitted ones, so that unread messages have to wait. */
+bool group_keys_are_stalled(const struct group *g);
 uint64_t group_keys_n_blocked(const struct group *g);
 /* Whether the limit keeps an unleased message from being leased. If so, *@ret_blocker is the unfinished message
  * that it waits for. The time is proportional to the number of admitted messages. */

@@ -6,8 +6,18 @@
 #include "state/group-keys.h"
 #include "state/state.h"
 
-uint64_t group_n_ready(struct group *g, unsigned level) {
-        return offsets_count(&g->ready[level], g->first_offset, g->next_offset);
+bool group_moves_ahead(const struct group *g) {
+        return g->keys || g->partition->priorities;
+}
+
+uint64_t group_n_above_level(struct group *g, unsigned level) {
+        struct offsets *pending = delays_pending(&g->groups->delays, g->partition->id);
+        uint64_t n = 0;
+
+        while (++level < PRIORITY_LEVELS)
+                n += offsets_count(&g->ready[level], g->first_offset, g->next_offset) +
+                     priorities_count(g->partition, level, g->next_offset, pending);
+        return n;
 }
 
 uint64_t group_n_due(struct group *g) {

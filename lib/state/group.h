@@ -333,10 +333,13 @@ uint64_t groups_n_delayed(const struct groups *gs);
 /* Whether @first..@last are all held under that delivery, none of them done. */
 bool group_holds(
         struct group *g, uint32_t n_resets, uint64_t first, uint64_t last, uint32_t delivery);
-/* Count the offsets in the ready sets: all of them, those of one level, and those in a range. */
+/* Count the offsets in the ready sets: all of them, and those in a range. */
 uint64_t group_n_due(struct group *g);
-uint64_t group_n_ready(struct group *g, unsigned level);
 uint64_t group_count_ready(struct group *g, uint64_t first, uint64_t last);
+/* Counts the messages with a level above @level that are due and have never been leased. */
+uint64_t group_n_above_level(struct group *g, unsigned level);
+/* Whether the group moves new messages to its ready sets, instead of leasing them from its next offset. */
+bool group_moves_ahead(const struct group *g);
 /* Finds the first run of ready offsets from @offset on. A run has one level. Returns false if there is none. */
 bool group_next_ready(struct group *g, uint64_t offset, uint64_t *ret_first, uint64_t *ret_last);
 /* The first message that is to be buried; NULL: none. */

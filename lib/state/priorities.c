@@ -78,6 +78,18 @@ int priorities_sort(const struct partition *p,
         return r;
 }
 
+uint64_t priorities_count(const struct partition *p,
+                          unsigned level,
+                          uint64_t first,
+                          struct offsets *except) {
+        struct offsets *set = p->priorities ? &p->priorities->levels[level] : NULL;
+
+        if (!set)
+                return 0;
+        return offsets_count(set, first, OFFSET_MAX) -
+               (except ? offsets_count_common(set, except, first, OFFSET_MAX) : 0);
+}
+
 bool priorities_match(const struct partition *p, unsigned level, struct offsets *set) {
         const uint64_t n = offsets_count(set, 0, OFFSET_MAX);
 

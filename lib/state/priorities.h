@@ -30,6 +30,9 @@ int priorities_sort(const struct partition *p,
                     uint64_t first,
                     uint64_t last,
                     struct offsets sets[static PRIORITY_LEVELS]);
+/* Counts the messages from @first on that have @level (above 0) and are not in @except, which may be NULL. */
+uint64_t
+priorities_count(const struct partition *p, unsigned level, uint64_t first, struct offsets *except);
 /* Whether every offset of @set has that level. */
 bool priorities_match(const struct partition *p, unsigned level, struct offsets *set);
 

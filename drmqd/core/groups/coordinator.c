@@ -9,6 +9,7 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/conn/conn.h"
+#include "drmqd/core/groups/admission.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/removed.h"
 #include "drmqd/core/node/core.h"
@@ -40,6 +41,12 @@ struct flight {
         bool is_of_barriers; /* what they have proposed */
 };
 
+/* An entry that enables an index of the state. It must precede the first batch that needs the index. */
+struct enabling {
+        struct waiter waiter;
+        bool is_in_flight;
+};
+
 struct coordinator {
         struct broker *broker;
         struct shard *shard;
@@ -51,8 +58,7 @@ struct coordinator {
         struct list seats;
         struct list flights;
         bool is_leading;
-        struct waiter index_waiter; /* for the entry that enables the delay index */
-        bool awaits_index;
+        struct enabling delays, priorities;
         struct group_ask window_ask; /* for the operation that changes the window for keys */
         usec_t window_usec;          /* the next one is not written before */
         struct io_timer due;         /* something delayed is */
@@ -62,6 +68,7 @@ struct coordinator {
         bool has_recalled;   /* something, since an entry was refused */
         usec_t return_usec;  /* when who is at no connection is gone; 0: that has been looked at */
         struct dead_letters *dead_letters;
+        struct admission *admission;
         struct claim {
                 uint64_t group_id;
                 struct offsets offsets;
@@ -89,7 +96,9 @@ int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret)
         list_init(&c->window_ask.link);
         c->due = (struct io_timer){ .on_timer = coordinator_on_due, .userdata = c };
         c->deadline = (struct io_timer){ .on_timer = coordinator_on_deadline, .userdata = c };
-        if (dead_letters_new(b, s, c, &c->dead_letters) < 0) {
+        if (dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
+            admission_new(b, s, c, &c->admission) < 0) {
+                dead_letters_free(c->dead_letters);
                 mem_free(c);
                 return -ENOMEM;
         }
@@ -216,27 +225,40 @@ static void coordinator_propose(struct coordinator *c) {
         shard_propose(c->shard, p, shard_append_time_ms(c->shard), &f->waiter, flight_on_done);
 }
 
-static void on_index_enabled(struct waiter *w, _unused_ int error) {
-        CONTAINER_OF(w, struct coordinator, index_waiter)->awaits_index = false;
+static void on_enabled(struct waiter *w, _unused_ int error) {
+        CONTAINER_OF(w, struct enabling, waiter)->is_in_flight = false;
 }
 
-void coordinator_index_delays(struct coordinator *c) {
+static void coordinator_enable(struct coordinator *c,
+                               struct enabling *e,
+                               uint32_t feature_level,
+                               void (*write_operation)(struct byte_writer *w)) {
         _cleanup_(byte_writer_done) struct byte_writer w = {};
         struct proposal *p;
 
-        if (c->awaits_index || c->shard->state->groups.delays.is_enabled ||
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_DELAYS)
+        if (e->is_in_flight ||
+            broker_metadata_state(c->broker)->cluster.feature_level < feature_level)
                 return;
 
-        group_write_index_delays(&w);
+        write_operation(&w);
         p = proposal_new(ENTRY_GROUP, 0);
         if (!p || proposal_take_body(p, &w) < 0) {
                 proposal_free(p);
                 return;
         }
-        c->awaits_index = true;
-        shard_propose(
-                c->shard, p, shard_append_time_ms(c->shard), &c->index_waiter, on_index_enabled);
+        e->is_in_flight = true;
+        shard_propose(c->shard, p, shard_append_time_ms(c->shard), &e->waiter, on_enabled);
+}
+
+void coordinator_index_delays(struct coordinator *c) {
+        if (!c->shard->state->groups.delays.is_enabled)
+                coordinator_enable(c, &c->delays, FEATURE_LEVEL_DELAYS, group_write_index_delays);
+}
+
+void coordinator_index_priorities(struct coordinator *c) {
+        if (!c->shard->state->groups.has_priorities)
+                coordinator_enable(
+                        c, &c->priorities, FEATURE_LEVEL_PRIORITIES, group_write_index_priorities);
 }
 
 static void claims_clear(struct coordinator *c) {
@@ -770,6 +792,7 @@ void coordinator_on_applied(struct coordinator *c) {
         }
         coordinator_watch_due(c);
         dead_letters_go_on(c->dead_letters);
+        admission_continue(c->admission);
 }
 
 /* The notes of the leader before, or of ours when we led last, are none. */
@@ -812,6 +835,7 @@ void coordinator_on_leader(struct coordinator *c, bool is_leader) {
         }
         coordinator_await_return(c);
         removed_on_leader(c->shard);
+        admission_on_leader(c->admission);
         coordinator_on_applied(c);
 }
 
@@ -827,8 +851,10 @@ struct coordinator *coordinator_free(struct coordinator *c) {
 
         c->is_leading = false;
         coordinator_forget(c);
-        if (c->awaits_index)
-                list_remove(&c->index_waiter.link);
+        if (c->delays.is_in_flight)
+                list_remove(&c->delays.waiter.link);
+        if (c->priorities.is_in_flight)
+                list_remove(&c->priorities.waiter.link);
         io_timer_cancel(c->broker->io, &c->due);
         io_timer_cancel(c->broker->io, &c->deadline);
         while ((f = list_first(&c->flights, struct flight, link))) {
@@ -837,6 +863,7 @@ struct coordinator *coordinator_free(struct coordinator *c) {
         }
         coordinator_refuse(c, -ECANCELED);
         dead_letters_free(c->dead_letters);
+        admission_free(c->admission);
         claims_clear(c);
         mem_free(c->claims);
         return mem_free(c);

@@ -115,6 +115,8 @@ void coordinator_extend(struct coordinator *c, struct lease *l);
 /* Call it before a delayed batch is proposed. If the feature level allows it, it first proposes the entry
  * that enables the delay index. If that fails, each group defers the batch on its own. */
 void coordinator_index_delays(struct coordinator *c);
+/* The same for a batch with a priority. libdrmq sends none below the feature level. */
+void coordinator_index_priorities(struct coordinator *c);
 /* The time that decides whether a delayed message is due: shard_timer_ms(), or the wall clock while a
  * correction of the former has yet to be applied. */
 int64_t coordinator_now_ms(const struct broker *b, struct shard *s);

@@ -8,7 +8,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "proto/frame.h"
 
-#define HEADERS_MAX 12u
+#define HEADERS_MAX 13u
 /* Of those that it had: nobody sends so many, and a letter is made at once. */
 #define KEPT_HEADERS_MAX 10000u
 /* A message may be as long as a batch that is unpacked; what is added has room beside it. */
@@ -66,6 +66,9 @@ letter_fill(struct letter *l, const struct letter_facts *f, const struct record 
         letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) f->time_ms);
         if (f->source->expires_at_ms > 0)
                 letter_add_number(l, DEAD_HEADER_TTL, ttl_ms(f));
+        if (f->source->priority > 0)
+                letter_add_number(
+                        l, DEAD_HEADER_PRIORITY, MIN(f->source->priority, PRIORITY_LEVELS - 1));
         if (f->failure && f->failure->kind == FAILURE_REASON)
                 letter_add(l, DEAD_HEADER_REASON, f->failure->text, f->failure->n_text);
         else if (f->failure) {

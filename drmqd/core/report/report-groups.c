@@ -12,6 +12,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/group-keys.h"
 
 enum group_value {
         VALUE_LAG,
@@ -19,6 +20,9 @@ enum group_value {
         VALUE_LEASES,
         VALUE_WAITING,
         VALUE_DELAYED,
+        VALUE_PRIORITIZED,
+        VALUE_KEY_BLOCKED,
+        VALUE_KEYS_FULL,
         VALUE_REDELIVERED,
         VALUE_DEAD,
         VALUE_LOST,
@@ -51,6 +55,17 @@ static const struct {
                               "gauge",
                               "Partitions whose messages wait for the consumer group's rate or "
                               "concurrency limit." },
+        [VALUE_PRIORITIZED] = { "drmq_group_priority_messages",
+                                "gauge",
+                                "Messages with a priority above 0 that are due and wait for their "
+                                "first delivery." },
+        [VALUE_KEY_BLOCKED] = { "drmq_group_key_blocked_messages",
+                                "gauge",
+                                "Messages that wait for another message with the same key." },
+        [VALUE_KEYS_FULL] = { "drmq_group_key_stalled_partitions",
+                              "gauge",
+                              "Partitions with so many messages blocked by their key that later "
+                              "messages wait too, whatever their key." },
         [VALUE_REDELIVERED] = { "drmq_group_redelivered_total",
                                 "counter",
                                 "Redeliveries of previously delivered messages." },
@@ -122,8 +137,12 @@ static void series_add(struct series *s, const struct shard *shard, struct group
         s->values[VALUE_LAG] += shard_group_lag(shard, g);
         s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS], (uint64_t) g->members.n_nodes);
         s->values[VALUE_LEASES] += g->n_leased;
-        s->values[VALUE_WAITING] += g->n_waiting[WAITING_READY] + group_n_due(g);
+        s->values[VALUE_WAITING] +=
+                g->n_waiting[WAITING_READY] + (group_moves_ahead(g) ? 0 : group_n_due(g));
         s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
+        s->values[VALUE_PRIORITIZED] += group_n_above_level(g, 0);
+        s->values[VALUE_KEY_BLOCKED] += group_keys_n_blocked(g);
+        s->values[VALUE_KEYS_FULL] += group_keys_are_stalled(g);
         s->values[VALUE_REDELIVERED] += g->n_redelivered;
         s->values[VALUE_DEAD] += g->n_dead;
         s->values[VALUE_THROTTLED] +=

@@ -180,11 +180,17 @@ find_gaps(const struct log_read_slice *slice, uint64_t last, uint64_t offset, ui
         return end;
 }
 
+/* Finishes the offsets in a range that have not been leased yet, because they have no message to deliver. */
+static void expire_ready(struct shard *s, struct group *g, uint64_t first, uint64_t last) {
+        if (group_moves_ahead(g) && group_count_ready(g, first, last) > 0)
+                group_write_expire_ready(coordinator_write(s->coordinator), g, first, last);
+}
+
 /* A member acknowledges the gaps between the messages that it is sent, but only together with a message. So
  * the gap at the end of the run is finished here. So is the gap at the group's next offset, which would
  * otherwise be leased one window at a time. */
 static void finish_gaps(struct shard *s, const struct lease *l, const struct fetch_item *item) {
-        const struct group *g = l->member->group;
+        struct group *g = l->member->group;
         size_t n;
         const struct log_read_slice *slices = log_read_slices(item->read, &n);
 
@@ -195,10 +201,14 @@ static void finish_gaps(struct shard *s, const struct lease *l, const struct fet
                 if (is_withheld(item, slice) || !slice_run(item, slice, &first, &last))
                         continue;
 
-                end = find_gaps(slice, last, g->next_offset, &next);
+                end = find_gaps(
+                        slice, last, group_moves_ahead(g) ? last + 1 : g->next_offset, &next);
                 if (end <= last)
                         member_withhold(s, l, item, MAX(first, end), last, /* due_ms= */ 0);
-                if (g->next_offset >= slice->base_offset && next > g->next_offset)
+                if (group_moves_ahead(g) && next > last + 1)
+                        expire_ready(s, g, last + 1, next - 1);
+                else if (!group_moves_ahead(g) && g->next_offset >= slice->base_offset &&
+                         next > g->next_offset)
                         group_write_pass(coordinator_write(s->coordinator),
                                          g,
                                          g->next_offset,
@@ -222,7 +232,7 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
         lease_sent(l, item->last);
         slices = log_read_slices(item->read, &n_slices);
         for (size_t i = 0; i < n_slices; i++) {
-                const struct group *g = l->member->group;
+                struct group *g = l->member->group;
                 const uint64_t end = slice_last(slices + i);
                 uint64_t first, last;
                 int64_t due_ms;
@@ -241,6 +251,8 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                                  : MIN(slices[i].not_before_ms, (int64_t) OFFSET_MAX);
                 if (slice_run(item, slices + i, &first, &last))
                         member_withhold(s, l, item, first, last, due_ms);
+                if (due_ms == 0)
+                        expire_ready(s, g, slices[i].base_offset, end);
                 if (end >= g->next_offset)
                         group_write_pass(coordinator_write(s->coordinator),
                                          g,

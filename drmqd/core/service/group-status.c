@@ -15,6 +15,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/group-keys.h"
 
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */
@@ -548,6 +549,7 @@ static void explain(struct shard *s,
                     Drmq__Proto__GroupWhyResponse *answer) {
         const struct lease *l = group_lease(g, offset);
         const struct waiting *w = group_waiting(g, offset);
+        uint64_t first, last;
 
         answer->last_offset = offset;
         if (offset >= g->partition->next_offset)
@@ -569,6 +571,10 @@ static void explain(struct shard *s,
         } else if (w) {
                 explain_waiting(w, shard_timer_ms(s), answer);
                 answer->last_offset = MIN(w->last, offsets_next(&g->done, offset) - 1);
+        } else if (group_moves_ahead(g) && group_next_ready(g, offset, &first, &last) &&
+                   first == offset) {
+                answer->state = (char *) "new";
+                answer->last_offset = last;
         } else {
                 struct waiting indexed = { .due_ms = delays_due_ms(
                                                    &g->groups->delays, g->partition->id, offset) };
@@ -583,6 +589,15 @@ static const char *const throttle_names[] = {
         [THROTTLE_RATE] = "rate",
         [THROTTLE_CONCURRENCY] = "concurrency",
 };
+
+static void explain_order(struct group *g, uint64_t offset, Drmq__Proto__GroupWhyResponse *answer) {
+        answer->priority = priority_of(g->partition, offset);
+        answer->is_blocked = group_keys_find_blocker(g, offset, &answer->blocking_offset);
+        answer->is_blocked_by_backlog =
+                answer->is_blocked && offsets_has(group_keys_unread(g, answer->priority), offset);
+        if (streq(answer->state, "new") || streq(answer->state, "waiting"))
+                answer->n_higher = group_n_above_level(g, answer->priority);
+}
 
 void handle_group_why(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupWhyRequest *q = NULL;
@@ -603,5 +618,6 @@ void handle_group_why(struct request *r) {
 
         explain(s, g, q->offset, io_now(r->broker->io), &answer);
         answer.throttle = (char *) throttle_names[group_throttle_of(g, shard_timer_ms(s))];
+        explain_order(g, q->offset, &answer);
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }

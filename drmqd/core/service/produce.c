@@ -783,6 +783,8 @@ static void produce_go(struct produce *p,
                 }
                 if (j->error == DRMQ_ERROR_NONE && le64_get(rows[i].not_before_ms) != 0)
                         coordinator_index_delays(j->shard->coordinator);
+                if (j->error == DRMQ_ERROR_NONE && rows[i].priority > 0)
+                        coordinator_index_priorities(j->shard->coordinator);
                 fill_result(p->results + i, j, 0);
         }
 

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The leader's part of the limit per key (state/group-keys.h): it reads a group's next messages in a job, and
+ * logs the hashes of their keys. One job runs at a time, and the groups take turns.
+ *
+ *  I1  Within a priority level, messages are admitted in the order of their offsets.
+ *  I2  A group is not read again until its last admission has been applied, or has failed a while ago.
+ *  I3  A message is admitted without a key only if it has none, or if no member could read it either.
+ */
+
+struct admission;
+struct broker;
+struct coordinator;
+struct shard;
+
+/* Returns 0 or -ENOMEM. */
+int admission_new(struct broker *b, struct shard *s, struct coordinator *c, struct admission **ret);
+/* The coordinator must have completed all of its asks. */
+struct admission *admission_free(struct admission *a);
+/* Call it after an entry has been applied. */
+void admission_continue(struct admission *a);
+/* Call it when this node has become the leader. */
+void admission_on_leader(struct admission *a);

@@ -1,0 +1,701 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Lease assignment against a model that keeps an array of messages. Seeded histories combine priorities, limits
+ * per key, rates and concurrency with delays, retries, dead letters, resets, deletion and checkpoints. After
+ * each entry, the new leases must be exactly the messages that the model ranks first.
+ */
+#include "state/state.h"
+
+#include "base/random.h"
+#include "state/group-keys.h"
+#include "tests/lib/broker-fixture.h"
+#include "tests/lib/test.h"
+
+#define N_SEEDS 60u
+#define N_GROUPS 2u
+#define N_MEMBERS 3u
+#define N_KEYS 40u /* key 0 stands for none */
+#define N_MESSAGES 1200u
+#define TRIES 3u
+#define PARTITION 1u
+
+/* ---- The log ---- */
+
+struct log {
+        struct state *state;
+        struct state *replica; /* applies the same entries, and is never loaded from a checkpoint */
+        struct byte_writer body;
+        int64_t time_ms;
+};
+
+static void log_init(struct log *l) {
+        *l = (struct log){ .time_ms = 1000 };
+        ASSERT_OK(state_new(&l->state));
+        ASSERT_OK(state_new(&l->replica));
+}
+
+static void log_done(struct log *l) {
+        state_free(l->state);
+        state_free(l->replica);
+}
+
+static void apply(struct log *l, struct entry e) {
+        e.index = l->state->index + 1;
+        e.term = 1;
+        e.append_time_ms = l->time_ms;
+        ASSERT_OK(state_apply(l->state, &e));
+        ASSERT_OK(state_apply(l->replica, &e));
+}
+
+static void apply_body(struct log *l, enum entry_kind kind) {
+        apply(l,
+              (struct entry){
+                      .kind = kind, .body = l->body.data, .body_bytes = (uint32_t) l->body.size });
+        byte_writer_done(&l->body);
+}
+
+static struct partition *partition_of(const struct log *l) {
+        return state_partition(l->state, PARTITION);
+}
+
+/* Applying an entry reads only the header of a batch, so one message can stand for @n. */
+static void produce(struct log *l, uint32_t n, unsigned priority, int64_t due_ms) {
+        struct slice batch = broker_batch(-1, -1, -1, 1, 1);
+        struct batch_header *h = (struct batch_header *) batch.data;
+        struct entry_slice slice = {
+                .partition_id = PARTITION,
+                .base_offset = partition_of(l) ? partition_of(l)->next_offset : 0,
+                .not_before_ms = due_ms,
+                .priority = (uint8_t) priority,
+                .batch = batch.data,
+                .batch_bytes = (uint32_t) batch.size,
+        };
+
+        h->last_offset_delta = be32_of(n - 1);
+        h->n_records = be32_of(n);
+        apply(l, (struct entry){ .kind = ENTRY_PRODUCE, .n_slices = 1, .slices = &slice });
+        slice_done(&batch);
+}
+
+static void write_join(struct log *l, const char *group, uint64_t member, uint32_t window) {
+        group_write_join(&l->body,
+                         &(struct group_join){ .group = group,
+                                               .partition_id = PARTITION,
+                                               .member = member,
+                                               .name = "m",
+                                               .window = window,
+                                               .settings.tries = TRIES });
+}
+
+static void write_settle(struct log *l, const struct group *g, struct group_settle q) {
+        q.group_id = g->id;
+        q.n_resets = g->n_resets;
+        group_write_settle(&l->body, &q);
+}
+
+/* Replaces the state with its checkpoint, which must be the same as the replica's. */
+static void reload(struct log *l) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {}, other = {};
+        struct state *s;
+
+        ASSERT_OK(state_encode(l->state, &w));
+        ASSERT_OK(state_encode(l->replica, &other));
+        ASSERT_EQ(other.size, w.size);
+        ASSERT_MEM(other.data, w.data, w.size);
+        ASSERT_OK(state_new(&s));
+        ASSERT_OK(state_decode(s, w.data, w.size));
+        s->index = l->state->index;
+        s->time_ms = l->state->time_ms;
+        state_free(l->state);
+        l->state = s;
+}
+
+/* ---- The model ---- */
+
+enum stage {
+        JOB_OPEN,
+        JOB_LEASED,
+        JOB_DYING,
+        JOB_DONE,
+};
+
+struct message {
+        unsigned level, key;
+        int64_t due_ms;
+};
+
+/* A message as one group sees it. */
+struct job {
+        enum stage stage;
+        uint64_t member;
+        uint32_t n_deliveries, n_failures;
+        int64_t due_ms;
+        bool is_admitted, was_leased;
+};
+
+struct model_group {
+        const char *name;
+        struct group_rules rules;
+        bool is_paused;
+        int64_t rate_begin_ms;
+        int64_t n_paced; /* leases since then */
+        struct job jobs[N_MESSAGES];
+};
+
+struct model {
+        struct log log;
+        struct random random;
+        unsigned n_keys, n_levels;
+        struct message messages[N_MESSAGES];
+        uint64_t end;
+        struct model_group groups[N_GROUPS];
+};
+
+/* How often the histories have met the cases that they are meant to cover. */
+static struct {
+        uint64_t n_overtaking, n_blocked, n_retried, n_unread_leases, n_throttled, n_dead_ranges;
+} seen;
+
+static unsigned pick(struct model *m, uint64_t n) {
+        return (unsigned) random_below(&m->random, n);
+}
+
+static struct group *real(const struct model *m, const struct model_group *g) {
+        return groups_find(&m->log.state->groups, PARTITION, g->name);
+}
+
+static bool is_before_its_time(const struct model *m, const struct job *j) {
+        return j->stage == JOB_OPEN && j->n_failures == 0 && j->due_ms > m->log.time_ms;
+}
+
+struct ranking {
+        uint64_t offsets[N_MESSAGES]; /* that may be leased, the first one first */
+        size_t n;
+        uint64_t n_leased, n_blocked;
+        bool is_blocked[N_MESSAGES];
+};
+
+/* These are the rules. */
+static void rank(const struct model *m, const struct model_group *g, struct ranking *ret) {
+        const uint32_t per_key = g->rules.per_key;
+        unsigned n_taken[N_KEYS] = {};
+        bool has_unread_lease = false;
+
+        *ret = (struct ranking){};
+        for (uint64_t i = 0; i < m->end; i++)
+                if (g->jobs[i].stage == JOB_LEASED) {
+                        ret->n_leased++;
+                        n_taken[m->messages[i].key] += g->jobs[i].is_admitted;
+                        has_unread_lease |= per_key > 0 && !g->jobs[i].is_admitted;
+                }
+        seen.n_unread_leases += has_unread_lease;
+
+        for (unsigned level = PRIORITY_LEVELS; level-- > 0;)
+                for (uint64_t i = 0; i < m->end; i++) {
+                        const struct job *j = g->jobs + i;
+                        const unsigned key = m->messages[i].key;
+
+                        if (m->messages[i].level != level || j->stage == JOB_DONE ||
+                            j->stage == JOB_LEASED || (per_key > 0 && !j->is_admitted))
+                                continue;
+                        ret->is_blocked[i] = per_key > 0 && key > 0 && n_taken[key]++ >= per_key;
+                        ret->n_blocked += ret->is_blocked[i];
+                        if (!ret->is_blocked[i] && j->stage == JOB_OPEN &&
+                            j->due_ms <= m->log.time_ms && !g->is_paused && !has_unread_lease)
+                                ret->offsets[ret->n++] = i;
+                }
+}
+
+static void
+check_limits(struct model *m, struct model_group *g, const struct ranking *r, size_t n) {
+        const struct group_rules *rules = &g->rules;
+        const bool is_throttled = group_throttle_of(real(m, g), m->log.time_ms) != THROTTLE_NONE;
+
+        g->n_paced += (int64_t) n;
+        if (n > 0 && rules->concurrency > 0)
+                ASSERT_LE(r->n_leased + n, rules->concurrency);
+        if (rules->rate > 0)
+                ASSERT_LE(g->n_paced,
+                          1 + (m->log.time_ms - g->rate_begin_ms + (int64_t) GROUP_BURST_MS) *
+                                          rules->rate / rules->period_ms);
+        if (n == r->n || list_is_empty(&real(m, g)->turns))
+                return;
+
+        /* A message is left although a member has room. */
+        ASSERT_TRUE(is_throttled);
+        ASSERT_TRUE(rules->rate > 0 || r->n_leased + n >= rules->concurrency);
+        seen.n_throttled++;
+}
+
+static void check_blocker(struct model *m, struct model_group *g, const struct ranking *r) {
+        const uint64_t offset = pick(m, m->end);
+        uint64_t blocker;
+
+        ASSERT_EQ(group_keys_n_blocked(real(m, g)), r->n_blocked);
+        ASSERT_EQ(group_keys_find_blocker(real(m, g), offset, &blocker), r->is_blocked[offset]);
+        if (!r->is_blocked[offset])
+                return;
+        ASSERT_EQ(m->messages[blocker].key, m->messages[offset].key);
+        ASSERT_FALSE(r->is_blocked[blocker]);
+        ASSERT_NE(g->jobs[blocker].stage, JOB_DONE);
+        seen.n_blocked++;
+}
+
+/* Compares a group with the model, which has followed the last entry but has not leased anything yet. */
+static void check_group(struct model *m, struct model_group *g) {
+        struct group *actual = real(m, g);
+        struct ranking r;
+        size_t n;
+
+        rank(m, g, &r);
+        ASSERT_GE(actual->n_leased, r.n_leased);
+        n = (size_t) (actual->n_leased - r.n_leased);
+        ASSERT_LE(n, r.n);
+        for (size_t i = 0; i < n; i++) {
+                const struct lease *l = group_lease(actual, r.offsets[i]);
+                struct job *j = g->jobs + r.offsets[i];
+
+                ASSERT_TRUE(l);
+                j->stage = JOB_LEASED;
+                j->member = l->member->id;
+                j->n_deliveries++;
+                j->was_leased = true;
+                seen.n_retried += j->n_failures > 0;
+                seen.n_overtaking += r.offsets[i] > r.offsets[r.n - 1];
+        }
+        check_limits(m, g, &r, n);
+        if (m->end > 0)
+                check_blocker(m, g, &r);
+
+        for (uint64_t i = 0; i < m->end; i++) {
+                const struct job *j = g->jobs + i;
+                const struct lease *l = j->stage == JOB_LEASED ? group_lease(actual, i) : NULL;
+
+                if (i < actual->next_offset)
+                        ASSERT_EQ(i < actual->first_offset || offsets_has(&actual->done, i),
+                                  j->stage == JOB_DONE);
+                if (j->stage != JOB_LEASED)
+                        continue;
+                ASSERT_TRUE(l);
+                ASSERT_EQ(l->delivery, j->n_deliveries);
+                ASSERT_EQ(l->n_failures, j->n_failures);
+                ASSERT_EQ(l->level, m->messages[i].level);
+        }
+}
+
+static void check(struct model *m) {
+        for (unsigned i = 0; i < N_GROUPS; i++)
+                check_group(m, m->groups + i);
+}
+
+static void commit(struct model *m) {
+        apply_body(&m->log, ENTRY_GROUP);
+        check(m);
+}
+
+/* ---- Steps: each changes the model and the state in the same way ---- */
+
+static void step_produce(struct model *m) {
+        const unsigned n_wanted = 1 + pick(m, pick(m, 40) == 0 ? 200 : 4);
+        const uint32_t n = (uint32_t) MIN(n_wanted, N_MESSAGES - m->end);
+        const unsigned level = pick(m, m->n_levels);
+        const int64_t due_ms = pick(m, 5) == 0 ? m->log.time_ms + pick(m, 300) : 0;
+
+        for (uint32_t i = 0; i < n; i++, m->end++) {
+                m->messages[m->end] = (struct message){ level, pick(m, m->n_keys), due_ms };
+                for (unsigned k = 0; k < N_GROUPS; k++)
+                        m->groups[k].jobs[m->end].due_ms = due_ms;
+        }
+        produce(&m->log, n, level == PRIORITY_LEVELS - 1 ? level + pick(m, 200) : level, due_ms);
+        check(m);
+}
+
+static void write_admit(struct model *m, struct model_group *g, uint64_t first, uint64_t end) {
+        uint64_t hashes[N_MESSAGES];
+
+        for (uint64_t i = first; i < end; i++) {
+                struct job *j = g->jobs + i;
+
+                hashes[i - first] = m->messages[i].key;
+                j->is_admitted |= g->rules.per_key > 0 && !is_before_its_time(m, j);
+        }
+        group_write_admit(&m->log.body, real(m, g), first, hashes, (size_t) (end - first));
+}
+
+/* Mostly as the leader does it, but any range is allowed. */
+static void step_admit(struct model *m, struct model_group *g) {
+        struct offsets *unread = group_keys_unread(real(m, g), pick(m, m->n_levels));
+        const uint64_t first = unread && pick(m, 8) > 0 ? offsets_next(unread, 0) : pick(m, m->end);
+        const uint64_t n = 1 + pick(m, 100);
+
+        if (first < m->end)
+                write_admit(m, g, first, MIN(m->end, first + n));
+        commit(m);
+}
+
+static void
+job_settle(struct model_group *g, struct job *j, enum group_outcome how, int64_t due_ms) {
+        j->stage = how == OUTCOME_ACK || how == OUTCOME_EXPIRE ? JOB_DONE : JOB_OPEN;
+        j->due_ms = how == OUTCOME_NACK || how == OUTCOME_DEFER ? due_ms : 0;
+        if (how == OUTCOME_RECALL || how == OUTCOME_DEFER)
+                j->n_deliveries--;
+        if (how == OUTCOME_RECALL || how == OUTCOME_DEFER || how == OUTCOME_EXPIRE)
+                g->n_paced--;
+        if (how == OUTCOME_DEFER && j->n_failures == 0)
+                j->is_admitted = false;
+        if ((how == OUTCOME_NACK || how == OUTCOME_ABANDON || how == OUTCOME_REJECT) &&
+            (++j->n_failures >= TRIES || how == OUTCOME_REJECT))
+                j->stage = JOB_DYING;
+}
+
+/* Returns a random job in that stage, or the end. */
+static uint64_t find_job(struct model *m, const struct model_group *g, enum stage stage) {
+        const uint64_t from = pick(m, m->end);
+
+        for (uint64_t i = 0; i < m->end; i++)
+                if (g->jobs[(from + i) % m->end].stage == stage)
+                        return (from + i) % m->end;
+        return m->end;
+}
+
+static void step_settle(struct model *m, struct model_group *g, enum group_outcome how) {
+        struct group_settle q = { .outcome = how, .first = find_job(m, g, JOB_LEASED) };
+        const unsigned n = pick(m, 30), delay_ms = 1 + pick(m, 100);
+
+        if (q.first == m->end)
+                return;
+        q.last = MIN(m->end - 1, q.first + n);
+        q.last = MIN(q.last, real(m, g)->next_offset - 1);
+        q.delivery = g->jobs[q.first].n_deliveries;
+        q.delay_ms = delay_ms + (how == OUTCOME_DEFER ? (uint64_t) m->log.time_ms : 0);
+        for (struct job *j = g->jobs + q.first; j <= g->jobs + q.last; j++)
+                if (j->stage == JOB_LEASED && j->n_deliveries == q.delivery)
+                        job_settle(g, j, how, m->log.time_ms + delay_ms);
+        write_settle(&m->log, real(m, g), q);
+        commit(m);
+}
+
+static void step_bury(struct model *m, struct model_group *g) {
+        const uint64_t offset = find_job(m, g, JOB_DYING);
+
+        if (offset == m->end)
+                return;
+        g->jobs[offset].stage = JOB_DONE;
+        write_settle(
+                &m->log,
+                real(m, g),
+                (struct group_settle){ .outcome = OUTCOME_BURY, .first = offset, .last = offset });
+        commit(m);
+}
+
+static void step_expire(struct model *m, struct model_group *g) {
+        const uint64_t first = pick(m, m->end), last = first + pick(m, 10);
+
+        for (uint64_t i = first; i <= last && i < real(m, g)->next_offset; i++)
+                if (!g->jobs[i].was_leased && !is_before_its_time(m, g->jobs + i))
+                        g->jobs[i].stage = JOB_DONE;
+        group_write_expire_ready(&m->log.body, real(m, g), first, last);
+        commit(m);
+}
+
+static void step_join(struct model *m, struct model_group *g) {
+        const uint64_t member = 1 + pick(m, N_MEMBERS);
+
+        write_join(&m->log, g->name, member, pick(m, pick(m, 4) == 0 ? 100 : 10));
+        commit(m);
+}
+
+/* A member that crashes fails the message that it would have processed first. */
+static void step_leave(struct model *m, struct model_group *g) {
+        const uint64_t member = 1 + pick(m, N_MEMBERS);
+        const enum group_leave how = pick(m, 2) == 0 ? LEAVE_GONE : LEAVE_CLEAN;
+        enum group_outcome outcome = how == LEAVE_GONE ? OUTCOME_ABANDON : OUTCOME_RELEASE;
+
+        for (unsigned level = PRIORITY_LEVELS; level-- > 0;)
+                for (uint64_t i = 0; i < m->end; i++)
+                        if (g->jobs[i].stage == JOB_LEASED && g->jobs[i].member == member &&
+                            m->messages[i].level == level) {
+                                job_settle(g, g->jobs + i, outcome, /* due_ms= */ 0);
+                                outcome = OUTCOME_RELEASE;
+                        }
+        group_write_leave(&m->log.body, real(m, g)->id, member, how);
+        commit(m);
+}
+
+static void step_tick(struct model *m, unsigned ms) {
+        m->log.time_ms += ms;
+        group_write_tick(&m->log.body);
+        commit(m);
+}
+
+static void set_rules(struct model *m, struct model_group *g, struct group_rules rules) {
+        for (uint64_t i = 0; rules.per_key == 0 && i < m->end; i++)
+                g->jobs[i].is_admitted = false;
+        rules.breaker = BREAKER_OFF;
+        g->rules = rules;
+        g->rate_begin_ms = m->log.time_ms;
+        g->n_paced = 0;
+        group_write_limits(&m->log.body, g->name, &rules);
+        commit(m);
+}
+
+static void step_rules(struct model *m, struct model_group *g) {
+        struct group_rules rules = { .per_key = pick(m, 4) };
+
+        if (pick(m, 4) == 0)
+                rules.concurrency = 1 + pick(m, 10);
+        if (pick(m, 4) == 0) {
+                rules.rate = 10 + pick(m, 200);
+                rules.period_ms = 1000;
+                rules.weight = rules.total_weight = 1;
+        }
+        set_rules(m, g, rules);
+}
+
+static void set_paused(struct model *m, struct model_group *g, bool is_paused) {
+        g->is_paused = is_paused;
+        group_write_change(&m->log.body,
+                           is_paused ? GROUP_CHANGE_PAUSE : GROUP_CHANGE_RESUME,
+                           g->name,
+                           PARTITION,
+                           /* offset= */ 0);
+        commit(m);
+}
+
+static void step_reset(struct model *m, struct model_group *g) {
+        const uint64_t offset = m->end - pick(m, MIN(m->end, UINT64_C(300)));
+
+        for (uint64_t i = 0; i < m->end; i++)
+                g->jobs[i] = (struct job){
+                        .stage = i < offset || partition_next_live(partition_of(&m->log), i) > i
+                                         ? JOB_DONE
+                                         : JOB_OPEN,
+                        .due_ms = m->messages[i].due_ms,
+                };
+        group_write_change(&m->log.body, GROUP_CHANGE_RESET, g->name, PARTITION, offset);
+        commit(m);
+}
+
+static void step_trim(struct model *m) {
+        const uint64_t first = partition_of(&m->log)->first_offset;
+        const uint64_t below = first + pick(m, (m->end - first) / 4 + 1);
+
+        for (unsigned k = 0; k < N_GROUPS; k++)
+                for (uint64_t i = 0; i < below; i++)
+                        m->groups[k].jobs[i].stage = JOB_DONE;
+        policy_write_trim(&m->log.body, PARTITION, below, /* n_bytes= */ 0);
+        apply_body(&m->log, ENTRY_ADMIN);
+        check(m);
+}
+
+/* Deletes a range that all groups have finished, as cleanup=acked does. */
+static void step_delete_acked(struct model *m) {
+        struct offset_range range;
+
+        if (!partition_next_acked(m->log.state, partition_of(&m->log), pick(m, m->end), &range))
+                return;
+        policy_write_acked(&m->log.body, PARTITION, &range, 1);
+        apply_body(&m->log, ENTRY_ADMIN);
+        seen.n_dead_ranges += partition_of(&m->log)->policy.n_dead > 0;
+        check(m);
+}
+
+static void step(struct model *m) {
+        static const enum group_outcome outcomes[] = {
+                OUTCOME_NACK,    OUTCOME_NACK,   OUTCOME_RELEASE, OUTCOME_REJECT,
+                OUTCOME_ABANDON, OUTCOME_RECALL, OUTCOME_DEFER,   OUTCOME_EXPIRE,
+        };
+        struct model_group *g = m->groups + pick(m, N_GROUPS);
+        const unsigned what = m->end > 0 ? pick(m, 200) : 0;
+
+        if (what < 24)
+                step_produce(m);
+        else if (what < 84)
+                step_settle(m, g, OUTCOME_ACK);
+        else if (what < 109)
+                step_settle(m, g, outcomes[pick(m, ELEMENTSOF(outcomes))]);
+        else if (what < 134)
+                step_admit(m, g);
+        else if (what < 146)
+                step_bury(m, g);
+        else if (what < 160)
+                step_tick(m, pick(m, 50));
+        else if (what < 174)
+                step_join(m, g);
+        else if (what < 177)
+                step_leave(m, g);
+        else if (what < 184)
+                reload(&m->log);
+        else if (what < 187)
+                step_rules(m, g);
+        else if (what < 190)
+                set_paused(m, g, pick(m, 5) == 0);
+        else if (what < 193)
+                step_expire(m, g);
+        else if (what < 197)
+                step_delete_acked(m);
+        else if (what < 198)
+                step_reset(m, g);
+        else if (what < 199)
+                step_trim(m);
+        else {
+                apply(&m->log, (struct entry){ .kind = ENTRY_NOOP }); /* a new leader */
+                check(m);
+        }
+}
+
+/* Whatever has happened, a group can finish every message. */
+static void drain(struct model *m, struct model_group *g) {
+        set_paused(m, g, false);
+        set_rules(m, g, (struct group_rules){ .per_key = g->rules.per_key });
+        step_tick(m, 1000);
+        write_join(&m->log, g->name, 1, 100);
+        write_admit(m, g, 0, m->end);
+        commit(m);
+        for (unsigned i = 0; i <= N_MESSAGES && real(m, g)->first_offset < m->end; i++) {
+                step_settle(m, g, OUTCOME_ACK);
+                step_bury(m, g);
+        }
+        ASSERT_EQ(real(m, g)->first_offset, m->end);
+}
+
+static void run_history(uint64_t seed) {
+        _cleanup_(mem_freep) struct model *m = new0(struct model, 1);
+
+        random_init(&m->random, seed);
+        log_init(&m->log);
+        m->n_keys = 3 + pick(m, N_KEYS - 2);
+        m->n_levels = seed % 4 == 0 ? 1 : PRIORITY_LEVELS;
+        m->groups[0].name = "a";
+        m->groups[1].name = "b";
+        policy_write_partition(&m->log.body,
+                               PARTITION,
+                               &(struct policy){ .values[POLICY_CLEANUP] = CLEANUP_ACKED });
+        apply_body(&m->log, ENTRY_ADMIN);
+        group_write_index_delays(&m->log.body);
+        group_write_index_priorities(&m->log.body);
+        for (unsigned i = 0; i < N_GROUPS; i++)
+                write_join(&m->log, m->groups[i].name, 1, 8);
+        commit(m);
+        for (unsigned i = 0; i < N_GROUPS; i++)
+                set_rules(m, m->groups + i, (struct group_rules){ .per_key = i });
+
+        while (m->end < N_MESSAGES)
+                step(m);
+        for (unsigned i = 0; i < N_GROUPS; i++)
+                drain(m, m->groups + i);
+        reload(&m->log);
+        ASSERT_EQ(m->log.state->groups.n_admitted, 0);
+        log_done(&m->log);
+}
+
+TEST(leases_follow_the_model) {
+        for (uint64_t seed = 1; seed <= N_SEEDS; seed++)
+                run_history(seed);
+
+        ASSERT_GT(seen.n_overtaking, 100);
+        ASSERT_GT(seen.n_blocked, 100);
+        ASSERT_GT(seen.n_retried, 100);
+        ASSERT_GT(seen.n_unread_leases, 100);
+        ASSERT_GT(seen.n_throttled, 100);
+        ASSERT_GT(seen.n_dead_ranges, 100);
+}
+
+/* ---- Sizes that the model is too slow for ---- */
+
+static struct group *start_group(struct log *l, uint32_t window, uint32_t per_key) {
+        if (per_key > 0)
+                group_write_limits(&l->body, "g", &(struct group_rules){ .per_key = per_key });
+        write_join(l, "g", 1, window);
+        apply_body(l, ENTRY_GROUP);
+        return groups_find(&l->state->groups, PARTITION, "g");
+}
+
+static void log_init_with_priorities(struct log *l) {
+        log_init(l);
+        group_write_index_priorities(&l->body);
+        apply_body(l, ENTRY_GROUP);
+}
+
+TEST(priorities_of_older_entries_do_not_count) {
+        _cleanup_(log_done) struct log l;
+
+        log_init(&l);
+        produce(&l, 1, 0, 0);
+        produce(&l, 1, 3, 0);
+        ASSERT_TRUE(group_lease(start_group(&l, 1, 0), 0));
+        ASSERT_FALSE(priorities_are_used(l.state));
+}
+
+TEST(a_backlog_before_an_urgent_message_takes_no_memory) {
+        _cleanup_(log_done) struct log l;
+        size_t before;
+
+        log_init_with_priorities(&l);
+        before = mem_bytes();
+        produce(&l, 1000000000, 0, 0);
+        produce(&l, 1, 1, 0);
+        ASSERT_TRUE(group_lease(start_group(&l, 1, 0), 1000000000));
+        ASSERT_LT(mem_bytes() - before, 16384);
+        reload(&l); /* there is no delay index to store level 0 */
+        ASSERT_EQ(group_n_due(groups_find(&l.state->groups, PARTITION, "g")), 1000000000);
+}
+
+TEST(old_priorities_are_forgotten_only_when_all_groups_have_finished_them) {
+        _cleanup_(log_done) struct log l;
+
+        log_init_with_priorities(&l);
+        produce(&l, 1, 2, 0);
+        (void) start_group(&l, 1, 0);
+        produce(&l, 2 * PRIORITY_HISTORY_MESSAGES, 0, 0);
+        ASSERT_EQ(priority_of(partition_of(&l), 0), 2);
+
+        write_settle(&l,
+                     groups_find(&l.state->groups, PARTITION, "g"),
+                     (struct group_settle){ .outcome = OUTCOME_ACK, .delivery = 1 });
+        apply_body(&l, ENTRY_GROUP);
+        produce(&l, PRIORITY_HISTORY_MESSAGES, 0, 0);
+        ASSERT_FALSE(partition_of(&l)->priorities);
+        reload(&l);
+}
+
+/* Admits what the leader would, all with one key. */
+static void admit_wanted(struct log *l, struct group *g, unsigned level, uint64_t hash) {
+        static uint64_t hashes[GROUP_ADMITTED_MAX];
+
+        for (size_t i = 0; i < ELEMENTSOF(hashes); i++)
+                hashes[i] = hash;
+        for (uint64_t n; (n = group_keys_n_wanted(g, level)) > 0;) {
+                group_write_admit(
+                        &l->body, g, offsets_next(group_keys_unread(g, level), 0), hashes, n);
+                apply_body(l, ENTRY_GROUP);
+        }
+}
+
+TEST(a_busy_key_is_named_and_does_not_hold_up_an_urgent_message) {
+        const uint32_t n = 2 * GROUP_ADMITTED_MAX;
+        _cleanup_(log_done) struct log l;
+        uint64_t blocker = UINT64_MAX;
+        struct group *g;
+
+        log_init_with_priorities(&l);
+        produce(&l, n, 0, 0);
+        g = start_group(&l, 10, 1);
+        admit_wanted(&l, g, 0, 7);
+        ASSERT_EQ(l.state->groups.n_admitted, GROUP_ADMITTED_MAX);
+        ASSERT_TRUE(group_keys_are_stalled(g));
+        ASSERT_TRUE(group_keys_find_blocker(g, n - 1, &blocker));
+        ASSERT_EQ(blocker, 0);
+
+        produce(&l, 1, 3, 0);
+        admit_wanted(&l, g, 3, 8);
+        ASSERT_TRUE(group_lease(g, n));
+        ASSERT_EQ(g->n_leased, 2);
+}
+
+/* Logs of different leaders are mixed in one key table. */
+TEST(the_key_hash_never_changes) {
+        ASSERT_EQ(group_key_hash(NULL, 0), KEY_HASH_NONE);
+        ASSERT_EQ(group_key_hash((const uint8_t *) "", 0), UINT64_C(0xcbf29ce484222325));
+        ASSERT_EQ(group_key_hash((const uint8_t *) "a", 1), UINT64_C(0xaf63dc4c8601ec8c));
+}
