@@ -18,11 +18,11 @@ FIELDS = {
 Fetched = collections.namedtuple("Fetched", "error end records size")
 
 
-def batch(values, times=None, codec="none", body=None, **header):
+def batch(values, times=None, codec="none", body=None, keys=None, **header):
     """body: a function that replaces the encoded records."""
     builder = DefaultRecordBatchBuilder(2, CODECS[codec], False, -1, -1, -1, 1 << 30)
     for i, value in enumerate(values):
-        builder.append(i, times[i] if times else 1000, None, value, [])
+        builder.append(i, times[i] if times else 1000, keys[i] if keys else None, value, [])
     data = builder.build()
     assert data[22] == CODECS[codec], "the values are too short to be compressed"
     if body:

@@ -22,6 +22,8 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 @test "the heartbeat says why a group cannot be a share group" { py_case share other_mode; }
 @test "a group that a share consumer creates has no breaker" { py_case share breaker; }
 @test "one busy partition of 100 fills a response" { py_case share busy_partitions; }
+@test "higher priorities are acquired first" { py_case share priorities; }
+@test "a limit per key holds for the compressed batches of a Kafka producer" { py_case share per_key; }
 @test "only the first batch may exceed max_bytes" { py_case share max_bytes; }
 @test "a group name may have dots, also in drmqctl" { py_case share dotted_name; }
 @test "group configs are validated, stored and listed" { py_case share_admin validation; }

@@ -92,6 +92,32 @@ class Member:
         return response.error or response.topics[0].partitions[0].error
 
 
+def priorities():
+    make_queue("urgent", "a b c", settings="--tries 5")
+    run("drmq-send urgent --priority 1 high; drmq-send urgent --priority 3 highest")
+    m = Member("urgent")
+    assert m.fetch(max_records=1) == [(0, 4, "highest", 1)]
+    assert m.ack((4, 4, ACCEPT)) == 0
+    assert m.fetch(max_records=3) == [(0, 0, "a", 1), (0, 1, "b", 1), (0, 3, "high", 1)]
+    assert m.ack((0, 1, ACCEPT), (3, 3, ACCEPT)) == 0
+    assert unfinished("urgent") == ["c"]
+
+
+def per_key():
+    make_queue("keyed", settings="--per-key 1 --backoff 10ms:10ms")
+    Connection().call(produce_request("keyed", {0: batch([b"x" * 100] * 4, codec="gzip", keys=[b"a", b"a", b"b", b"a"])}))
+    m = Member("keyed")
+
+    def offsets(acks=None, **values):
+        return [r[1] for r in m.fetch(acks, **values)]
+
+    assert offsets() == [0, 2]
+    assert offsets({0: [(2, 2, ACCEPT)]}, wait=100) == []
+    assert offsets({0: [(0, 0, RELEASE)]}) == [0]
+    assert offsets({0: [(0, 0, REJECT)]}) == [1]
+    assert offsets({0: [(1, 1, ACCEPT)]}) == [3]
+
+
 def heartbeats():
     c = Connection()
 

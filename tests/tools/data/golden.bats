@@ -233,6 +233,29 @@ serves_store() { # NODE
         [ "$kept" = "ahead after in-2066" ]
 }
 
+@test "priorities and a limit per key are read, salvaged, and restored from a backup" {
+        local node
+
+        mkdir "$(drmqd_dir urgent)" "$(drmqd_dir salvaged-urgent)" "$(drmqd_dir restored-urgent)"
+        tar -C "$(drmqd_dir urgent)" -xzf "$golden/priorities/stopped.tar.gz"
+        run drmqctl log dump "$(drmqd_dir urgent)/data" --shard 1
+        [[ $output == *'enable priorities'*'admitted by key'*'skipped: expired'* ]]
+        drmqctl log salvage "$(drmqd_dir urgent)/data" --to "$(drmqd_dir salvaged-urgent)/data"
+        for node in urgent salvaged-urgent restored-urgent; do
+                start_drmqd_as $node
+                export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+                if [ $node = urgent ]; then
+                        drmq-snapshot create --to urgent.tar.zst
+                        drmq-snapshot restore urgent.tar.zst --data-dir "$(drmqd_dir restored-urgent)/data"
+                fi
+                timeout 60 drmq-recv jobs -g workers --no-commit -n 4 | sort >by-key
+                timeout 60 drmq-recv jobs -g other -n 6 >by-priority
+                stop_drmqd $node
+                [ "$(xargs <by-key)" = "a1 b1 c1 d2" ]
+                [ "$(xargs <by-priority)" = "d1 d2 c1 a1 a2 b1" ]
+        done
+}
+
 @test "a directory whose log is ahead of the clock is read, and its delayed message waits" {
         mkdir "$(drmqd_dir ahead)"
         tar -C "$(drmqd_dir ahead)" -xzf "$golden/clock/stopped.tar.gz"

@@ -1,0 +1,108 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The order in which a lease group delivers: priorities, and the limit per key.
+# shellcheck disable=SC2016 # the commands of --exec expand their own variables
+
+load ../../lib/drmq
+load ../../lib/workers
+topic=t$BATS_TEST_NUMBER
+group=g$BATS_TEST_NUMBER
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+        drmqctl topics create "$topic" --partitions 1 >/dev/null
+}
+
+receive() { timeout 60 drmq-recv "$topic" -g "$group" "$@" | xargs; }
+why() { drmqctl groups why "$group" "$topic" "$1" --json | jq -r "$2"; } # OFFSET FILTER
+why_is() { [ "$(why "$1" "$2")" = "$3" ]; }
+metric() { drmqctl metrics | sed -n "s/^drmq_group_$1{group=\"$group\",topic=\"$topic\"} //p"; }
+has_letters() { [ "$(drmqctl dlq list "$group" "$topic" --json | jq .messages)" = "$1" ]; }
+# Sends each argument with its first letter as the key.
+send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send "$topic" --json; }
+
+@test "higher priorities go first, and groups why and the metrics say so" {
+        drmq-send "$topic" low1 low2
+        drmq-send "$topic" --priority 1 normal
+        drmq-send "$topic" --priority 3 urgent1 urgent2
+        drmq-send "$topic" --priority 2 high
+        drmq-send "$topic" low3
+
+        [ "$(receive -n 1)" = urgent1 ]
+        why_is 0 '"\(.state) \(.priority): \(.text)"' 'new 0: the message waits for 3 messages with a higher priority'
+        why_is 4 '"\(.state) \(.priority)"' 'new 3'
+        [ "$(metric priority_messages) $(metric waiting_messages)" = "3 0" ]
+        [ "$(receive --peek -e)" = "low1 low2 normal urgent2 high low3" ]
+        [ "$(receive -e)" = "urgent2 high normal low1 low2 low3" ]
+}
+
+@test "a priority is kept through a delay, a dead letter and its redrive" {
+        drmq-send "$topic" --priority 2 --delay 100ms urgent
+        receive -n 1 --exec 'exit 100'
+        wait_until has_letters 1
+        [ "$(drmq-recv "dlq.$group.$topic" -e --json | jq -r '.headers["drmq-dead-priority"]')" = 2 ]
+
+        drmq-send "$topic" plain
+        drmqctl dlq redrive "$group" "$topic"
+        [ "$(drmq-recv "$topic" -g "$group" -e --json | jq -r '"\(.value):\(.priority // 0)"' | xargs)" = "urgent:2 plain:0" ]
+}
+
+@test "an expired backlog is not leased one window at a time" {
+        seq 20000 | drmq-send "$topic" --ttl 1ms 2>/dev/null
+        drmq-send "$topic" last
+        drmq-send "$topic" --priority 1 first
+
+        [ "$(receive -n 2 --take 1)" = "first last" ]
+        drmqctl log dump "$(drmqd_dir)/data" --shard 1 >dump
+        [ "$(grep -c expired dump)" -lt 1000 ]
+}
+
+@test "with --per-key 1, parallel commands keep each key in order, through retries and compression" {
+        seq 60 | jq -c '{key: "k\(. % 4)", value: "k\(. % 4) \(.)"}' >input
+        drmq-send "$topic" --json --compress zstd <input
+
+        # Every tenth message fails once. mkdir fails if two commands have the same key.
+        receive -n 66 -P 8 --per-key 1 --backoff 20ms:20ms --exec '
+                read -r key n
+                mkdir "running-$key" || touch overlap
+                [ $((n % 10)) != 0 ] || ! mkdir "failed-$n" 2>/dev/null || { rmdir "running-$key"; exit 1; }
+                echo "$key $n" >>processed
+                rmdir "running-$key"'
+        [ ! -e overlap ]
+        sort -s -k 1,1 processed | cmp - <(jq -r .value input | sort -s -k 1,1)
+}
+
+@test "groups why names the blocking offset, and a changed limit applies to waiting messages" {
+        send_keyed a1 a2 b1 a3 a4
+        drmq-send "$topic" none1 none2
+        [ "$(receive --per-key 1 --no-commit --lease 1h -n 4)" = "a1 b1 none1 none2" ]
+        why_is 3 '"\(.blocking_offset): \(.text)"' '0: the message waits for offset 0, which has the same key'
+        why_is 2 .blocking_offset null
+        [ "$(metric key_blocked_messages)" = 3 ]
+
+        drmqctl groups alter "$group" --per-key 2
+        [ "$(receive --no-commit -n 1)" = a2 ]
+        why_is 3 .blocking_offset 0
+        drmqctl groups alter "$group" --per-key default
+        [ "$(receive -n 2)" = "a3 a4" ]
+}
+
+@test "a limit that is turned on counts the leases that exist" {
+        send_keyed a1 a2 b1
+        [ "$(receive --no-commit --lease 1h -n 1)" = a1 ]
+        drmqctl groups alter "$group" --per-key 1
+        [ "$(receive -n 1)" = b1 ]
+        why_is 1 .blocking_offset 0
+}
+
+@test "the backlog of one key that holds up the others is reported" {
+        seq 70000 | drmq-send "$topic" --key busy
+        send_keyed z1
+        [ "$(receive --per-key 1 --no-commit --lease 1h -n 1)" = 1 ]
+        wait_until why_is 70000 .blocking_offset 0
+        [[ $(why 70000 .text) == *"whose key has a backlog"* ]]
+        [ "$(metric key_stalled_partitions)" = 1 ]
+}
