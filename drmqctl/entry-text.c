@@ -554,6 +554,9 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
 static void describe_ready(struct byte_reader *b, bool is_admit, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t first = byte_reader_uleb(b), n = byte_reader_uleb(b);
+        const char *what = is_admit            ? "admitted by key"
+                           : byte_reader_u8(b) ? "skipped"
+                                               : "skipped: expired";
         char range[48];
 
         (void) n_resets;
@@ -564,7 +567,7 @@ static void describe_ready(struct byte_reader *b, bool is_admit, char *line, siz
                         "group %" PRIu64 ": %s %s",
                         group_id,
                         range_text(range, first, is_admit ? first + n - 1 : first + n),
-                        is_admit ? "admitted by key" : "skipped: expired");
+                        what);
 }
 
 static void describe_metadata(struct byte_reader *b, char *line, size_t n_line) {

@@ -1214,7 +1214,7 @@ struct drmq_group_info {
         bool is_paused;
         const char *why_paused;
         uint64_t first_offset; /* all below is done with */
-        uint64_t next_offset;  /* nothing from here on was given to anybody */
+        uint64_t next_offset;  /* the first that was never delivered */
         uint64_t end_offset;   /* of the partition */
         uint64_t n_left;       /* unfinished messages that still exist */
         uint64_t n_leased;     /* members have them */

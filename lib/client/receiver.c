@@ -74,12 +74,14 @@ struct candidate {
 
 static int candidate_compare(const void *a, const void *b) {
         const struct candidate *x = a, *y = b;
-        const int r = CMP(x->timestamp_ms, y->timestamp_ms);
+        const int r = CMP(y->message->priority, x->message->priority)
+                              ?: CMP(x->timestamp_ms, y->timestamp_ms);
 
         return r != 0 ? r : CMP(x->message, y->message); /* both are in one array */
 }
 
-/* Puts the oldest messages first. Producers set the timestamps, so these must not reorder a partition. */
+/* Puts the highest priority first, then the oldest messages. Producers set the timestamps, so these must not
+ * reorder a partition. */
 static int receiver_sort(struct receiver *v, const struct consumer_message *first, size_t n) {
         _cleanup_(mem_freep) struct candidate *c = new (struct candidate, n);
 
@@ -87,7 +89,8 @@ static int receiver_sort(struct receiver *v, const struct consumer_message *firs
                 return -ENOMEM;
         for (size_t i = 0; i < n; i++) {
                 c[i] = (struct candidate){ first + i, first[i].record.timestamp_ms };
-                if (i > 0 && first[i - 1].partition == first[i].partition)
+                if (i > 0 && first[i - 1].partition == first[i].partition &&
+                    first[i - 1].priority == first[i].priority)
                         c[i].timestamp_ms = MAX(c[i].timestamp_ms, c[i - 1].timestamp_ms);
         }
         qsort(c, n, sizeof(*c), candidate_compare);

@@ -68,22 +68,25 @@ int group_finish_ready(struct group *g, uint64_t first, uint64_t last) {
 void group_write_expire_ready(struct byte_writer *w,
                               const struct group *g,
                               uint64_t first,
-                              uint64_t last) {
+                              uint64_t last,
+                              bool is_skipped) {
         byte_writer_uleb(w, 0);
         byte_writer_u8(w, GROUP_OP_EXPIRE_READY);
         byte_writer_uleb(w, g->id);
         byte_writer_uleb(w, g->n_resets);
         byte_writer_uleb(w, first);
         byte_writer_uleb(w, last - first);
+        byte_writer_u8(w, is_skipped);
 }
 
 int group_apply_expire_ready(struct groups *gs, struct byte_reader *b) {
         struct group *g = groups_find_id(gs, byte_reader_uleb(b));
         const uint64_t n_resets = byte_reader_uleb(b), from = byte_reader_uleb(b);
         const uint64_t n_more = byte_reader_uleb(b);
+        const uint8_t is_skipped = byte_reader_u8(b);
         uint64_t first, last;
 
-        if (b->failed || from > OFFSET_MAX || n_more > OFFSET_MAX)
+        if (b->failed || from > OFFSET_MAX || n_more > OFFSET_MAX || is_skipped > 1)
                 return -EBADMSG;
         if (!g || n_resets != g->n_resets)
                 return g ? GROUP_STALE : GROUP_UNKNOWN;
@@ -91,7 +94,7 @@ int group_apply_expire_ready(struct groups *gs, struct byte_reader *b) {
         for (uint64_t at = from; group_next_ready(g, at, &first, &last) && first <= from + n_more;
              at = last + 1) {
                 last = MIN(last, from + n_more);
-                g->n_expired += last - first + 1;
+                g->n_expired += is_skipped ? 0 : last - first + 1;
                 if (group_finish_ready(g, first, last) < 0)
                         return -ENOMEM;
         }

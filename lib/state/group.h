@@ -52,7 +52,7 @@
  *     index     nothing: delayed batches go into the delay index from now on (state/delays.h)
  *     priorities  nothing: the priorities of batches count from now on (state/priorities.h)
  *     admit     the keys of messages (state/group-keys.h)
- *     expire ready  group id, resets, first offset, number of offsets less one
+ *     expire ready  group id, resets, first offset, number of offsets less one, is skipped u8
  *     share     like join, for a share consumer: see enum group_flag
  * ENTRY_PRODUCE may hold the same operations, as the value of the one record of a batch of partition id 0
  * (PARTITION_OUTCOMES). Positions there need FEATURE_LEVEL_REJECT.
@@ -393,11 +393,13 @@ void group_write_pass(struct byte_writer *w,
                       uint64_t first,
                       uint64_t last,
                       int64_t due_ms);
-/* Finishes the ready offsets in @first..@last, whose messages have expired or no longer exist. */
+/* Finishes the ready offsets in @first..@last, whose messages have expired or no longer exist.
+ * If @is_skipped, they are not counted, as with OUTCOME_SKIP. */
 void group_write_expire_ready(struct byte_writer *w,
                               const struct group *g,
                               uint64_t first,
-                              uint64_t last);
+                              uint64_t last,
+                              bool is_skipped);
 /* Holds message @q->first for @q->delay_ms from now on. It must be leased to @member, or already held. */
 void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member);
 void group_write_tick(struct byte_writer *w);

@@ -319,3 +319,20 @@ take() {
                 replies 400
         done
 }
+
+@test "HTTP workers get higher priorities first, and one message of a key at a time" {
+        http PATCH "/consumer-groups/$group/settings" -d '{"per_key":1}'
+        create 1
+        drmq-send "$topic" --key a a1 a2
+        drmq-send "$topic" --key b --priority 2 b1
+
+        post receive '{"max_messages":9,"wait_ms":30000}'
+        replies 200 '[.messages[].value] == ["b1", "a1"]'
+        local first
+        first=$(lease 1)
+        http GET "$queue/partitions/0/messages/1"
+        replies 200 '.state == "new" and .priority == 0 and .blocking_offset == 0'
+        post ack "{\"lease\":$first}"
+        post receive '{"max_messages":9,"wait_ms":30000}'
+        replies 200 '[.messages[].value] == ["a2"]'
+}

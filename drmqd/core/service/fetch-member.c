@@ -181,9 +181,11 @@ find_gaps(const struct log_read_slice *slice, uint64_t last, uint64_t offset, ui
 }
 
 /* Finishes the offsets in a range that have not been leased yet, because they have no message to deliver. */
-static void expire_ready(struct shard *s, struct group *g, uint64_t first, uint64_t last) {
+static void
+expire_ready(struct shard *s, struct group *g, uint64_t first, uint64_t last, bool is_skipped) {
         if (group_moves_ahead(g) && group_count_ready(g, first, last) > 0)
-                group_write_expire_ready(coordinator_write(s->coordinator), g, first, last);
+                group_write_expire_ready(
+                        coordinator_write(s->coordinator), g, first, last, is_skipped);
 }
 
 /* A member acknowledges the gaps between the messages that it is sent, but only together with a message. So
@@ -206,7 +208,7 @@ static void finish_gaps(struct shard *s, const struct lease *l, const struct fet
                 if (end <= last)
                         member_withhold(s, l, item, MAX(first, end), last, /* due_ms= */ 0);
                 if (group_moves_ahead(g) && next > last + 1)
-                        expire_ready(s, g, last + 1, next - 1);
+                        expire_ready(s, g, last + 1, next - 1, /* is_skipped= */ false);
                 else if (!group_moves_ahead(g) && g->next_offset >= slice->base_offset &&
                          next > g->next_offset)
                         group_write_pass(coordinator_write(s->coordinator),
@@ -251,8 +253,8 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                                  : MIN(slices[i].not_before_ms, (int64_t) OFFSET_MAX);
                 if (slice_run(item, slices + i, &first, &last))
                         member_withhold(s, l, item, first, last, due_ms);
-                if (due_ms == 0)
-                        expire_ready(s, g, slices[i].base_offset, end);
+                if (due_ms == 0 || due_ms == GROUP_DUE_SKIP)
+                        expire_ready(s, g, slices[i].base_offset, end, due_ms == GROUP_DUE_SKIP);
                 if (end >= g->next_offset)
                         group_write_pass(coordinator_write(s->coordinator),
                                          g,

@@ -79,7 +79,7 @@ static int listing_add_member(struct listing *l, const struct member *m) {
 
 static int listing_add_group(struct listing *l, struct group *g) {
         struct group_row *row;
-        uint64_t n_unfinished;
+        uint64_t n_unfinished, first_ready, last_ready;
 
         if (!grow(l->rows, l->n_rows_allocated, l->n_rows + 1))
                 return -ENOMEM;
@@ -105,7 +105,12 @@ static int listing_add_group(struct listing *l, struct group *g) {
         n_unfinished = row->status.end_offset - g->first_offset - row->status.n_done;
         row->status.n_gone = n_unfinished - MIN(n_unfinished, shard_group_lag(l->shard, g));
         row->status.n_leased = g->n_leased;
-        row->status.n_waiting = g->n_waiting[WAITING_READY] + group_n_due(g);
+        row->status.n_waiting = g->n_waiting[WAITING_READY];
+        /* Such a group has moved past its whole backlog, which must not look like redeliveries. */
+        if (!group_moves_ahead(g))
+                row->status.n_waiting += group_n_due(g);
+        else if (group_next_ready(g, g->first_offset, &first_ready, &last_ready))
+                row->status.next_offset = first_ready;
         row->status.n_delayed = g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         row->status.n_dying = g->n_waiting[WAITING_DYING];
         if (g->lacks_topic && row->status.n_dying > 0)

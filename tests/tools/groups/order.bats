@@ -35,6 +35,7 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
         why_is 0 '"\(.state) \(.priority): \(.text)"' 'new 0: the message waits for 3 messages with a higher priority'
         why_is 4 '"\(.state) \(.priority)"' 'new 3'
         [ "$(metric priority_messages) $(metric waiting_messages)" = "3 0" ]
+        drmqctl groups describe "$group" --json | jq -e '.waiting == 0 and .lag == 6'
         [ "$(receive --peek -e)" = "low1 low2 normal urgent2 high low3" ]
         [ "$(receive -e)" = "urgent2 high normal low1 low2 low3" ]
 }

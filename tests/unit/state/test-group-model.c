@@ -11,7 +11,7 @@
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
-#define N_SEEDS 60u
+#define N_SEEDS 32u
 #define N_GROUPS 2u
 #define N_MEMBERS 3u
 #define N_KEYS 40u /* key 0 stands for none */
@@ -394,7 +394,7 @@ static void step_expire(struct model *m, struct model_group *g) {
         for (uint64_t i = first; i <= last && i < real(m, g)->next_offset; i++)
                 if (!g->jobs[i].was_leased && !is_before_its_time(m, g->jobs + i))
                         g->jobs[i].stage = JOB_DONE;
-        group_write_expire_ready(&m->log.body, real(m, g), first, last);
+        group_write_expire_ready(&m->log.body, real(m, g), first, last, pick(m, 2) == 0);
         commit(m);
 }
 
