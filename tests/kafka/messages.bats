@@ -58,10 +58,6 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         py_case messages recreated_topic again
 }
 
-@test "a transactional producer fails at once with the reason" {
-        py_case messages transactions "$topic"
-}
-
 @test "kafka-python decodes every version that it knows, with errors" {
         py_case messages all_versions "$topic"
 }

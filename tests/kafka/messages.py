@@ -54,20 +54,6 @@ def confluent_round_trip(topic):
     assert (m.key(), m.value(), m.headers(), m.timestamp()[1]) == (b"key", None, [("a", b"b")], 1234)
 
 
-def transactions(topic):
-    producer = confluent_kafka.Producer({"bootstrap.servers": os.environ["KAFKA"], "transactional.id": "t"})
-    try:
-        producer.init_transactions(100)
-        raise AssertionError("accepted")
-    except confluent_kafka.KafkaException as e:
-        assert e.args[0].fatal() and "does not support Kafka transactions" in str(e), e
-    c = Connection()
-    request = produce_request(topic, batch([b"x"]))
-    request.transactional_id = "t"
-    assert c.call(request).topics[0][1][0][1] == 53
-    assert produce(c, topic, batch([b"x"], attributes=16, producer=1, epoch=0, sequence=0)) == (87, -1)
-
-
 def odd_headers(topic):
     """As KafkaJS, aiokafka and sarama write them. The requests are pipelined, and some need a job."""
     c, time, pending = Connection(), 0, []

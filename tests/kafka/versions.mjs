@@ -28,12 +28,12 @@ for (const v of range(9, 12)) {
 
 for (const v of range(4, 6)) {
   assert.equal((await call('findCoordinator', v, 0, ['a', 'b'])).coordinators[1].port, Number(port))
-  await fails(call('findCoordinator', v, 1, ['transaction']), 53)
+  assert.equal((await call('findCoordinator', v, 1, ['transaction'])).coordinators[0].port, Number(port))
 }
 
 for (const v of range(3, 5)) {
   assert.ok((await call('initProducerId', v, null, 0, -1n, -1)).producerId > 0n)
-  await fails(call('initProducerId', v, 'transaction', 0, -1n, -1), 53)
+  await fails(call('initProducerId', v, 'transaction', 0, -1n, -1), 50)
 }
 
 for (const v of range(7, 11)) {

@@ -50,17 +50,19 @@ static int handle_versions(struct kafka_call *call) {
                 { "drmq.feature.level", FEATURE_LEVEL_MIN, FEATURE_LEVEL_MAX },
                 { "group.version", 1, 1 },
                 { "share.version", 1, 1 },
+                { "transaction.version", 2, 2 },
         };
-        struct feature finalized[] = { { supported[0].name, level, level },
-                                       supported[1],
-                                       supported[2] };
+        struct feature finalized[] = {
+                { supported[0].name, level, level }, supported[1], supported[2], supported[3]
+        };
         struct versions_response response = {
                 .apis = ranges,
                 .supported = supported,
                 .n_supported = ELEMENTSOF(supported),
                 .finalized = finalized,
-                .n_finalized = level >= (int16_t) FEATURE_LEVEL_ORDERED ? ELEMENTSOF(finalized)
-                                                                        : level > 0,
+                .n_finalized = level >= (int16_t) FEATURE_LEVEL_TRANSACTIONS ? 4
+                               : level >= (int16_t) FEATURE_LEVEL_ORDERED    ? 3
+                                                                             : level > 0,
                 .epoch = level ?: -1,
         };
 
@@ -113,6 +115,7 @@ static const struct kafka_api *const areas[] = {
         kafka_topic_partition_apis,
         kafka_replica_apis,
         kafka_quorum_apis,
+        kafka_transaction_apis,
         versions_apis,
 };
 

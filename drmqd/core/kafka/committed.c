@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* OffsetCommit, OffsetFetch and OffsetDelete. */
+/* OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -9,6 +9,11 @@
 #include "drmqd/core/kafka/positions.h"
 #include "drmqd/core/node/route.h"
 #include "state/position-metadata.h"
+
+#define KEY_TXN_COMMIT 28
+/* From this version on, TxnOffsetCommit begins a transaction if none is open (KIP-890). */
+#define TXN_VERSION_BEGINS 5
+#define TXN_VERSION_TOPIC_IDS 6
 
 struct offset_topic {
         const char *name;
@@ -27,6 +32,10 @@ struct offset_group {
         struct offset_topic *topics;
         size_t n_topics;
         enum kafka_error error;
+
+        const char *transactional_id; /* NULL except in TxnOffsetCommit */
+        int64_t producer_id;
+        int16_t producer_epoch;
 };
 
 KAFKA_SCHEMA_OF(result, kafka_position, KAFKA_FIELD(index), KAFKA_FIELD(error))
@@ -36,10 +45,11 @@ KAFKA_SCHEMA_OF(result_topic,
                 KAFKA_FIELD(id, .since = 10),
                 KAFKA_STRUCTS(partitions, result))
 
-/* Finds a topic of OffsetCommit or OffsetFetch. Returns the error of all its partitions. */
+/* Finds a topic of a commit or of OffsetFetch. Returns the error of all its partitions. */
 static enum kafka_error
 find_topic(struct kafka_call *call, const struct offset_topic *t, const struct topic **ret) {
-        const bool has_id = call->header.version >= 10;
+        const bool has_id = call->header.version >=
+                            (call->header.key == KEY_TXN_COMMIT ? TXN_VERSION_TOPIC_IDS : 10);
 
         *ret = has_id ? kafka_topic_by_id(call->broker, &t->id)
                       : kafka_find_topic(call, t->name, /* id= */ NULL);
@@ -48,7 +58,7 @@ find_topic(struct kafka_call *call, const struct offset_topic *t, const struct t
         return kafka_topic_denial(call, has_id ? (*ret)->name : t->name, /* id= */ NULL);
 }
 
-/* ---- OffsetCommit ---- */
+/* ---- OffsetCommit and TxnOffsetCommit ---- */
 
 KAFKA_SCHEMA_OF(commit_partition,
                 kafka_position,
@@ -75,6 +85,37 @@ KAFKA_SCHEMA_OF(commit_response,
                 KAFKA_THROTTLE(.since = 3),
                 KAFKA_STRUCTS(topics, result_topic))
 
+KAFKA_SCHEMA_OF(txn_partition,
+                kafka_position,
+                KAFKA_FIELD(index),
+                KAFKA_FIELD(offset),
+                KAFKA_FIELD(epoch, .since = 2, .value = -1),
+                KAFKA_FIELD(metadata))
+KAFKA_SCHEMA_OF(txn_topic,
+                offset_topic,
+                KAFKA_FIELD(name, .before = TXN_VERSION_TOPIC_IDS),
+                KAFKA_FIELD(id, .since = TXN_VERSION_TOPIC_IDS),
+                KAFKA_STRUCTS(partitions, txn_partition))
+KAFKA_SCHEMA_OF(txn_request,
+                offset_group,
+                KAFKA_FIELD(transactional_id),
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(producer_id),
+                KAFKA_FIELD(producer_epoch),
+                KAFKA_FIELD(generation, .since = 3, .value = -1),
+                KAFKA_FIELD(member, .since = 3),
+                KAFKA_FIELD(instance, .since = 3, .is_nullable = true),
+                KAFKA_STRUCTS(topics, txn_topic))
+KAFKA_SCHEMA_OF(txn_result_topic,
+                offset_topic,
+                KAFKA_FIELD(name, .before = TXN_VERSION_TOPIC_IDS),
+                KAFKA_FIELD(id, .since = TXN_VERSION_TOPIC_IDS),
+                KAFKA_STRUCTS(partitions, result))
+KAFKA_SCHEMA_OF(txn_response,
+                offset_group,
+                KAFKA_THROTTLE(),
+                KAFKA_STRUCTS(topics, txn_result_topic))
+
 static int respond_with_body(struct kafka_call *call) {
         return kafka_respond(call, call->body);
 }
@@ -85,22 +126,30 @@ static int commit_check(struct kafka_call *call) {
         const struct offset_group *q = call->body;
         struct kafka_positions *job = call->state;
         const struct ordered_group *g = kafka_find_group(call, q->name);
-        const struct ordered_member *m = kafka_find_member(g, q->member);
+        /* A producer that does not know its consumer's membership is fenced only by its own id. */
+        const bool is_unchecked =
+                job->transaction && q->generation < 0 && !q->member[0] && !q->instance;
+        const struct ordered_member *m = is_unchecked ? NULL : kafka_find_member(g, q->member);
+        const enum kafka_error stale =
+                job->transaction && call->header.version < TXN_VERSION_TOPIC_IDS
+                        ? KAFKA_ILLEGAL_GENERATION
+                        : KAFKA_STALE_MEMBER_EPOCH;
         const bool is_classic = classic_find(call->broker->classic, q->name);
         enum kafka_error error = kafka_coordinator_error(call, q->name);
         bool is_stale = false;
 
         /* A KIP-848 consumer sends a member id even if it has never joined. */
         if (!error && q->generation < 0 && (!q->member[0] || (!g && !is_classic)))
-                error = g || is_classic ? KAFKA_UNKNOWN_MEMBER_ID : KAFKA_NONE;
+                error = (g || is_classic) && !is_unchecked ? KAFKA_UNKNOWN_MEMBER_ID : KAFKA_NONE;
         else if (!error && is_classic)
                 error = classic_commit_error(call, q->name, q->member, q->instance, q->generation)
                                 ?: m ? KAFKA_NONE
                                      : KAFKA_REBALANCE_IN_PROGRESS;
         else if (!error)
-                error = !m                   ? KAFKA_UNKNOWN_MEMBER_ID
-                        : q->generation <= 0 ? KAFKA_STALE_MEMBER_EPOCH
-                                             : KAFKA_NONE;
+                error = !m ? KAFKA_UNKNOWN_MEMBER_ID : q->generation <= 0 ? stale : KAFKA_NONE;
+        /* A transactional producer would take this error as fatal. */
+        if (error == KAFKA_REBALANCE_IN_PROGRESS && job->transaction)
+                error = m ? KAFKA_NONE : KAFKA_UNAVAILABLE;
 
         job->member = m ? arena_string(&call->arena, m->name, strlen(m->name)) : "";
         if (!job->member)
@@ -120,7 +169,7 @@ static int commit_check(struct kafka_call *call) {
                     (!error &&
                      (!m || (!is_early && ordered_owns(g, m->name, job->generation, p->id)))))
                         continue;
-                p->error = error ?: KAFKA_STALE_MEMBER_EPOCH;
+                p->error = error ?: stale;
                 p->is_pending = false;
                 is_stale |= p->error == KAFKA_STALE_MEMBER_EPOCH ||
                             p->error == KAFKA_ILLEGAL_GENERATION;
@@ -129,13 +178,37 @@ static int commit_check(struct kafka_call *call) {
         return 0;
 }
 
-static int handle_commit(struct kafka_call *call) {
-        struct kafka_positions *job = kafka_positions_begin(call, sizeof(*job));
-        const struct offset_group *q = call->body;
-        const enum kafka_error error = kafka_coordinator_error(call, q->name);
+struct commit {
+        struct kafka_positions job;
+        Drmq__Proto__ProducerTransaction transaction;
+};
 
-        if (!job)
+/* Returns the error of all partitions. */
+static enum kafka_error begin_transactional(struct kafka_call *call, struct commit *c) {
+        const struct offset_group *q = call->body;
+
+        drmq__proto__producer_transaction__init(&c->transaction);
+        c->transaction.id = (char *) q->transactional_id;
+        c->transaction.producer_id = q->producer_id;
+        c->transaction.epoch = q->producer_epoch;
+        c->transaction.may_begin = call->header.version >= TXN_VERSION_BEGINS;
+        c->job.transaction = &c->transaction;
+        if (!transaction_id_is_valid(q->transactional_id))
+                return KAFKA_INVALID_REQUEST;
+        return q->producer_id < 0 || q->producer_epoch < 0 ? KAFKA_INVALID_PRODUCER_ID_MAPPING
+                                                           : KAFKA_NONE;
+}
+
+static int handle_commit(struct kafka_call *call) {
+        struct commit *c = kafka_positions_begin(call, sizeof(*c));
+        struct kafka_positions *job = call->state;
+        const struct offset_group *q = call->body;
+        enum kafka_error error;
+
+        if (!c)
                 return -ENOMEM;
+        error = (q->transactional_id ? begin_transactional(call, c) : KAFKA_NONE)
+                        ?: kafka_coordinator_error(call, q->name);
         job->group = q->name;
         job->op = KAFKA_POSITION_COMMIT;
         job->check = commit_check;
@@ -244,7 +317,8 @@ static int on_read(struct kafka_call *call) {
                         if (*error == KAFKA_UNAVAILABLE && q->require_stable && !s->is_all)
                                 *error = KAFKA_UNSTABLE_OFFSET_COMMIT;
                         else if (*error && *error != KAFKA_TOPIC_AUTHORIZATION_FAILED &&
-                                 *error != KAFKA_UNKNOWN_TOPIC_ID)
+                                 *error != KAFKA_UNKNOWN_TOPIC_ID &&
+                                 *error != KAFKA_UNSTABLE_OFFSET_COMMIT)
                                 g->error = *error;
                 }
         return kafka_then(call, read_next_group, USEC_INFINITY);
@@ -348,6 +422,7 @@ static int handle_offsets_fetch(struct kafka_call *call) {
         s->group = call->header.version >= 8 ? q->groups : &q->only;
         s->end = s->group + (call->header.version >= 8 ? q->n_groups : 1);
         s->job.op = KAFKA_POSITION_READ;
+        s->job.require_stable = q->require_stable;
         s->job.on_done = on_refreshed;
         return kafka_positions_refresh(call);
 }
@@ -442,6 +517,14 @@ static int handle_delete(struct kafka_call *call) {
 
 const struct kafka_api kafka_committed_apis[] = {
         { .wire = { "OffsetCommit", 8, 0, 10, 8, commit_request_schema, commit_response_schema },
+          .handle = handle_commit },
+        { .wire = { "TxnOffsetCommit",
+                    KEY_TXN_COMMIT,
+                    0,
+                    6,
+                    3,
+                    txn_request_schema,
+                    txn_response_schema },
           .handle = handle_commit },
         { .wire = { "OffsetFetch", 9, 0, 10, 6, offsets_request_schema, offsets_response_schema },
           .handle = handle_offsets_fetch,

@@ -1,19 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* FindCoordinator. The leader of shard 0 coordinates every group. Transactions are rejected here,
- * because this is the first request of a transactional producer. */
+/* FindCoordinator. The leader of shard 0 coordinates every group, and the leader of a transactional id's
+ * home coordinates its transactions. */
 #include "drmqd/core/kafka/apis.h"
-#include "drmqd/core/kafka/lookup.h"
+#include "drmqd/core/kafka/leaders.h"
+#include "drmqd/core/node/route.h"
 
 #define KEY_TYPE_TRANSACTION 1
 #define KEY_TYPE_MAX 2
 
 struct find_request {
+        const char *only_key;
         int8_t key_type;
         const char **keys;
         size_t n_keys;
 };
 KAFKA_SCHEMA(find_request,
-             KAFKA_FIXED(KAFKA_STRING, 0, .before = 4), /* the only key */
+             KAFKA_FIELD(only_key, .before = 4),
              KAFKA_FIELD(key_type, .since = 1),
              KAFKA_ARRAY(keys, .since = 4))
 
@@ -45,33 +47,105 @@ KAFKA_SCHEMA(find_response,
              KAFKA_FIELD(only.node.port, .before = 4),
              KAFKA_STRUCTS(all, found, .since = 4))
 
-static int handle_find(struct kafka_call *call) {
-        const struct find_request *q = call->body;
-        struct find_response response = {
-                .only.node = { .id = -1, .port = -1 },
-                .all = kafka_new(call, struct found, q->n_keys),
-                .n_all = q->n_keys,
-        };
-        int r = 0;
+struct finding {
+        struct kafka_shards shards;
+        const struct kafka_reply *homes[TRANSACTION_SLOTS]; /* of the slots that had none */
+};
 
-        if (q->key_type == KEY_TYPE_TRANSACTION) {
-                /* After any other error, some clients keep trying until their timeout. */
-                response.only.error = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-                response.only.message = KAFKA_NO_TRANSACTIONS;
-        } else if (q->key_type < 0 || q->key_type > KEY_TYPE_MAX)
-                response.only.error = KAFKA_INVALID_REQUEST;
-        else
-                r = kafka_find_node(call, kafka_controller(call), &response.only.node);
-        if (r == -ENOMEM || !response.all)
-                return -ENOMEM;
-        if (r < 0)
-                response.only.error = KAFKA_COORDINATOR_NOT_AVAILABLE;
+/* Returns the coordinator of a transactional id, or 0. It may also set the error. */
+static uint64_t find_transaction_coordinator(struct kafka_call *call, struct found *found) {
+        const struct finding *f = call->state;
+        const struct kafka_reply *reply = f->homes[transaction_slot(found->key)];
+        uint64_t home = transaction_home(broker_metadata_state(call->broker), found->key);
 
-        for (size_t i = 0; i < q->n_keys; i++) {
-                response.all[i] = response.only;
-                response.all[i].key = q->keys[i];
+        if (!transaction_id_is_valid(found->key)) {
+                found->error = KAFKA_INVALID_REQUEST;
+                found->message = "The transactional id is not valid: " TRANSACTION_ID_RULE;
+                return 0;
         }
-        return kafka_respond(call, &response);
+        if (home == 0 && reply && reply->message)
+                home = ((const Drmq__Proto__TransactionResponse *) reply->message)->shard;
+        else if (home == 0 && reply) {
+                /* Below the feature level. After any other error, some clients try until their timeout. */
+                if (reply->error == DRMQ_ERROR_NOT_PERMITTED)
+                        found->error = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+                found->message = reply->error_text;
+        }
+        return home != 0 ? kafka_shard_leader(call, home) : 0;
+}
+
+/* Returns 0 or -ENOMEM. */
+static int find(struct kafka_call *call, const char *key, struct found *ret) {
+        const struct find_request *q = call->body;
+        uint64_t node_id = 0;
+        int r;
+
+        *ret = (struct found){ .key = key, .node = { .id = -1, .port = -1 } };
+        if (q->key_type == KEY_TYPE_TRANSACTION)
+                node_id = find_transaction_coordinator(call, ret);
+        else if (q->key_type < 0 || q->key_type > KEY_TYPE_MAX)
+                ret->error = KAFKA_INVALID_REQUEST;
+        else
+                node_id = kafka_controller(call);
+        if (ret->error)
+                return 0;
+
+        r = kafka_find_node(call, node_id, &ret->node);
+        if (r < 0)
+                ret->error = KAFKA_COORDINATOR_NOT_AVAILABLE;
+        return r == -ENOMEM ? r : 0;
+}
+
+static int respond(struct kafka_call *call) {
+        const struct find_request *q = call->body;
+        struct found *all = kafka_new(call, struct found, q->n_keys + 1);
+
+        if (!all)
+                return -ENOMEM;
+        for (size_t i = 0; i < q->n_keys; i++)
+                if (find(call, q->keys[i], all + i) < 0)
+                        return -ENOMEM;
+        return kafka_respond(call, &(struct find_response){ all[0], all, q->n_keys });
+}
+
+static int find_leaders(struct kafka_call *call) {
+        return kafka_find_leaders(call, respond);
+}
+
+static int find_homes(struct kafka_call *call) {
+        Drmq__Proto__TransactionRequest native = DRMQ__PROTO__TRANSACTION_REQUEST__INIT;
+        struct finding *f = call->state = kafka_new(call, struct finding, 1);
+        const struct find_request *q = call->body;
+
+        if (!f)
+                return -ENOMEM;
+        native.op = DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_FIND;
+        for (size_t i = 0; i < q->n_keys; i++) {
+                const struct kafka_reply **reply = f->homes + transaction_slot(q->keys[i]);
+
+                if (*reply || !transaction_id_is_valid(q->keys[i]) ||
+                    transaction_home(broker_metadata_state(call->broker), q->keys[i]) != 0)
+                        continue;
+                native.id = (char *) q->keys[i];
+                *reply = kafka_ask(
+                        call,
+                        &(struct kafka_ask){
+                                .type = FRAME_TRANSACTION,
+                                .message = &native,
+                                .response = &drmq__proto__transaction_response__descriptor,
+                        });
+        }
+        return kafka_then(call, find_leaders, USEC_INFINITY);
+}
+
+static int handle_find(struct kafka_call *call) {
+        struct find_request *q = call->body;
+
+        if (call->header.version < 4) {
+                q->keys = &q->only_key;
+                q->n_keys = 1;
+        }
+        return q->key_type == KEY_TYPE_TRANSACTION ? find_homes(call) : respond(call);
 }
 
 const struct kafka_api kafka_coordinator_apis[] = {

@@ -67,6 +67,7 @@ struct fetch_request {
         int32_t wait_ms;
         int32_t min_bytes;
         int32_t max_bytes;
+        int8_t isolation; /* 0: read_uncommitted */
         int32_t session_epoch;
         struct fetch_topic *topics;
         size_t n_topics;
@@ -83,7 +84,7 @@ KAFKA_SCHEMA(fetch_request,
              KAFKA_FIELD(wait_ms),
              KAFKA_FIELD(min_bytes),
              KAFKA_FIELD(max_bytes),
-             KAFKA_FIXED(KAFKA_INT8, 0),              /* isolation level: all is committed */
+             KAFKA_FIELD(isolation),
              KAFKA_FIXED(KAFKA_INT32, 0, .since = 7), /* session id */
              KAFKA_FIELD(session_epoch, .since = 7),
              KAFKA_STRUCTS(topics, wanted_topic),
@@ -96,7 +97,9 @@ KAFKA_SCHEMA(fetch_partition,
              KAFKA_FIELD(high_watermark),
              KAFKA_FIELD(stable_offset),
              KAFKA_FIELD(first_offset, .since = 5),
-             KAFKA_FIXED(KAFKA_INT64, 0, .is_array = true), /* aborted transactions */
+             KAFKA_FIXED(KAFKA_INT64,
+                         0,
+                         .is_array = true), /* aborted transactions: already left out */
              KAFKA_FIELD(preferred_replica, .since = 11),
              KAFKA_FIELD(records))
 KAFKA_SCHEMA(fetch_topic,
@@ -150,6 +153,8 @@ static int pass_gap(const struct kafka_call *call,
         uint8_t *data;
 
         partition_bounds(call->broker, p->id, &first, &next);
+        if (((const struct fetch_request *) call->body)->isolation != 0)
+                next = broker_stable_offset(call->broker, p->id);
         if (version < VERSION_EMPTY_BATCHES && p->records.n > 0)
                 return 0;
         if (version < VERSION_EMPTY_BATCHES && (uint64_t) batch_next_offset(gap) < next) {
@@ -178,7 +183,7 @@ static int pass_gap(const struct kafka_call *call,
 }
 
 /* Selects the batches of @p that fit the limits, of which only the response's first may exceed them.
- * Deleted and expired batches are left out. */
+ * Deleted, expired and hidden batches are left out, and so are markers that the client might not skip. */
 static int
 select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_partition *p) {
         const struct clock *clock = &call->broker->clock;
@@ -199,7 +204,8 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
 
                 if (is_full || batch_view_init(batch->data, batch->size, &v) < 0)
                         continue;
-                if (v.n_records == 0 || (expires_ms > 0 && expires_ms <= now_ms)) {
+                if (v.n_records == 0 || (expires_ms > 0 && expires_ms <= now_ms) ||
+                    (batch_is_control(&v) && call->header.version < VERSION_MARKERS)) {
                         gap = v;
                         continue;
                 }
@@ -249,7 +255,9 @@ static int respond(struct kafka_call *call) {
                 /* The replica or the topic may have gone since it was read. */
                 if (p->error == KAFKA_NONE && next < (uint64_t) p->offset)
                         p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
-                p->high_watermark = p->stable_offset = p->error ? -1 : (int64_t) next;
+                p->high_watermark = p->error ? -1 : (int64_t) next;
+                p->stable_offset =
+                        p->error ? -1 : (int64_t) broker_stable_offset(call->broker, p->id);
                 p->first_offset = p->error ? -1 : (int64_t) first;
         }
 
@@ -347,6 +355,7 @@ static int submit(struct kafka_call *call) {
         if (rows.failed)
                 return -ENOMEM;
 
+        native.uncommitted = q->isolation == 0;
         native.max_bytes = (uint32_t) MAX(q->max_bytes, 1);
         native.min_bytes = (uint32_t) MAX(q->min_bytes, 0);
         if (!has_error && q->min_bytes > 0 && kafka_charge_as_poll(call))

@@ -43,13 +43,14 @@ KAFKA_SCHEMA_OF(wanted_topic,
                 KAFKA_STRUCTS(partitions, wanted_partition))
 
 struct offset_list {
+        int8_t isolation; /* 0: read_uncommitted */
         struct offset_topic *topics;
         size_t n_topics;
 };
 KAFKA_SCHEMA_OF(offsets_request,
                 offset_list,
-                KAFKA_FIXED(KAFKA_INT32, -1),           /* replica id */
-                KAFKA_FIXED(KAFKA_INT8, 0, .since = 2), /* isolation level */
+                KAFKA_FIXED(KAFKA_INT32, -1), /* replica id */
+                KAFKA_FIELD(isolation, .since = 2),
                 KAFKA_STRUCTS(topics, wanted_topic),
                 KAFKA_FIXED(KAFKA_INT32, 0, .since = 10)) /* timeout for remote storage */
 
@@ -159,6 +160,7 @@ static int submit(struct kafka_call *call) {
                         query->partition_id = kafka_partition_id(t, p->index);
                         query->kind = kind_of(p->time_ms);
                         query->time_ms = p->time_ms;
+                        query->uncommitted = q->isolation == 0;
                         if (denial || query->partition_id == 0)
                                 p->error = denial ?: KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
                         else if (p->time_ms < TIME_LATEST_TIERED)

@@ -58,5 +58,3 @@ const char *kafka_cluster_id(struct kafka_call *call);
 
 /* The error of a partition in Produce, Fetch or ListOffsets. Transient errors become retriable ones. */
 enum kafka_error kafka_partition_error(enum drmq_error error);
-
-#define KAFKA_NO_TRANSACTIONS "DRMQ does not support Kafka transactions. Remove transactional.id"

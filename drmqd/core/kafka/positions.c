@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/kafka/transactions.h"
 #include "drmqd/core/node/route.h"
 
 /* With the largest metadata, a request still fits a frame. */
@@ -126,6 +127,7 @@ ask_commit(struct kafka_call *call, struct kafka_position *const *ps, size_t n) 
         q.position = pointers;
         q.n_position = n;
         q.past_end = true;
+        q.transaction = job->transaction;
         return ask_leader(call,
                           ps[0]->shard,
                           FRAME_ORDERED_COMMIT,
@@ -196,6 +198,10 @@ static int take_offset(struct kafka_call *call, struct kafka_position *p) {
                 return 0;
         }
         row = m->position[p->row];
+        if (row->is_pending && ((struct kafka_positions *) call->state)->require_stable) {
+                p->error = KAFKA_UNSTABLE_OFFSET_COMMIT;
+                return 0;
+        }
         p->is_absent = !row->is_set;
         p->offset = p->is_absent ? -1 : (int64_t) (-row->negative ?: row->offset);
         p->epoch = (int32_t) (row->epoch - 1);
@@ -205,25 +211,13 @@ static int take_offset(struct kafka_call *call, struct kafka_position *p) {
 
 static int attempt(struct kafka_call *call);
 
-static int collect(struct kafka_call *call) {
+static int retry_pending(struct kafka_call *call) {
         struct kafka_positions *job = call->state;
         bool has_failed = false;
 
-        for (size_t i = 0; i < job->n; i++) {
-                struct kafka_position *p = job->all[i];
-
-                if (!p->reply)
-                        continue;
-                p->error = position_error(p->reply->error);
-                if (job->op == KAFKA_POSITION_READ && p->reply->message && take_offset(call, p) < 0)
-                        return -ENOMEM;
-                p->reply = NULL;
-                p->is_pending = p->error == KAFKA_UNAVAILABLE;
-                has_failed |= p->is_pending;
-                if (!p->is_pending && p->error)
-                        job->error = p->error;
-        }
         kafka_free_replies(call);
+        for (size_t i = 0; i < job->n; i++)
+                has_failed |= job->all[i]->is_pending && job->all[i]->error == KAFKA_UNAVAILABLE;
         if (!has_failed)
                 return kafka_then(call, attempt, USEC_INFINITY);
         if (may_retry(call))
@@ -235,6 +229,50 @@ static int collect(struct kafka_call *call) {
         job->n = 0;
         job->error = KAFKA_UNAVAILABLE;
         return kafka_then(call, job->on_done, USEC_INFINITY);
+}
+
+/* Either the member or the producer was fenced. It was the producer if current metadata allows the commit. */
+static int on_fenced(struct kafka_call *call) {
+        struct kafka_positions *job = call->state;
+        const uint64_t generation = job->generation;
+
+        if (job->check(call) < 0)
+                return -ENOMEM;
+        for (size_t i = 0;
+             kafka_is_fresh(job->reply) && job->generation == generation && i < job->n;
+             i++)
+                if (job->all[i]->is_pending && job->all[i]->is_fenced) {
+                        job->all[i]->error = KAFKA_INVALID_PRODUCER_EPOCH;
+                        job->all[i]->is_pending = false;
+                }
+        return retry_pending(call);
+}
+
+static int collect(struct kafka_call *call) {
+        struct kafka_positions *job = call->state;
+        bool is_fenced = false;
+
+        for (size_t i = 0; i < job->n; i++) {
+                struct kafka_position *p = job->all[i];
+
+                if (!p->reply)
+                        continue;
+                p->error = position_error(p->reply->error);
+                p->is_fenced = job->transaction && p->reply->error == DRMQ_ERROR_FENCED;
+                if (job->transaction && !p->is_fenced && p->error == KAFKA_UNAVAILABLE)
+                        p->error = kafka_admission_error(call, p->reply->error) ?: p->error;
+                if (job->op == KAFKA_POSITION_READ && p->reply->message && take_offset(call, p) < 0)
+                        return -ENOMEM;
+                p->reply = NULL;
+                p->is_pending = p->error == KAFKA_UNAVAILABLE;
+                is_fenced |= p->is_fenced;
+                if (!p->is_pending && p->error)
+                        job->error = p->error;
+        }
+        if (!is_fenced)
+                return retry_pending(call);
+        job->reply = kafka_refresh(call);
+        return kafka_then(call, on_fenced, KAFKA_REFRESH_USEC);
 }
 
 static int attempt(struct kafka_call *call) {

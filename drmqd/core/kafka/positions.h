@@ -33,6 +33,7 @@ struct kafka_position {
         uint64_t shard;
         uint64_t call; /* identifies a commit, so that a late earlier attempt has no effect */
         bool is_pending;
+        bool is_fenced;                  /* the last attempt of a transactional commit was */
         bool is_absent;                  /* a read has found that nothing is committed */
         const struct kafka_reply *reply; /* of the request in flight that names it */
         size_t row;                      /* in that request */
@@ -52,6 +53,9 @@ struct kafka_positions {
         int (*check)(struct kafka_call *call);
         const char *member;
         uint64_t generation;
+        Drmq__Proto__ProducerTransaction *transaction; /* NULL: the commit takes effect at once */
+        /* Reads only. An offset that an open transaction is committing gets an error. */
+        bool require_stable;
 
         /* For kafka_positions_list(). The callbacks may be NULL, and return 0 or -ENOMEM. */
         int (*on_position)(struct kafka_call *call, const char *group, uint64_t partition_id);

@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Produce and InitProducerId. The batches stay where they were received. Every setting of acks waits
+/* Produce. The batches stay where they were received. Every setting of acks waits
  * for the commit; with acks=0 that only serves to close the connection after an error, which makes
  * the client refresh its metadata. */
 #include "base/crc32c.h"
 #include "drmqd/core/kafka/apis.h"
-#include "drmqd/core/kafka/lookup.h"
 #include "drmqd/core/kafka/rejections.h"
+#include "drmqd/core/kafka/transactions.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/service/record-rules.h"
 
 /* Earlier versions carry message formats 0 and 1. They are offered all the same, because librdkafka
  * would otherwise silently stop compressing. */
 #define VERSION_FIRST_SERVED 3
+/* From this version on, a batch adds its partition to the transaction (KIP-890). */
+#define VERSION_ADDS_PARTITIONS 12
 
 struct partition_data {
         int32_t index;
@@ -90,6 +91,7 @@ KAFKA_SCHEMA(produce_response, KAFKA_STRUCTS(topics, topic_result), KAFKA_THROTT
 struct produce {
         struct produce_response response; /* a partition without an error has a row in the reply */
         const struct kafka_reply *reply;
+        Drmq__Proto__ProducerTransaction transaction; /* the id is NULL outside a transaction */
 };
 
 /* Whether the producer has built the batch with an impossible number of records. The checksum is computed
@@ -116,11 +118,8 @@ static void check_partition(const struct kafka_call *call,
 
         if (q->acks < -1 || q->acks > 1)
                 result->error = KAFKA_INVALID_REQUIRED_ACKS;
-        else if (q->transactional_id && q->transactional_id[0]) {
-                result->error = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-                result->message = KAFKA_NO_TRANSACTIONS;
-        } else if (call->header.version < VERSION_FIRST_SERVED ||
-                   (records->size > magic && records->data[magic] < BATCH_MAGIC)) {
+        else if (call->header.version < VERSION_FIRST_SERVED ||
+                 (records->size > magic && records->data[magic] < BATCH_MAGIC)) {
                 result->error = KAFKA_UNSUPPORTED_FOR_MESSAGE_FORMAT;
                 result->message = "DRMQ accepts only message format 2 (Kafka 0.11 and later)";
         } else if (records->size > magic && records->data[magic] > BATCH_MAGIC) {
@@ -159,6 +158,18 @@ static void note_result(const struct kafka_call *call, struct partition_result *
         result->error = error;
 }
 
+static enum kafka_error produce_error(const struct kafka_call *call, enum drmq_error error) {
+        const struct produce *p = call->state;
+
+        if (error == DRMQ_ERROR_TIMED_OUT)
+                return KAFKA_REQUEST_TIMED_OUT;
+        /* As in Kafka. Producers do not retry a batch after the errors of a coordinator. */
+        if (error == DRMQ_ERROR_TRANSACTION_BUSY || error == DRMQ_ERROR_NO_COORDINATOR)
+                return KAFKA_NOT_ENOUGH_REPLICAS;
+        return (p->transaction.id ? kafka_admission_error(call, error) : KAFKA_NONE)
+                       ?: kafka_partition_error(error);
+}
+
 static void fill_result(const struct kafka_call *call,
                         const struct kafka_reply *reply,
                         const struct produce_result *row,
@@ -166,8 +177,7 @@ static void fill_result(const struct kafka_call *call,
         const enum drmq_error error = row ? le32_get(row->error) : reply->error;
         uint64_t first, next;
 
-        result->error = error == DRMQ_ERROR_TIMED_OUT ? KAFKA_REQUEST_TIMED_OUT
-                                                      : kafka_partition_error(error);
+        result->error = produce_error(call, error);
         if (!row || result->error != KAFKA_NONE) {
                 result->message = row ? drmq_error_text(error) : reply->error_text;
                 return;
@@ -233,6 +243,27 @@ static int respond(struct kafka_call *call) {
         return has_error ? -ECANCELED : kafka_respond(call, /* response= */ NULL);
 }
 
+/* The first transactional batch names the producer. The native request rejects batches that differ. */
+static void find_transaction(const struct kafka_call *call, Drmq__Proto__ProducerTransaction *ret) {
+        const struct produce_request *q = call->body;
+        struct batch_view v;
+
+        for (size_t i = 0; q->transactional_id && i < q->n_topics; i++)
+                for (size_t k = 0; k < q->topics[i].n_partitions; k++) {
+                        const struct kafka_bytes *records = &q->topics[i].partitions[k].records;
+
+                        if (batch_view_init(records->data, records->size, &v) != 0 ||
+                            !batch_is_transactional(&v))
+                                continue;
+                        drmq__proto__producer_transaction__init(ret);
+                        ret->id = (char *) q->transactional_id;
+                        ret->producer_id = v.producer_id;
+                        ret->epoch = v.producer_epoch;
+                        ret->may_begin = call->header.version >= VERSION_ADDS_PARTITIONS;
+                        return;
+                }
+}
+
 static int submit(struct kafka_call *call) {
         Drmq__Proto__ProduceRequest native = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         const struct produce_request *q = call->body;
@@ -250,6 +281,7 @@ static int submit(struct kafka_call *call) {
         batches = kafka_new(call, const uint8_t *, n);
         if (!p || !topics || !rows || !batches)
                 return -ENOMEM;
+        find_transaction(call, &p->transaction);
 
         n = 0;
         for (size_t i = 0; i < q->n_topics; i++) {
@@ -302,7 +334,9 @@ static int submit(struct kafka_call *call) {
         p->response = (struct produce_response){ topics, q->n_topics };
         call->state = p;
         call->may_overlap = true;
-        native.has_dated_ids = true;
+        native.transaction = p->transaction.id ? &p->transaction : NULL;
+        /* A producer with an epoch for each transaction always begins with sequence number 0. */
+        native.has_dated_ids = !p->transaction.may_begin;
         if (n > 0)
                 p->reply = kafka_ask(call,
                                      &(struct kafka_ask){
@@ -334,42 +368,9 @@ static int handle_produce(struct kafka_call *call) {
         return submit(call);
 }
 
-struct init_request {
-        const char *transactional_id;
-        int64_t previous_id;
-        int16_t previous_epoch;
-};
-KAFKA_SCHEMA(init_request,
-             KAFKA_FIELD(transactional_id, .is_nullable = true),
-             KAFKA_FIXED(KAFKA_INT32, 0), /* transaction timeout */
-             KAFKA_FIELD(previous_id, .since = 3, .value = -1),
-             KAFKA_FIELD(previous_epoch, .since = 3, .value = -1))
-
-struct init_response {
-        enum kafka_error error;
-        int64_t id;
-        int16_t epoch;
-};
-KAFKA_SCHEMA(
-        init_response, KAFKA_THROTTLE(), KAFKA_FIELD(error), KAFKA_FIELD(id), KAFKA_FIELD(epoch))
-
-static int handle_init(struct kafka_call *call) {
-        const struct init_request *q = call->body;
-        struct init_response response = { KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, -1, -1 };
-
-        /* Unlike Kafka, take an empty transactional id for none: some old clients cannot send null. */
-        if ((q->previous_id == -1) != (q->previous_epoch == -1))
-                response.error = KAFKA_INVALID_REQUEST;
-        else if (!q->transactional_id || !q->transactional_id[0])
-                response = (struct init_response){ .id = producer_id_issue(call->broker) };
-        return kafka_respond(call, &response);
-}
-
 const struct kafka_api kafka_produce_apis[] = {
         { .wire = { "Produce", 0, 0, 13, 9, produce_request_schema, produce_response_schema },
           .handle = handle_produce,
           .overlaps = true },
-        { .wire = { "InitProducerId", 22, 0, 5, 2, init_request_schema, init_response_schema },
-          .handle = handle_init },
         {},
 };

@@ -1,0 +1,30 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Kafka transactions against one node. tests/reference compares the single requests with Kafka's.
+
+load ../lib/drmq
+load kafka
+
+setup_file() { start_kafka_node; }
+teardown_file() { stop_drmqd; }
+setup() {
+        topic=t$BATS_TEST_NUMBER
+        drmqctl topics create "$topic" --partitions 2
+}
+
+@test "each isolation level shows the right messages" {
+        py_case transactions outcomes "$topic" 2
+}
+
+@test "a new producer aborts and fences the previous one" {
+        py_case transactions fencing "$topic"
+}
+
+@test "a timeout aborts the transaction, and one above the limit is rejected" {
+        py_case transactions timeouts "$topic"
+}
+
+@test "offsets take effect with their transaction, and only for a member" {
+        py_case transactions offsets "$topic"
+}
