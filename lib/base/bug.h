@@ -52,8 +52,9 @@
         X(FIRE_APART, "fire-apart")         /* an occurrence and its progress are two entries */   \
         X(DECIDE_EARLY, "decide-early") /* a commit is confirmed before its decision is logged */  \
         X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \
-        X(STABLE_INCLUSIVE, "stable-inclusive") /* a fetch reads the last stable offset too */     \
-        X(KEEP_CHRONICLE, "keep-chronicle")     /* what a node remembers is not freed */
+        X(STABLE_INCLUSIVE, "stable-inclusive")     /* a fetch reads the last stable offset too */ \
+        X(ABORTED_SUPERSEDES, "aborted-supersedes") /* an aborted value supersedes a key */        \
+        X(KEEP_CHRONICLE, "keep-chronicle")         /* what a node remembers is not freed */
 
 enum bug {
         BUG_NONE,

@@ -17,12 +17,19 @@
 /* A batch may grow when it is compressed again, but must still fit into a response. */
 #define GROWN_BYTES_MAX ((size_t) 16 << 20)
 
+struct aborted {
+        uint64_t partition_id;
+        int64_t producer_id;
+        uint64_t first, end;
+};
+
 /* One partition's share of the pass. */
 struct part {
         struct store_partition before;
         uint64_t end;           /* the keys from before.compacted_offset up to here are mapped */
         uint64_t tombstone_end; /* I2 */
         struct key_scope keys;  /* values are relative to before.compacted_offset */
+        bool has_aborted;       /* above before.compacted_offset */
 };
 
 enum phase {
@@ -39,6 +46,9 @@ struct compaction {
         struct key_map map;
         struct part *parts;
         size_t n_parts, n_parts_allocated;
+        struct aborted *aborted; /* sorted when the first task begins */
+        size_t n_aborted, n_aborted_allocated;
+        bool is_sorted;
         bool has_met_corruption;
 
         enum phase phase;
@@ -87,6 +97,7 @@ struct compaction *compaction_free(struct compaction *c) {
         codec_context_free(c->codecs);
         key_map_done(&c->map);
         mem_free(c->parts);
+        mem_free(c->aborted);
         return mem_free(c);
 }
 
@@ -112,6 +123,46 @@ int compaction_add(struct compaction *c,
         return 0;
 }
 
+int compaction_add_aborted(struct compaction *c,
+                           int64_t producer_id,
+                           uint64_t first,
+                           uint64_t end) {
+        struct part *p = c->parts + c->n_parts - 1;
+
+        if (end <= p->before.compacted_offset || first >= p->end) /* I4 */
+                return 0;
+        if (!grow(c->aborted, c->n_aborted_allocated, c->n_aborted + 1))
+                return -ENOMEM;
+
+        c->aborted[c->n_aborted++] = (struct aborted){ p->before.id, producer_id, first, end };
+        p->has_aborted = true;
+        return 0;
+}
+
+/* Ranges that overlap are equal. */
+static int aborted_compare(const void *left, const void *right) {
+        const struct aborted *a = left, *b = right;
+
+        return CMP(a->partition_id, b->partition_id)
+                       ?: CMP(a->producer_id, b->producer_id)
+                                  ?: (a->first >= b->end) - (b->first >= a->end);
+}
+
+static bool
+is_aborted(const struct compaction *c, const struct part *p, const struct batch_view *v) {
+        const uint64_t offset = (uint64_t) v->base_offset;
+        const struct aborted key = { p->before.id, v->producer_id, offset, offset + 1 };
+
+        return p->has_aborted && batch_is_transactional(v) && !batch_is_control(v) &&
+               bsearch(&key, c->aborted, c->n_aborted, sizeof(key), aborted_compare);
+}
+
+/* Whether the pass drops a batch of the current part without looking at its records (I4). */
+static bool drops_batch(const struct compaction *c, const struct batch_view *v) {
+        return batch_is_control(v) ? (uint64_t) v->base_offset < c->part->tombstone_end
+                                   : is_aborted(c, c->part, v);
+}
+
 static int part_compare(const void *key, const void *part) {
         return CMP(*(const uint64_t *) key, ((const struct part *) part)->before.id);
 }
@@ -122,6 +173,8 @@ part_for(const struct compaction *c, uint64_t partition_id, uint64_t first, uint
         struct part *p = bsearch(&partition_id, c->parts, c->n_parts, sizeof(*p), part_compare);
 
         if (p && p->keys.end > p->keys.begin && first < p->end)
+                return p;
+        if (p && p->has_aborted && first < p->end && end > p->before.compacted_offset)
                 return p;
         return p && MAX(first, p->before.tombstone_offset) < MIN(end, p->tombstone_end) ? p : NULL;
 }
@@ -145,7 +198,7 @@ static int read_batch(const struct compaction *c,
         r = pack_cursor_batch(cursor, row, &batch);
         if (r >= 0)
                 r = batch_view_init(batch, row->n_bytes, ret);
-        return r < 0 ? r : !batch_is_control(ret);
+        return r < 0 ? r : 1;
 }
 
 /* Calls @visit for the rows of an extent from c->offset on, which it advances, until a step's bytes are
@@ -229,7 +282,7 @@ static int map_row(struct compaction *c, struct pack_cursor *cursor, const struc
                 p->end = MAX(row->base_offset, p->before.compacted_offset);
                 return 1;
         }
-        if (r > 0)
+        if (r > 0 && !batch_is_control(&v) && (!is_aborted(c, p, &v) || BUG(ABORTED_SUPERSEDES)))
                 r = map_batch(c, p, &v);
         return r < 0 ? r : row->next_offset >= p->end;
 }
@@ -312,6 +365,12 @@ search_row(struct compaction *c, struct pack_cursor *cursor, const struct pack_r
         r = select_row(c, row) ? read_batch(c, cursor, row, &v) : 0;
         if (r <= 0)
                 return r;
+        if (drops_batch(c, &v)) {
+                c->phase = PHASE_REWRITE;
+                return 1;
+        }
+        if (batch_is_control(&v))
+                return 0;
         r = batch_iterator_init_checked(&it, &v, c->codecs);
         if (r < 0)
                 return r == -EBADMSG ? 0 : r;
@@ -369,8 +428,11 @@ edit_row(void *userdata, const struct pack_row *row, const uint8_t *batch, struc
         struct batch_view v;
         int r;
 
-        if (!batch || !select_row(c, row) || batch_view_init(batch, row->n_bytes, &v) < 0 ||
-            batch_is_control(&v))
+        if (!batch || !select_row(c, row) || batch_view_init(batch, row->n_bytes, &v) < 0)
+                return 0;
+        if (drops_batch(c, &v))
+                return 1;
+        if (batch_is_control(&v))
                 return 0;
 
         r = batch_filter(&v, c->codecs, &(struct batch_selector){ prepare, keeps, c }, &rest);
@@ -405,6 +467,9 @@ int compaction_begin(struct compaction *c,
                 if (next->packs[i]->health == PACK_UNREADABLE)
                         return -EBADMSG;
 
+        if (!c->is_sorted && c->n_aborted > 0)
+                qsort(c->aborted, c->n_aborted, sizeof(*c->aborted), aborted_compare);
+        c->is_sorted = true;
         c->store = next;
         c->rules = rules;
         c->at = 0;

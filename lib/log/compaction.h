@@ -16,6 +16,8 @@
  *      it deletes have then left the store.
  *  I3  Messages without a key stay, and so do whole batches that cannot be decoded. Those batches, and
  *      batches with a time to live, supersede nothing.
+ *  I4  No aborted batch is left below compacted_offset, and none supersedes anything. Transaction markers
+ *      are not messages, and are dropped together with the tombstones around them.
  */
 
 #include "log/store-rewrite.h"
@@ -45,6 +47,10 @@ int compaction_add(struct compaction *c,
                    uint64_t partition_id,
                    uint64_t horizon,
                    uint64_t tombstone_horizon);
+
+/* Declares the transactional batches of a producer from @first up to @end aborted, in the partition that was
+ * added last. The ranges of one producer must not overlap. Return: 0; -ENOMEM. */
+int compaction_add_aborted(struct compaction *c, int64_t producer_id, uint64_t first, uint64_t end);
 
 /* The functions of a task. Only compaction_step() runs in a job. Errors end the pass: -EBADMSG something is
  * corrupt; -ESTALE a partition has been repaired; -ENOSPC, -EIO, -ENOMEM, …. */

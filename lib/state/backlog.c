@@ -76,7 +76,7 @@ uint64_t partition_count_live(const struct partition *p,
         uint64_t n = 0;
 
         first = MAX(first, p->first_offset);
-        end = MIN(end, p->next_offset);
+        end = MIN(end, partition_data_end(p));
         for (size_t i = 0; i < e->n && first < end; i++) {
                 const struct expiring_range *r = e->ranges + i;
 
@@ -85,5 +85,8 @@ uint64_t partition_count_live(const struct partition *p,
                 n += count_undeleted(p, done, first, MIN(r->first, end));
                 first = r->end;
         }
-        return n + count_undeleted(p, done, first, end);
+        n += count_undeleted(p, done, first, end);
+        return p->transactions.is_used
+                       ? MIN(n, partition_visible_share(p, partition_data_end(p) - p->first_offset))
+                       : n;
 }

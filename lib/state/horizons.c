@@ -12,8 +12,19 @@ uint64_t partition_min_lag_ms(const struct partition *p) {
 }
 
 struct size_mark partition_compactable(const struct partition *p) {
-        return partition_min_lag_ms(p) > 0 ? p->policy.horizons.aged
-                                           : (struct size_mark){ p->next_offset, p->n_bytes };
+        const struct horizons *h = &p->policy.horizons;
+        const uint64_t stable = partition_stable_offset(p);
+        const struct size_mark end = partition_min_lag_ms(p) > 0
+                                             ? h->aged
+                                             : (struct size_mark){ p->next_offset, p->n_bytes };
+
+        if (stable >= end.offset)
+                return end;
+        if (stable <= h->offset)
+                return (struct size_mark){ h->offset, h->n_bytes };
+        return (struct size_mark){
+                stable, MIN(MAX(partition_bytes_below(p, stable), h->n_bytes), end.n_bytes)
+        };
 }
 
 /* ---- Operations ---- */
@@ -66,11 +77,13 @@ static void apply_compact(struct state *s) {
         MAP_FOREACH(&s->partitions, n) {
                 struct partition *p = CONTAINER_OF(n, struct partition, by_id);
                 struct horizons *h = &p->policy.horizons;
+                struct size_mark end;
 
                 if (!partition_is_compacted(p))
                         continue;
-                h->offset = partition_compactable(p).offset;
-                h->n_bytes = partition_compactable(p).n_bytes;
+                end = partition_compactable(p);
+                h->offset = end.offset;
+                h->n_bytes = end.n_bytes;
                 if (h->mark_index == 0)
                         set_mark(h, h->offset, s->index);
         }
@@ -101,6 +114,7 @@ static void apply_partition_op(struct state *s, uint8_t op, struct byte_reader *
                 partition_recount(s, p);
         } else if (h->mark_ms > 0 && number == h->mark_offset) {
                 h->tombstone_offset = number;
+                transactions_forget_aborted(s, p, number); /* I4 */
                 set_mark(h, h->offset, s->index);
         }
 }

@@ -16,6 +16,8 @@
  *  I1  tombstone_offset <= mark_offset <= offset <= the partition's next offset.
  *  I2  mark_index is 0 if and only if the mark equals the tombstone horizon.
  *  I3  With a minimum lag, offset <= aged.offset <= young.offset <= the next offset.
+ *  I4  The horizon never passes the last stable offset. No member has an aborted batch below the tombstone
+ *      horizon, so the aborted ranges there are forgotten.
  *
  * These are operations of state/policy.h:
  *     compact      nothing: the horizon of each compacted partition moves to its end or aged offset

@@ -145,11 +145,13 @@ static uint64_t estimate_first_bytes(const struct partition *p) {
 }
 
 uint64_t partition_live_messages(const struct partition *p) {
-        uint64_t n = p->next_offset - p->first_offset;
+        const uint64_t end = partition_data_end(p);
+        uint64_t n = end - p->first_offset;
 
         for (size_t i = 0; i < p->policy.n_dead; i++)
-                n -= p->policy.dead[i].end - p->policy.dead[i].first;
-        return MIN(n, p->next_offset - p->policy.horizons.removed_messages);
+                n -= MIN(p->policy.dead[i].end, end) - MIN(p->policy.dead[i].first, end);
+        return MIN(partition_visible_share(p, n),
+                   p->next_offset - p->policy.horizons.removed_messages);
 }
 
 uint64_t partition_live_bytes(const struct state *s, const struct partition *p) {
@@ -367,8 +369,8 @@ int partition_trim(struct state *s, struct partition *p, uint64_t offset, uint64
         }
 
         s->policies.n_deletions += first > p->first_offset;
+        transactions_on_trim(s, p, first);
         p->first_offset = first;
-        transactions_forget_aborted(s, p, first);
         partition_recount(s, p);
         policies_touch(s, p);
         return groups_on_first_offset(&s->groups, p);
@@ -406,20 +408,45 @@ static int add_dead_range(struct state *s, struct partition *p, struct offset_ra
         return 0;
 }
 
+/* A consumer commits the offset after its last message, so it may never pass the markers and aborted
+ * batches at the end. They can go, except that no committed offset may fall below the first offset: the
+ * consumer would be reset. @lowest, @highest: the committed offsets below the last stable offset.
+ * Returns the limit for a range from *@offset on, which it may advance. */
+static uint64_t transactional_limit(const struct partition *p,
+                                    uint64_t lowest,
+                                    uint64_t highest,
+                                    uint64_t *offset) {
+        const struct offset_range *dead = partition_dead_from(p, lowest);
+
+        if (dead && dead->first <= lowest)
+                return dead->first - 1;
+        if (*offset < lowest || lowest < partition_data_end(p))
+                return lowest;
+        *offset = MAX(*offset, highest + 1);
+        return partition_stable_offset(p);
+}
+
 bool partition_next_acked(const struct state *s,
                           const struct partition *p,
                           uint64_t offset,
                           struct offset_range *ret) {
         struct group *const first_group = groups_first_of(&s->groups, p);
-        uint64_t limit = p->next_offset, end;
+        const uint64_t stable = partition_stable_offset(p);
+        uint64_t limit = stable, highest = 0, end;
         bool has_reader = first_group;
 
         for (struct map_node *n = state_position_from(s, p->id, "");
              n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id;
              n = map_next(n)) {
-                limit = MIN(limit, CONTAINER_OF(n, struct position, by_key)->offset);
+                const uint64_t committed = CONTAINER_OF(n, struct position, by_key)->offset;
+
+                limit = MIN(limit, committed);
+                if (committed < stable)
+                        highest = MAX(highest, committed);
                 has_reader = true;
         }
+        if (p->transactions.is_used && limit < stable)
+                limit = transactional_limit(p, limit, highest, &offset);
 
         /* Advance until one pass over the groups finds that all of them are done with the offset. */
         for (bool has_moved = true; has_moved;) {

@@ -575,11 +575,10 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
 
         if (slice->partition_id == PARTITION_OUTCOMES)
                 return apply_outcomes(s, &v);
+        if (transactions_on_batch(s, partition, &v) < 0)
+                return -ENOMEM;
         if (batch_is_control(&v))
                 return 0; /* a marker has no sequence number */
-        if (batch_is_transactional(&v) &&
-            transactions_on_batch(s, partition, v.producer_id, slice->base_offset) < 0)
-                return -ENOMEM;
         return batch_has_producer(&v) ? apply_producer(s, e, slice, &v) : 0;
 }
 

@@ -131,22 +131,29 @@ transaction_find_range(const struct state *s, uint64_t partition_id, int64_t pro
         return n ? CONTAINER_OF(n, struct open_range, by_key) : NULL;
 }
 
-static int
-range_new(struct state *s, struct transaction_writer *w, struct partition *p, uint64_t first) {
+static int range_new(struct state *s,
+                     struct transaction_writer *w,
+                     struct partition *p,
+                     struct offset_range offsets,
+                     uint64_t n_messages) {
         const struct range_key key = { .partition_id = p->id, .producer_id = w->producer.id };
         struct list *next = &p->transactions.open;
         struct open_range *x = new0(struct open_range, 1);
 
         if (!x)
                 return -ENOMEM;
-        *x = (struct open_range){ .partition = p, .writer = w, .first = first };
+        *x = (struct open_range){ .partition = p,
+                                  .writer = w,
+                                  .first = offsets.first,
+                                  .end = offsets.end,
+                                  .n_messages = n_messages };
         if (map_insert(&s->transactions.open_ranges, &key, &x->by_key, NULL) < 0) {
                 mem_free(x);
                 return -EBADMSG;
         }
         /* Only a checkpoint lists ranges out of order. */
         while (next->prev != &p->transactions.open &&
-               CONTAINER_OF(next->prev, struct open_range, of_partition)->first > first)
+               CONTAINER_OF(next->prev, struct open_range, of_partition)->first > x->first)
                 next = next->prev;
         list_append(next, &x->of_partition);
         list_append(&w->ranges, &x->of_writer);
@@ -160,15 +167,30 @@ static void range_free(struct state *s, struct open_range *x) {
         mem_free(x);
 }
 
-int transactions_on_batch(struct state *s,
-                          struct partition *p,
-                          int64_t producer_id,
-                          uint64_t offset) {
-        struct transaction_writer *w = transaction_find_writer(s, producer_id);
+int transactions_on_batch(struct state *s, struct partition *p, const struct batch_view *v) {
+        const uint64_t n = (uint64_t) v->last_offset_delta + 1, offset = p->next_offset - n;
+        struct transaction_writer *w;
+        struct open_range *x;
 
+        if (!batch_is_transactional(v) && !batch_is_control(v)) {
+                p->transactions.n_trailing = 0;
+                return 0;
+        }
+        p->transactions.is_used = true;
+        p->transactions.n_hidden += n;
+        p->transactions.n_trailing += n;
+        if (batch_is_control(v))
+                return 0;
+
+        w = transaction_find_writer(s, v->producer_id);
         if (!w || !w->id)
-                return abort_from(s, p, producer_id, offset); /* I4 */
-        return transaction_find_range(s, p->id, producer_id) ? 0 : range_new(s, w, p, offset);
+                return abort_from(s, p, v->producer_id, offset); /* I4 */
+        x = transaction_find_range(s, p->id, v->producer_id);
+        if (!x)
+                return range_new(s, w, p, (struct offset_range){ offset, p->next_offset }, n);
+        x->end = p->next_offset;
+        x->n_messages += n;
+        return 0;
 }
 
 static int range_end(struct state *s, struct open_range *x, bool is_commit) {
@@ -182,11 +204,56 @@ static int range_end(struct state *s, struct open_range *x, bool is_commit) {
                 return -ENOMEM;
         if (is_commit && before)
                 before->is_closed = true;
+        if (is_commit) {
+                struct partition_transactions *pt = &p->transactions;
+
+                pt->n_hidden -= MIN(pt->n_hidden, x->n_messages);
+                pt->n_trailing = MIN(pt->n_trailing, p->next_offset - x->end);
+        }
         ts->released[ts->n_released++] = p->id;
         range_free(s, x);
         groups_on_messages(&s->groups, p);
         policies_touch(s, p);
         return 0;
+}
+
+/* ---- Counting ---- */
+
+/* @n * @part / @whole, rounded, without floating point, because replicas must agree. */
+static uint64_t share(uint64_t n, uint64_t part, uint64_t whole) {
+        if (part >= whole)
+                return n;
+        for (; whole > UINT32_MAX; whole >>= 1)
+                part >>= 1;
+        return n / whole * part + (n % whole * part + whole / 2) / whole;
+}
+
+uint64_t partition_data_end(const struct partition *p) {
+        return MAX(p->next_offset - p->transactions.n_trailing, p->first_offset);
+}
+
+/* The hidden offsets from the first offset up to the last committed message. */
+static uint64_t hidden_inside(const struct partition *p) {
+        const uint64_t n = p->transactions.n_hidden;
+
+        return n - MIN(n, p->next_offset - partition_data_end(p));
+}
+
+uint64_t partition_visible_share(const struct partition *p, uint64_t n) {
+        const uint64_t span = partition_data_end(p) - p->first_offset;
+
+        return n == 0 ? 0 : MAX(share(n, span - MIN(span, hidden_inside(p)), span), UINT64_C(1));
+}
+
+void transactions_on_trim(struct state *s, struct partition *p, uint64_t first) {
+        const uint64_t end = partition_data_end(p);
+
+        if (!p->transactions.is_used || first <= p->first_offset)
+                return;
+        p->transactions.n_hidden =
+                p->next_offset - MAX(end, first) +
+                (first < end ? share(hidden_inside(p), end - first, end - p->first_offset) : 0);
+        transactions_forget_aborted(s, p, first);
 }
 
 /* ---- Pending offsets ---- */
@@ -463,8 +530,16 @@ int transaction_apply_end(struct state *s, struct byte_reader *b) {
 
 /* ---- Checkpoints ---- */
 
+static size_t count_used(const struct state *s) {
+        size_t n = 0;
+
+        MAP_FOREACH(&s->partitions, node)
+                n += CONTAINER_OF(node, struct partition, by_id)->transactions.is_used;
+        return n;
+}
+
 bool transaction_writers_are_used(const struct state *s) {
-        return s->transactions.writers.n_nodes > 0 || s->transactions.aborted_ranges.n_nodes > 0;
+        return s->transactions.writers.n_nodes > 0 || count_used(s) > 0;
 }
 
 static size_t list_length(const struct list *head) {
@@ -488,6 +563,8 @@ static void encode_writer(const struct transaction_writer *x, struct byte_writer
         LIST_FOREACH(&x->ranges, range, struct open_range, of_writer) {
                 byte_writer_uleb(w, range->partition->id);
                 byte_writer_uleb(w, range->first);
+                byte_writer_uleb(w, range->end - range->first);
+                byte_writer_uleb(w, range->n_messages);
         }
         byte_writer_uleb(w, list_length(&x->offsets));
         LIST_FOREACH(&x->offsets, o, struct pending_offset, of_writer) {
@@ -517,13 +594,28 @@ void transaction_writers_encode(const struct state *s, struct byte_writer *w) {
                         byte_writer_u8(w, x->is_closed);
                 }
         }
+
+        byte_writer_uleb(w, count_used(s));
+        MAP_FOREACH(&s->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                if (!p->transactions.is_used)
+                        continue;
+                byte_writer_uleb(w, p->id);
+                byte_writer_uleb(w, p->transactions.n_hidden);
+                byte_writer_uleb(w, p->transactions.n_trailing);
+        }
 }
 
 static int decode_range(struct state *s, struct transaction_writer *w, struct byte_reader *b) {
         struct partition *p = state_partition(s, byte_reader_uleb(b));
-        const uint64_t first = byte_reader_uleb(b);
+        const uint64_t first = byte_reader_uleb(b), length = byte_reader_uleb(b);
+        const uint64_t n_messages = byte_reader_uleb(b);
 
-        return b->failed || !p || first >= p->next_offset ? -EBADMSG : range_new(s, w, p, first);
+        if (b->failed || !p || first >= p->next_offset || length > p->next_offset - first ||
+            n_messages > length)
+                return -EBADMSG;
+        return range_new(s, w, p, (struct offset_range){ first, first + length }, n_messages);
 }
 
 static int decode_writer(struct state *s, struct byte_reader *b) {
@@ -575,6 +667,18 @@ static int decode_aborted(struct state *s, struct byte_reader *b) {
         return 0;
 }
 
+static int decode_counts(struct state *s, struct byte_reader *b) {
+        struct partition *p = state_partition(s, byte_reader_uleb(b));
+        const uint64_t n_hidden = byte_reader_uleb(b), n_trailing = byte_reader_uleb(b);
+
+        if (b->failed || !p || n_hidden > p->next_offset || n_trailing > p->next_offset)
+                return -EBADMSG;
+        p->transactions.is_used = true;
+        p->transactions.n_hidden = n_hidden;
+        p->transactions.n_trailing = n_trailing;
+        return 0;
+}
+
 int transaction_writers_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
@@ -582,5 +686,7 @@ int transaction_writers_decode(struct state *s, struct byte_reader *b) {
                 r = decode_writer(s, b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_aborted(s, b);
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = decode_counts(s, b);
         return r;
 }

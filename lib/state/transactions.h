@@ -148,7 +148,8 @@ struct open_range {
         struct list of_partition, of_writer;
         struct partition *partition;
         struct transaction_writer *writer;
-        uint64_t first;
+        uint64_t first, end; /* of its first and last batch */
+        uint64_t n_messages;
 };
 
 /* The transactional batches of the producer from first up to, but not including, end are aborted. */
@@ -176,6 +177,10 @@ struct pending_offset {
 struct partition_transactions {
         struct list open;    /* struct open_range, by first offset */
         struct list aborted; /* struct aborted_range, by end */
+        bool is_used;        /* it has had a transactional batch or a marker */
+        /* Offsets that are markers, aborted or open: */
+        uint64_t n_hidden;   /* from the first offset on; an estimate once that has moved */
+        uint64_t n_trailing; /* after the last committed message */
 };
 
 /* Part of struct state. */
@@ -224,6 +229,11 @@ bool transaction_batch_is_aborted(const struct state *s,
                                   uint64_t partition_id,
                                   const struct batch_view *v);
 
+/* The offset after the last committed message. A reader that has reached it has nothing left to read. */
+uint64_t partition_data_end(const struct partition *p);
+/* Estimates how many of @n offsets of the partition are committed messages. */
+uint64_t partition_visible_share(const struct partition *p, uint64_t n);
+
 /* Each writes one operation, to an ENTRY_ADMIN (the slot) or an ENTRY_GROUP (the others). */
 void transaction_write_slot(struct byte_writer *w, unsigned slot, uint64_t shard);
 void transaction_write_status(struct byte_writer *w,
@@ -257,11 +267,10 @@ void transactions_init(struct transactions *ts);
 void transactions_done(struct state *s);
 int transactions_apply_slot(struct state *s, struct byte_reader *b);
 int transactions_apply_op(struct state *s, struct byte_reader *b);
-/* A transactional batch, not a marker, has been appended to @p at @offset. */
-int transactions_on_batch(struct state *s,
-                          struct partition *p,
-                          int64_t producer_id,
-                          uint64_t offset);
+/* A batch of any kind has been appended to @p. */
+int transactions_on_batch(struct state *s, struct partition *p, const struct batch_view *v);
+/* The first offset of @p is about to rise to @first. */
+void transactions_on_trim(struct state *s, struct partition *p, uint64_t first);
 /* An ordinary commit overrides the offsets that are pending. */
 void transactions_on_position(struct state *s, const char *group, uint64_t partition_id);
 /* Forgets the aborted ranges that end at or below @offset, because their batches are gone. */

@@ -118,6 +118,17 @@ static bool fits_hole(struct refill *f, struct slice entries, uint64_t end_offse
         return r == 0;
 }
 
+/* Whether the other replica may have aborted batches that this one has reported as removed. Their ranges
+ * could be forgotten before the next pass drops them again (I4 of state/horizons.h). */
+static bool may_bring_aborted(const struct refill *f,
+                              const struct store_partition *own,
+                              const struct store_partition *other) {
+        const struct partition *p = state_partition(f->shard->state, own->id);
+
+        return p && p->transactions.is_used &&
+               other->compacted_offset < MIN(own->compacted_offset, p->policy.horizons.mark_offset);
+}
+
 /* I2. Returns false if the response must not be used. */
 static bool mix(struct refill *f, const Drmq__Proto__RangeReadResponse *m) {
         const struct store_partition other = {
@@ -129,7 +140,7 @@ static bool mix(struct refill *f, const Drmq__Proto__RangeReadResponse *m) {
         if (m->is_corrupt || m->is_deleted)
                 return true;
         if (store_get_partition(f->store, f->hole.partition_id, &own) < 0 ||
-            !store_partition_may_mix(own, &other))
+            !store_partition_may_mix(own, &other) || may_bring_aborted(f, own, &other))
                 return false;
 
         store_partition_mix(own, &other);

@@ -30,7 +30,8 @@ struct reject {
         uint32_t partition;
         int64_t time_ms;
         struct io_job job;
-        struct log_read *read; /* NULL once the letter is proposed */
+        struct log_read *read;  /* NULL once the letter is proposed */
+        struct batch_view view; /* borrows from the read */
         struct slice letter;
         struct shard *shard; /* set with the proposal */
         struct waiter waiter;
@@ -120,7 +121,8 @@ validate(struct request *r, const Drmq__Proto__OrderedRejectRequest *q, struct s
 
         if (is_committed && committed > q->offset)
                 reply_done(r); /* I2 */
-        else if (q->offset < first || q->offset >= next)
+        else if (q->offset < first || q->offset >= next ||
+                 q->offset >= partition_stable_offset(state_partition(s->state, q->partition_id)))
                 fail_gone(r, q->offset);
         else if (!is_committed && s->state->positions.n_nodes >= b->positions_max)
                 request_fail(
@@ -175,7 +177,6 @@ static int make_letter(struct io_job *job) {
         const struct log_read_slice *source;
         struct batch_iterator it;
         struct record record;
-        struct batch_view v;
         size_t n;
         int r;
 
@@ -183,9 +184,9 @@ static int make_letter(struct io_job *job) {
         if (r <= 0)
                 return r == 0 ? -ENODATA : r == -ENOMEM ? r : -EIO;
         source = log_read_slices(j->read, &n);
-        if (batch_view_init(source->batch.data, source->batch.size, &v) < 0)
+        if (batch_view_init(source->batch.data, source->batch.size, &j->view) < 0)
                 return -EIO;
-        r = batch_iterator_init(&it, &v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        r = batch_iterator_init(&it, &j->view, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
         if (r < 0)
                 return r;
         do
@@ -241,6 +242,10 @@ static void propose(struct reject *owned, int result) {
         target = validate(j->request, q, &j->shard); /* I3 */
         if (target == 0)
                 return;
+        if (result >= 0 &&
+            (batch_is_control(&j->view) ||
+             transaction_batch_is_aborted(j->shard->state, q->partition_id, &j->view)))
+                result = -ENODATA;
         if (result < 0) {
                 fail_letter(j, result);
                 return;

@@ -50,7 +50,7 @@ static void remember_span(struct broker *b, const struct timestamp_search *t) {
         const struct timestamp_span *next = find_span(b, t->partition_id, t->span.first);
         struct known_span *k;
 
-        if (next && next->first < t->span.end)
+        if (t->has_met_open || (next && next->first < t->span.end))
                 return;
         if (b->timestamps && b->timestamps->spans.n_nodes >= SPANS_MAX)
                 timestamps_forget(b);
@@ -99,10 +99,33 @@ static void restart(const struct shard *s, struct timestamp_search *t, int64_t t
                 t->store = store_ref(shard_log_store(s->log));
 }
 
+/* Only the event loop may look at the aborted ranges. Return: 1; -ENOMEM. */
+static int hide_aborted(const struct state *state, struct timestamp_search *t) {
+        const struct partition *p = state_partition(state, t->partition_id);
+        size_t n;
+        const struct log_read_slice *slices = log_read_slices(t->read, &n);
+
+        for (size_t i = 0; i < n; i++) {
+                struct batch_view v;
+
+                if (batch_view_init(slices[i].batch.data, slices[i].batch.size, &v) < 0)
+                        continue;
+                t->has_met_open |= p && slices[i].base_offset >= partition_stable_offset(p);
+                if ((batch_is_control(&v) ||
+                     transaction_batch_is_aborted(state, t->partition_id, &v)) &&
+                    log_read_hide(t->read, i) < 0)
+                        return -ENOMEM;
+        }
+        t->stage = TIMESTAMP_HIDDEN;
+        return 1;
+}
+
 int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t) {
         const struct partition *p = state_partition(s->state, t->partition_id);
         uint64_t limit;
 
+        if (t->stage == TIMESTAMP_HIDING)
+                return hide_aborted(s->state, t);
         timestamp_search_done(t);
         if (!t->is_started) {
                 t->is_started = true;
@@ -175,6 +198,14 @@ static int search_batch(struct timestamp_search *t, const struct batch_view *v) 
         return r == -ENOMEM ? r : 0;
 }
 
+static bool has_transactional(const struct log_read_slice *slices, size_t n) {
+        for (size_t i = 0; i < n; i++)
+                if (be16_get(((const struct batch_header *) slices[i].batch.data)->attributes) &
+                    BATCH_TRANSACTIONAL)
+                        return true;
+        return false;
+}
+
 int timestamp_search_run(struct timestamp_search *t) {
         const struct log_read_slice *slices;
         size_t n;
@@ -182,11 +213,15 @@ int timestamp_search_run(struct timestamp_search *t) {
 
         if (t->store)
                 return search_store(t);
-        r = log_read_run(t->read, /* may_block= */ true);
+        r = t->stage == TIMESTAMP_HIDDEN ? 1 : log_read_run(t->read, /* may_block= */ true);
         if (r <= 0)
                 return r ?: -EBADMSG; /* the offset is below the high watermark */
 
         slices = log_read_slices(t->read, &n);
+        if (t->stage == TIMESTAMP_READING && has_transactional(slices, n)) {
+                t->stage = TIMESTAMP_HIDING;
+                return 0;
+        }
         for (size_t i = 0; i < n; i++) {
                 const int64_t expires_ms = slices[i].expires_at_ms;
                 struct batch_view v;
@@ -209,4 +244,5 @@ int timestamp_search_run(struct timestamp_search *t) {
 void timestamp_search_done(struct timestamp_search *t) {
         t->read = log_read_free(t->read);
         t->store = store_unref(t->store);
+        t->stage = TIMESTAMP_READING;
 }

@@ -7,6 +7,8 @@
  * The packs of the store have an index for this. The segments of the Raft log do not, so a search reads
  * them, a span of a few megabytes at a time. The node remembers the highest timestamp of each span
  * that it has read, and later searches skip the spans that cannot match.
+ *
+ * Transaction markers and aborted messages never match.
  */
 
 #include "drmqd/core/node/core.h"
@@ -33,6 +35,8 @@ struct timestamp_search {
                 int64_t highest_ms;
         } span;
         size_t span_bytes;
+        enum { TIMESTAMP_READING, TIMESTAMP_HIDING, TIMESTAMP_HIDDEN } stage; /* of that read */
+        bool has_met_open; /* batches that may yet be aborted, so the span is not remembered */
 };
 
 /* Call it first, and again after each timestamp_search_run() that has succeeded.

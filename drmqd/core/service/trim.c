@@ -48,6 +48,18 @@ static void retry_later(struct trim_task *task) {
         task->notes->n_retries++;
 }
 
+/* Returns false if an open transaction keeps some of the messages. Its end touches the partition again. */
+static bool
+write_trim(struct byte_writer *w, const struct partition *p, uint64_t offset, uint64_t n_bytes) {
+        const uint64_t stable = partition_stable_offset(p);
+
+        if (offset <= stable)
+                policy_write_trim(w, p->id, offset, n_bytes);
+        else if (stable > p->first_offset)
+                policy_write_trim(w, p->id, stable, /* n_bytes= */ 0);
+        return offset <= stable;
+}
+
 /* ---- Reading ---- */
 
 static int read_run(struct io_job *job) {
@@ -97,7 +109,7 @@ step_age(struct trim *t, struct trim_task *task, const struct partition *p, stru
         notes->search_ms =
                 task->now_ms + MIN(MAX((int64_t) task->age_ms / 100, SEARCH_MS_MIN), SEARCH_MS_MAX);
         if (p->last_append_ms < cutoff_ms) {
-                policy_write_trim(w, p->id, p->next_offset, p->n_bytes);
+                (void) write_trim(w, p, p->next_offset, p->n_bytes);
                 return STEP_DONE;
         }
         t->read = log_read_free(t->read);
@@ -141,9 +153,9 @@ static enum step step_age_verified(struct trim *t,
              broker_unreadable(t->broker, p->id, t->read) != DRMQ_ERROR_DAMAGED))
                 return STEP_SIZE; /* it is being repaired */
 
-        task->notes->oldest_ms = t->found_ms;
-        if (t->found_offset > p->first_offset)
-                policy_write_trim(w, p->id, t->found_offset, /* n_bytes= */ 0);
+        if (t->found_offset <= p->first_offset ||
+            write_trim(w, p, t->found_offset, /* n_bytes= */ 0))
+                task->notes->oldest_ms = t->found_ms;
         return STEP_SIZE;
 }
 
@@ -173,7 +185,7 @@ static void trim_compacted(const struct trim *t, const struct partition *p, stru
                 }
         }
         if (kept_bytes >= limit && offset > p->first_offset)
-                policy_write_trim(w, p->id, offset, offset == h->offset ? h->n_bytes : 0);
+                (void) write_trim(w, p, offset, offset == h->offset ? h->n_bytes : 0);
 }
 
 /* Keeps at least retention_bytes. The size marks are usually close enough; otherwise, the batches after
@@ -196,7 +208,7 @@ static enum step step_size(struct trim *t, const struct partition *p, struct byt
         while (i < pp->n_marks && pp->marks[i].n_bytes <= t->target_bytes)
                 t->mark = pp->marks[i++];
         if (i > 0) {
-                policy_write_trim(w, p->id, t->mark.offset, t->mark.n_bytes);
+                (void) write_trim(w, p, t->mark.offset, t->mark.n_bytes);
                 return STEP_ACKED;
         }
         if (excess_bytes(p) <= pp->policy.values[POLICY_RETENTION_BYTES] / 16)
@@ -227,7 +239,7 @@ static enum step step_size_measured(struct trim *t,
                     broker_unreadable(t->broker, p->id, t->read) == DRMQ_ERROR_DAMAGED)
                         log_read_damage(t->read, &index, &next_good);
                 if (next_good > p->first_offset)
-                        policy_write_trim(w, p->id, next_good, /* n_bytes= */ 0);
+                        (void) write_trim(w, p, next_good, /* n_bytes= */ 0);
                 else
                         retry_later(task);
                 return STEP_ACKED;
@@ -242,11 +254,9 @@ static enum step step_size_measured(struct trim *t,
                 mark.offset = slices[i].base_offset + (uint64_t) v.last_offset_delta + 1;
                 mark.n_bytes += slices[i].batch.size;
         }
-        if (mark.offset > t->mark.offset) {
-                policy_write_trim(w, p->id, mark.offset, mark.n_bytes);
+        if (mark.offset > t->mark.offset && write_trim(w, p, mark.offset, mark.n_bytes))
                 task->has_more = t->target_bytes - mark.n_bytes >
                                  p->policy.policy.values[POLICY_RETENTION_BYTES] / 16;
-        }
         return STEP_ACKED;
 }
 

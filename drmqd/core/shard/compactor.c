@@ -170,6 +170,9 @@ static int begin_pass(struct compactor *k) {
                                    p->id,
                                    stored_horizon(k, p),
                                    p->policy.horizons.tombstone_offset);
+                LIST_FOREACH(&p->transactions.aborted, x, struct aborted_range, of_partition)
+                        if (r >= 0)
+                                r = compaction_add_aborted(pass, x->producer_id, x->first, x->end);
         }
         if (r < 0 || !has_parts)
                 return r;

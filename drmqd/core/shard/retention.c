@@ -336,11 +336,36 @@ bool retention_is_full(const struct retention *r) {
                MIN(r->kept_bytes, r->shard->state->policies.exempt_bytes) >= r->limits.max_bytes;
 }
 
+/* Returns when the oldest open transaction began whose messages the limits could delete; or INT64_MAX. */
+static int64_t oldest_open_ms(const struct state *state) {
+        LIST_FOREACH(&state->transactions.open_writers, w, struct transaction_writer, link)
+                LIST_FOREACH(&w->ranges, x, struct open_range, of_writer)
+                        if (!policy_is_set(&x->partition->policy.policy))
+                                return w->time_ms;
+        return INT64_MAX;
+}
+
+/* I5. Lowers @to_index to the last file that was complete before then. */
+static uint64_t before_transactions(const struct state *state,
+                                    const struct retention_segment *segments,
+                                    size_t n,
+                                    uint64_t to_index) {
+        const int64_t open_ms = oldest_open_ms(state);
+        uint64_t index = 0;
+
+        if (open_ms == INT64_MAX)
+                return to_index;
+        for (size_t i = 0; i < n && segments[i].last_time_ms < open_ms; i++)
+                if (segments[i].last_time_ms > 0)
+                        index = segments[i].last_index;
+        return MIN(index, to_index);
+}
+
 static void retention_look(struct retention *r) {
         _cleanup_(mem_freep) struct retention_segment *segments = NULL;
         struct retention_limits limits = r->limits;
         struct shard *s = r->shard;
-        uint64_t open_bytes, to_index;
+        uint64_t open_bytes, to_index, wanted_index;
         bool wants_checkpoint;
         size_t n, n_kept;
 
@@ -352,7 +377,7 @@ static void retention_look(struct retention *r) {
         }
 
         n_kept = count_kept(r, segments, n);
-        to_index =
+        wanted_index =
                 retention_decide(segments + n_kept,
                                  n - n_kept,
                                  open_bytes + MIN(r->kept_bytes, s->state->policies.exempt_bytes),
@@ -362,6 +387,9 @@ static void retention_look(struct retention *r) {
                                  &wants_checkpoint);
         if (r->limits.max_age_usec > 0 && n > n_kept)
                 retention_set_timer(r, next_look_usec(r, segments + n_kept));
+        to_index = before_transactions(s->state, segments, n, wanted_index);
+        if (to_index < wanted_index)
+                retention_set_timer(r, usec_add(io_now(s->io), USEC_PER_SEC));
         if (to_index > s->state->log_start_index && io_now(s->io) >= r->retry_usec)
                 retention_begin(r, to_index);
         else if (to_index > s->state->log_start_index)

@@ -25,6 +25,7 @@
  *      before has been applied.
  *  I4  While the clock has jumped, or nobody else's is known, nothing is too old. Nor is it on a node alone
  *      that has only begun to look at its clock.
+ *  I5  No first offset passes the last stable offset of its partition.
  */
 
 #include "base/macro.h"
