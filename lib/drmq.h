@@ -300,6 +300,42 @@ struct drmq_producer_sums {
 };
 void drmq_producer_sums(const drmq_producer *p, struct drmq_producer_sums *ret);
 
+/* ---- Transactions: atomic writes of any size, across shards. See drmq_transaction(3). ---- */
+
+#define DRMQ_TRANSACTION_ID_MAX 1024u
+struct drmq_ordered_partition;
+
+/* Makes the producer transactional: it then sends only between drmq_producer_begin() and the end of that
+ * transaction. Call it before the first of them.
+ * @id: a later producer with the same id fences this one. NULL: a unique id is generated.
+ * @timeout_usec: the cluster aborts a transaction this long after its first write. 0: 60 s. */
+int drmq_producer_set_transactional(drmq_producer *p, const char *id, uint64_t timeout_usec);
+/* Returns the given or generated id, or NULL if the producer is not transactional. */
+const char *drmq_producer_transactional_id(const drmq_producer *p);
+
+/* These four wait for the cluster, even on a non-blocking client. */
+
+/* Return: 0; -EBADFD a transaction is open, or its outcome is not known yet; -ESTALE the producer is fenced;
+ * -EOPNOTSUPP or -EPERM the cluster is too old; -EINVAL the timeout or another setting is not allowed. */
+int drmq_producer_begin(drmq_producer *p);
+/* Like drmq_ordered_commit(), but the offsets take effect only if the open transaction commits. */
+int drmq_producer_send_offsets(drmq_producer *p,
+                               const char *group,
+                               const char *member,
+                               uint64_t generation,
+                               struct drmq_ordered_partition *partitions,
+                               size_t n);
+/* Flushes, and commits if every message and offset of the transaction was acknowledged.
+ * Return: 0 it is committed; -EINPROGRESS the outcome is unknown, and another call of this function or of
+ * drmq_producer_abort() may find it out; -ENOTRECOVERABLE the outcome is unknown and cannot be found out.
+ * After any other error the transaction has ended and will never be visible: -ETIME its timeout or an
+ * operator aborted it; -ESTALE the producer is fenced; the error of a message or of offsets. */
+int drmq_producer_commit(drmq_producer *p);
+/* Return: 0, also if no transaction is open. After a commit with an unknown outcome: -EALREADY it was
+ * committed; -EINPROGRESS and -ENOTRECOVERABLE as above. After any other error the transaction will never be
+ * visible, but it holds back readers until its timeout or the next drmq_producer_begin(). */
+int drmq_producer_abort(drmq_producer *p);
+
 /* ---- Consumer: single mode ---- */
 
 enum drmq_from {
@@ -1416,6 +1452,7 @@ struct drmq_ordered_partition {
         uint32_t partition;
         bool is_revoked;   /* drmq_ordered_members(): the member has yet to give it up */
         bool is_committed; /* drmq_ordered_offsets(): false if offset is the first available one */
+        bool is_pending;   /* drmq_ordered_peek_offsets(): an open transaction may change offset */
         uint64_t offset;   /* the next one to read; set by drmq_ordered_offsets() */
         uint64_t partition_id, shard; /* 0: looked up by topic and partition */
 };
@@ -1462,6 +1499,13 @@ int drmq_ordered_offsets(drmq_client *c,
                          const char *group,
                          struct drmq_ordered_partition *partitions,
                          size_t n);
+/* Like drmq_ordered_offsets(), which waits while an open transaction is committing one of the offsets and
+ * fails with -EAGAIN after the client's timeout. This function sets is_pending instead. An owner must not
+ * start at a pending offset: it keeps sending heartbeats, and asks again. */
+int drmq_ordered_peek_offsets(drmq_client *c,
+                              const char *group,
+                              struct drmq_ordered_partition *partitions,
+                              size_t n);
 /* Commits the offset of each partition, one shard after the other. With @member NULL and @generation 0
  * it is unconditional. Return: 0; -ESTALE @member has not owned a partition ever since @generation;
  * -ERANGE an offset is past the end; the errors of drmq_ordered_offsets(). */

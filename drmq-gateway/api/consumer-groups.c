@@ -162,7 +162,7 @@ static int get_commit(struct http_request *q, drmq_client *c) {
         struct drmq_ordered_partition p = { .topic = q->topic, .partition = q->partition };
         int r;
 
-        r = drmq_ordered_offsets(c, group_of(q), &p, 1);
+        r = drmq_ordered_peek_offsets(c, group_of(q), &p, 1);
         if (r < 0)
                 return r;
         if (!p.is_committed)

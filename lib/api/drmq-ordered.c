@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "api/api.h"
+#include "api/drmq-producer.h"
 #include "base/alloc.h"
 #include "base/parse.h"
 
@@ -342,6 +342,7 @@ static int on_offsets(int r, const ProtobufCMessage *answer, void *userdata) {
         for (size_t i = 0; i < b->n; i++) {
                 b->partitions[i]->offset = m->position[i]->offset;
                 b->partitions[i]->is_committed = m->position[i]->is_set;
+                b->partitions[i]->is_pending = m->position[i]->is_pending;
         }
         return 0;
 }
@@ -365,10 +366,11 @@ static int fetch_batch(struct offsets_batch *b, void *request) {
                               b);
 }
 
-_public_ int drmq_ordered_offsets(drmq_client *c,
-                                  const char *group,
-                                  struct drmq_ordered_partition *partitions,
-                                  size_t n) {
+static int fetch_offsets(drmq_client *c,
+                         const char *group,
+                         struct drmq_ordered_partition *partitions,
+                         size_t n,
+                         bool allow_pending) {
         Drmq__Proto__PositionFetchRequest q = DRMQ__PROTO__POSITION_FETCH_REQUEST__INIT;
         int r;
 
@@ -376,8 +378,23 @@ _public_ int drmq_ordered_offsets(drmq_client *c,
         assert_return(partitions || n == 0, -EINVAL);
 
         q.group = (char *) group;
+        q.allow_pending = allow_pending;
         r = check_name(c, "group name", group);
         return r < 0 ? r : for_each_batch(c, partitions, n, fetch_batch, &q);
+}
+
+_public_ int drmq_ordered_offsets(drmq_client *c,
+                                  const char *group,
+                                  struct drmq_ordered_partition *partitions,
+                                  size_t n) {
+        return fetch_offsets(c, group, partitions, n, /* allow_pending= */ false);
+}
+
+_public_ int drmq_ordered_peek_offsets(drmq_client *c,
+                                       const char *group,
+                                       struct drmq_ordered_partition *partitions,
+                                       size_t n) {
+        return fetch_offsets(c, group, partitions, n, /* allow_pending= */ true);
 }
 
 static int commit_batch(struct offsets_batch *b, void *request) {
@@ -405,12 +422,13 @@ static int commit_batch(struct offsets_batch *b, void *request) {
                               /* userdata= */ NULL);
 }
 
-_public_ int drmq_ordered_commit(drmq_client *c,
-                                 const char *group,
-                                 const char *member,
-                                 uint64_t generation,
-                                 struct drmq_ordered_partition *partitions,
-                                 size_t n) {
+int ordered_commit_in(drmq_client *c,
+                      Drmq__Proto__ProducerTransaction *transaction,
+                      const char *group,
+                      const char *member,
+                      uint64_t generation,
+                      struct drmq_ordered_partition *partitions,
+                      size_t n) {
         Drmq__Proto__PositionCommitRequest q = DRMQ__PROTO__POSITION_COMMIT_REQUEST__INIT;
         int r;
 
@@ -419,12 +437,23 @@ _public_ int drmq_ordered_commit(drmq_client *c,
         assert_return(member || generation == 0, -EINVAL);
 
         q.group = (char *) group;
+        q.transaction = transaction;
         q.member = (char *) (member ?: "");
         q.generation = generation;
         r = check_name(c, "group name", group);
         if (r >= 0 && member)
                 r = check_name(c, "member id", member);
         return r < 0 ? r : for_each_batch(c, partitions, n, commit_batch, &q);
+}
+
+_public_ int drmq_ordered_commit(drmq_client *c,
+                                 const char *group,
+                                 const char *member,
+                                 uint64_t generation,
+                                 struct drmq_ordered_partition *partitions,
+                                 size_t n) {
+        return ordered_commit_in(
+                c, /* transaction= */ NULL, group, member, generation, partitions, n);
 }
 
 _public_ int drmq_ordered_reject(drmq_client *c,

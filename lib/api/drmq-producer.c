@@ -10,39 +10,12 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "api/api.h"
+#include "api/drmq-producer.h"
 #include "base/plural.h"
 #include "base/alloc.h"
-#include "client/producer.h"
 
 /* A send looks for responses at most this often. */
 #define EAGER_POLL_USEC 100u
-
-struct drmq_producer {
-        drmq_client *client;
-        struct list link;          /* client->producers */
-        struct producer *producer; /* NULL until the first message */
-        struct producer_config config;
-        drmq_delivery_callback on_delivery;
-        drmq_refusal_callback on_refused;
-        void *refusal_userdata;
-        drmq_waiting_callback on_waiting;
-        void *waiting_userdata;
-        void *delivery_userdata;
-        drmq_ready_callback on_ready;
-        void *ready_userdata;
-        bool wants_room; /* a send was refused, and on_ready is to say when it is worth trying */
-        drmq_partition_callback pick;
-        void *pick_userdata;
-        struct record_header *headers;
-        size_t n_headers_allocated;
-        struct timespec tick; /* coarse wall clock at the last message */
-        int64_t tick_ms;
-        uint8_t priority;
-        int error;    /* the first since the last flush */
-        bool has_new; /* messages since the last flush */
-        char text[CALL_TEXT_MAX];
-};
 
 static_assert((int) DRMQ_ACKS_ALL == PRODUCER_ACKS_ALL &&
                       (int) DRMQ_ACKS_LEADER == PRODUCER_ACKS_LEADER &&
@@ -79,7 +52,9 @@ _public_ drmq_producer *drmq_producer_free(drmq_producer *p) {
         if (!p)
                 return NULL;
 
-        producer_free(p->producer);
+        p->producer = producer_free(p->producer);
+        if (p->transaction)
+                producer_transaction_free(p);
         mem_free(p->headers);
         list_remove(&p->link);
         client_unref(p->client);
@@ -341,6 +316,8 @@ static void on_refused(int error, const char *text, void *userdata) {
 static void on_delivery(const struct producer_delivery *d, void *userdata) {
         drmq_producer *p = userdata;
 
+        if (d->error < 0 && p->transaction)
+                producer_transaction_fail(p, d->error, d->text);
         /* What concerns one message alone is told to who waits for it. */
         if (d->error < 0 && p->error == 0 && !(d->is_watched && d->n_messages == 1)) {
                 p->error = d->error;
@@ -360,7 +337,7 @@ static void on_delivery(const struct producer_delivery *d, void *userdata) {
                                });
 }
 
-static int producer_begin(drmq_producer *p) {
+int producer_start(drmq_producer *p) {
         int r;
 
         p->config.timeout_usec = p->client->timeout_usec;
@@ -458,11 +435,12 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
         r = client_check_idle(p->client);
         if (r < 0)
                 return r;
-        if (!p->producer) {
-                r = producer_begin(p);
-                if (r < 0)
-                        return r;
-        }
+        if (p->transaction)
+                r = producer_transaction_admit(p, m);
+        else if (!p->producer)
+                r = producer_start(p);
+        if (r < 0)
+                return r;
         if (m->n_headers > 0) {
                 r = producer_take_headers(p, m);
                 if (r < 0)
@@ -513,12 +491,19 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
         }
 }
 
+/* A transaction must not commit without a message that was rejected. */
+static int producer_reject(drmq_producer *p, int r) {
+        if (p && p->transaction && !(r == -EAGAIN && p->client->is_nonblocking && p->wants_room))
+                producer_transaction_fail(p, r, p->client->text);
+        return r;
+}
+
 _public_ int drmq_producer_send(drmq_producer *p, const struct drmq_outgoing *m) {
         int r;
 
         r = producer_put(p, m);
         if (r < 0)
-                return r;
+                return producer_reject(p, r);
 
         (void) producer_look_after(p,
                                    r > 0); /* taken it is; an interruption shows in the next call */
@@ -541,6 +526,8 @@ drmq_producer_send_sync(drmq_producer *p, const struct drmq_outgoing *m, uint64_
         is_nonblocking = p->client->is_nonblocking;
         p->client->is_nonblocking = false; /* for this call */
         r = producer_put(p, m);
+        if (r < 0)
+                (void) producer_reject(p, r);
         p->client->is_nonblocking = is_nonblocking;
         if (r < 0)
                 return r;
@@ -569,7 +556,7 @@ _public_ int drmq_producer_poll(drmq_producer *p) {
 }
 
 /* Batches have their own deadlines: @deadline_usec is for who does not want to wait for them. */
-static int producer_flush_until(drmq_producer *p, usec_t deadline_usec) {
+int producer_flush_until(drmq_producer *p, usec_t deadline_usec) {
         int r;
 
         if (!p->producer)

@@ -178,6 +178,8 @@ struct producer {
         int64_t producer_id;
         struct pending_batch *last; /* where the last message went; NULL: it has ended */
         uint32_t last_number;       /* which of its messages that is */
+        Drmq__Proto__ProducerTransaction transaction; /* its id is NULL if there is none */
+        bool has_lost_partition;
         struct pending_batch *watched;
         uint32_t watched_number;
         struct producer_outcome *outcome; /* of that message */
@@ -202,6 +204,10 @@ void producer_say(struct producer *p, const char *format, ...) _printf_(2, 3);
 struct lane *lane_new(struct route *route, struct outlet *outlet, uint32_t number, uint64_t id);
 /* What it holds is dropped. Takes NULL, returns NULL. */
 struct lane *lane_free(struct lane *lane);
+/* Starts the sequence of the producer's current transaction. */
+void lane_join_transaction(struct lane *lane);
+/* Fails every batch that has not ended. */
+void lane_fail(struct lane *lane, int error, const char *text);
 /* Its partition is not there any more: fails what it holds, and frees. */
 struct lane *lane_dismiss(struct lane *lane, int error, const char *text);
 /* Whether the open batch, if there is one, may have this message: its times and priority are the same. */

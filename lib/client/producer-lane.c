@@ -193,7 +193,8 @@ void batch_succeed(struct pending_batch *b, uint64_t base_offset) {
 
 static void batch_fail_alone(struct pending_batch *b, int error, const char *text) {
         struct lane *lane = b->lane;
-        bool was_in_doubt = b->in_doubt || b->state == BATCH_SENT;
+        bool was_in_doubt =
+                (b->in_doubt || b->state == BATCH_SENT) && !lane->route->producer->transaction.id;
 
         assert(error < 0);
 
@@ -341,10 +342,29 @@ static void lane_relabel(struct lane *lane) {
         lane->needs_id = false; /* what failed for want of memory leaves no gap */
 }
 
+void lane_fail(struct lane *lane, int error, const char *text) {
+        LIST_FOREACH(&lane->batches, b, struct pending_batch, link)
+                if (b->state != BATCH_ENDED)
+                        batch_fail(b, error, text);
+        if (lane->open)
+                batch_fail(lane->open, error, text);
+}
+
+void lane_join_transaction(struct lane *lane) {
+        const struct producer *p = lane->route->producer;
+
+        lane->producer_id = p->transaction.producer_id;
+        lane->producer_epoch = (int16_t) p->transaction.epoch;
+        lane->next_sequence = 0;
+        lane->is_introduced = lane->needs_id = false;
+}
+
 /* What follows from outcomes. */
 void lane_settle(struct lane *lane) {
         if (lane->is_rewinding && lane->n_sent == 0) {
-                if (lane->needs_id)
+                if (lane->needs_id && lane->route->producer->transaction.id)
+                        lane_fail(lane, -EILSEQ, "the transaction's sequence has a gap");
+                else if (lane->needs_id)
                         lane_relabel(lane);
                 lane->is_rewinding = false;
         }
@@ -399,6 +419,8 @@ struct lane *lane_new(struct route *route, struct outlet *outlet, uint32_t numbe
         list_init(&lane->batches);
         list_append(&p->lanes, &lane->all);
         lane->producer_id = p->config.is_idempotent ? p->producer_id : -1;
+        if (p->transaction.id)
+                lane_join_transaction(lane);
         lane->used_usec = io_now(p->io);
         return lane;
 }
@@ -407,11 +429,8 @@ struct lane *lane_new(struct route *route, struct outlet *outlet, uint32_t numbe
 struct lane *lane_dismiss(struct lane *lane, int error, const char *text) {
         struct producer *p = lane->route->producer;
 
-        LIST_FOREACH(&lane->batches, b, struct pending_batch, link)
-                if (b->state != BATCH_ENDED)
-                        batch_fail(b, error, text);
-        if (lane->open)
-                batch_fail(lane->open, error, text);
+        p->has_lost_partition = p->has_lost_partition || lane->next_sequence != 0;
+        lane_fail(lane, error, text);
         if (p->config.is_atomic)
                 producer_settle_all(p);
         else
@@ -438,6 +457,7 @@ int lane_seal(struct lane *lane) {
         seal.codec = p->config.codec;
         seal.level = p->config.level;
         seal.context = p->codec;
+        seal.is_transactional = p->transaction.id;
         if (lane->producer_id >= 0) {
                 seal.producer_id = lane->producer_id;
                 seal.producer_epoch = lane->producer_epoch;
@@ -492,7 +512,7 @@ static int lane_open(struct lane *lane) {
                 }
         }
 
-        if (lane->producer_id >= 0 && list_is_empty(&lane->batches) &&
+        if (lane->producer_id >= 0 && !p->transaction.id && list_is_empty(&lane->batches) &&
             usec_sub(now, lane->used_usec) > PRODUCER_IDLE_USEC)
                 lane_renew_id(lane);
         if (usec_sub(now, lane->route->asked_usec) > PRODUCER_METADATA_USEC)

@@ -344,7 +344,7 @@ static int producer_fill(struct producer *p, size_t n, struct slice *ret_small) 
         return (int) n_slices;
 }
 
-#define PRODUCE_HEADER_BYTES_MAX (16 + sizeof(struct settle_row))
+#define PRODUCE_HEADER_BYTES_MAX (64 + sizeof(struct settle_row) + PRODUCER_TRANSACTION_ID_MAX)
 
 static void produce_header(const struct producer *p,
                            uint8_t dest[static PRODUCE_HEADER_BYTES_MAX],
@@ -353,6 +353,8 @@ static void produce_header(const struct producer *p,
 
         m.acks = (Drmq__Proto__Acks) p->config.acks;
         m.atomic = p->config.is_atomic;
+        if (p->transaction.id)
+                m.transaction = (Drmq__Proto__ProducerTransaction *) &p->transaction;
         if (p->has_settle)
                 m.settle = (ProtobufCBinaryData){
                         .data = (uint8_t *) &p->settle,

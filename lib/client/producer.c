@@ -475,6 +475,33 @@ int producer_settle_with(struct producer *p, const struct settle_row *row, uint6
         return 0;
 }
 
+void producer_set_transaction(struct producer *p,
+                              const char *id,
+                              int64_t producer_id,
+                              int16_t epoch) {
+        assert(producer_n_pending(p) == 0);
+        assert(strlen(id) <= PRODUCER_TRANSACTION_ID_MAX);
+
+        drmq__proto__producer_transaction__init(&p->transaction);
+        p->transaction.id = (char *) id;
+        p->transaction.producer_id = producer_id;
+        p->transaction.epoch = epoch;
+        p->transaction.may_begin = true;
+        p->has_lost_partition = false;
+        LIST_FOREACH(&p->lanes, lane, struct lane, all)
+                lane_join_transaction(lane);
+}
+
+bool producer_has_lost_partition(const struct producer *p) {
+        return p->has_lost_partition;
+}
+
+void producer_fail_pending(struct producer *p, int error, const char *text) {
+        LIST_FOREACH(&p->lanes, lane, struct lane, all)
+                lane_fail(lane, error, text);
+        producer_settle_all(p);
+}
+
 void producer_flush(struct producer *p) {
         if (p->config.is_atomic && !p->is_flushing && producer_n_pending(p) > 0) {
                 p->is_flushing = true;

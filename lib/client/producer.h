@@ -29,6 +29,9 @@
  *
  * Atomic: everything between two flushes is one request: one entry of the log, or nothing. So all
  * of it is of one shard; what is of another is refused before anything is sent.
+ *
+ * Transactional: the coordinator chooses the id and the epoch, so nothing can follow a batch that has failed.
+ * The owner of the producer ends each transaction, and then sets the next epoch.
  */
 
 #include "batch/batch.h"
@@ -49,6 +52,7 @@
 /* Partitions may be added to a topic: asked for again this often, while it is written to. */
 #define PRODUCER_METADATA_USEC (5 * USEC_PER_MINUTE)
 #define PRODUCER_PARTITION_ANY UINT32_MAX
+#define PRODUCER_TRANSACTION_ID_MAX 1024u
 
 struct producer;
 
@@ -189,6 +193,16 @@ bool producer_is_ready(const struct producer *p);
  * Return: 0; -EXDEV the messages are of another shard.
  */
 int producer_settle_with(struct producer *p, const struct settle_row *row, uint64_t shard);
+/* Makes the producer transactional, and restarts its sequences. No message may be pending.
+ * @id: borrowed until producer_free(). */
+void producer_set_transaction(struct producer *p,
+                              const char *id,
+                              int64_t producer_id,
+                              int16_t epoch);
+/* Whether a partition was deleted after the current transaction had written to it. */
+bool producer_has_lost_partition(const struct producer *p);
+/* Fails all pending messages. Those that have been sent may still be appended. */
+void producer_fail_pending(struct producer *p, int error, const char *text);
 /* Seals and sends all that is open. */
 void producer_flush(struct producer *p);
 /* Messages that have not ended: 0, a flush is complete. */
