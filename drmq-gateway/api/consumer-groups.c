@@ -37,11 +37,18 @@ reply_assignment(struct http_request *q, drmq_client *c, const struct drmq_order
         if (!ps)
                 return http_fail_errno(q, -ENOMEM, NULL);
         memcpy(ps, m->partitions, m->n_partitions * sizeof(*ps));
-        r = drmq_ordered_offsets(c, m->group, ps, m->n_partitions);
+        r = drmq_ordered_peek_offsets(c, m->group, ps, m->n_partitions);
         if (r == -ENXIO)
                 return http_fail(q, 503, "A topic of the assignment was just deleted.");
         if (r < 0)
                 return r;
+        /* Waiting here could outlast the session, which the request has just extended. */
+        for (size_t i = 0; i < m->n_partitions; i++)
+                if (ps[i].is_pending)
+                        return http_fail(
+                                q,
+                                503,
+                                "An open transaction is committing an offset of the assignment. Repeat the request.");
 
         list = json_array();
         for (size_t i = 0; i < m->n_partitions; i++)
