@@ -30,6 +30,13 @@ _drmqctl() {
                 _drmq_offer create append default
                 return
                 ;;
+        --state)
+                _drmq_offer ready delayed retrying running dead
+                return
+                ;;
+        --limit | --cursor)
+                return
+                ;;
         --cleanup)
                 _drmq_offer delete compact acked
                 return
@@ -68,7 +75,7 @@ _drmqctl() {
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --min-compaction-lag= --max-compaction-lag= --max-message-bytes= --timestamps= --timestamp-before= --timestamp-after= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --interval= -n --count= -b --brokers= \
+                        --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --expires= --label= \
                         --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
                         --produce= --consume= --requests= --connections= \
@@ -78,7 +85,7 @@ _drmqctl() {
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups dlq whoami users acl tokens quota connections log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume
@@ -117,10 +124,17 @@ _drmqctl() {
                 _drmq_offer list set remove
                 ;;
         dlq)
-                _drmq_offer list show redrive purge
+                _drmq_offer list show retry delete redrive purge
                 ;;
+        jobs)
+                _drmq_offer list cancel run
+                ;;
+        'jobs cancel')
+                _drmq_topics
+                ;;
+        'jobs cancel '*) ;;
         'groups list'* | 'groups ack'* | 'groups nack'*) ;;
-        groups\ * | dlq\ *)
+        groups\ * | jobs\ * | dlq\ *)
                 if ((${#args[@]} == 2)); then
                         _drmq_offer "$(_drmq_ask drmqctl groups list | sort -u)"
                 elif ((${#args[@]} == 3)); then

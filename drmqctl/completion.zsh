@@ -40,6 +40,9 @@ _arguments -C -s -S \
         '--tries=[groups alter\: dead-letter after N failures (default 5)]:value: ' \
         '--backoff=[groups alter\: retry delay (default 1s\:5min)]:value: ' \
         '--breaker=[groups alter\: pause if most messages become dead letters]:value:(on off default)' \
+        '--state=[jobs list\: ready, delayed, retrying, running or dead]:state:(ready delayed retrying running dead)' \
+        '--limit=[jobs list\: show at most N jobs (default 100)]:number: ' \
+        '--cursor=[jobs list\: continue an earlier listing]:cursor: ' \
         '--interval=[top\: refresh every TIME (default 1s)]:time: ' \
         '(-n --count)'{-n+,--count=}'[top\: print N reports (default 1) and exit]:n: ' \
         '--replicas=[topics create, shards add, alter\: number of replicas]:n: ' \
@@ -96,7 +99,8 @@ first)
                 'topics:list, create, describe, alter, purge, delete'
                 'offsets:show the offset of each partition of a topic'
                 'groups:list, describe, alter, why, reset, ack, nack, commit, pause, resume, delete'
-                'dlq:list, show, redrive, purge'
+                'jobs:list, cancel, run'
+                'dlq:list, show, retry, delete, redrive, purge'
                 'whoami:show the user and the role that the node sees'
                 'users:list, add, passwd, role, remove'
                 'acl:list, allow, revoke'
@@ -242,16 +246,34 @@ rest)
                         _describe verb verbs
                 fi
                 ;;
+        jobs)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list the jobs of a lease group that are in one state'
+                                'cancel:keep jobs from being delivered to any lease group'
+                                'run:make delayed or retrying jobs due now'
+                        )
+                        _describe verb verbs
+                elif [[ $words[2] == cancel ]]; then
+                        ((CURRENT == 3)) && _drmq_topics
+                elif ((CURRENT == 3)); then
+                        _drmq_groups
+                elif ((CURRENT == 4)); then
+                        _drmq_topics
+                fi
+                ;;
         dlq)
                 if ((CURRENT == 2)); then
                         verbs=(
                                 'list:count dead letters by group and topic'
                                 'show:show dead letters and why they failed'
+                                'retry:queue dead letters again, for this group only'
+                                'delete:delete single dead letters'
                                 'redrive:resend each dead letter to its topic once; every group that reads the topic receives it again'
                                 'purge:delete dead letters'
                         )
                         _describe verb verbs
-                elif [[ $words[2] == (list|show|redrive|purge) ]]; then
+                elif [[ $words[2] == (list|show|retry|delete|redrive|purge) ]]; then
                         if ((CURRENT == 3)); then
                                 _drmq_groups
                         elif ((CURRENT == 4)); then

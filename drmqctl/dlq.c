@@ -17,7 +17,7 @@
 #include "cli/progress.h"
 #include "cli/writer.h"
 #include "dlq/redrive.h"
-#include "drmqctl/view.h"
+#include "drmqctl/dlq.h"
 
 /* Rows that are shown together. */
 #define SHOW_ROWS 1000u
@@ -40,9 +40,7 @@ static int dead_topic_of(struct dead_topic *t, const char *group, const char *to
         return dead_topic_init_for(t, group, topic) < 0 ? log_oom() : 0;
 }
 
-/* There are no dead letters of @group, and of @topic unless that is NULL: can there be any? Return:
- * EXIT_DONE; EXIT_FAILED, or a negative errno, logged. */
-static int none_there(const struct view *v, const char *group, const char *topic) {
+int none_there(const struct view *v, const char *group, const char *topic) {
         const int r = group_has_consumed(v->client, group, topic);
 
         if (r < 0)
@@ -251,16 +249,14 @@ static bool is_text(const void *p, size_t n) {
         return p && utf8_is_valid(p, n) && !memchr(p, '\0', n);
 }
 
-/* Returns false if memory ran out. */
-static bool put_bytes(struct output *o, const void *p, size_t n) {
+bool put_bytes(struct output *o, const void *p, size_t n) {
         _cleanup_(mem_freep) char *text = is_text(p, n) ? mem_strndup(p, n) : NULL;
 
         output_text(o, text);
         return text || !is_text(p, n);
 }
 
-/* Returns false if memory ran out. */
-static bool put_base64(struct output *o, const void *p, size_t n) {
+bool put_base64(struct output *o, const void *p, size_t n) {
         struct writer w;
         bool is_complete;
 
@@ -538,6 +534,11 @@ static int warn_of_other_groups(drmq_client *c, const struct dead_topic *t) {
                         t->topic,
                         others.text,
                         more);
+        if (others.n > 0)
+                log_notice("To send dead letters to group %s only, use: drmqctl dlq retry %s %s",
+                           t->group,
+                           t->group,
+                           t->topic);
         return 0;
 }
 

@@ -620,6 +620,21 @@ static void describe_limits(struct byte_reader *b, char *line, size_t n_line) {
                         r.period_ms);
 }
 
+static void describe_job(unsigned op, struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
+
+        (void) snprintf(line,
+                        n_line,
+                        "%s %" PRIu64 ": %" PRIu64 " %s",
+                        op == GROUP_OP_CANCEL || op == GROUP_OP_DISCARD ? "partition" : "group",
+                        id,
+                        offset,
+                        op == GROUP_OP_CANCEL    ? "is cancelled"
+                        : op == GROUP_OP_RUN     ? "is due now"
+                        : op == GROUP_OP_DISCARD ? "is no longer a dead letter"
+                                                 : "is a retried dead letter");
+}
+
 static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
@@ -722,6 +737,12 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case GROUP_OP_FAILURES:
                 describe_failures(b, line, n_line);
+                break;
+        case GROUP_OP_CANCEL:
+        case GROUP_OP_RUN:
+        case GROUP_OP_DISCARD:
+        case GROUP_OP_RETRIED:
+                describe_job(op, b, line, n_line);
                 break;
         case GROUP_OP_HOLD:
                 describe_hold(b, line, n_line);

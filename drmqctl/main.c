@@ -12,6 +12,7 @@
 #include "cli/verbs.h"
 #include "drmqctl/balance.h"
 #include "drmqctl/groups-alter.h"
+#include "drmqctl/jobs.h"
 #include "drmqctl/quotas.h"
 #include "drmqctl/dedup.h"
 #include "drmqctl/scrub.h"
@@ -51,6 +52,9 @@ enum {
         ARG_TIMESTAMP_BEFORE,
         ARG_TIMESTAMP_AFTER,
         ARG_BEFORE,
+        ARG_STATE,
+        ARG_LIMIT,
+        ARG_CURSOR,
         ARG_WAIT,
         ARG_AUTO,
 };
@@ -189,6 +193,13 @@ static const struct option_spec options[] = {
           "on|off",
           "groups alter: pause if most messages become dead letters",
           true },
+        { ARG_STATE,
+          "state",
+          "STATE",
+          "jobs list: ready, delayed, retrying, running or dead",
+          true },
+        { ARG_LIMIT, "limit", "N", "jobs list: show at most N jobs (default 100)", true },
+        { ARG_CURSOR, "cursor", "CURSOR", "jobs list: continue an earlier listing", true },
         { ARG_INTERVAL, "interval", "TIME", "top: refresh every TIME (default 1s)", true },
         { 'n', "count", "N", "top: print N reports (default 1) and exit", true },
         { ARG_REPLICAS,
@@ -289,6 +300,7 @@ static const int reset_options[] = { ARG_TO, ARG_PARTITION, ARG_YES, 0 };
 static const int nack_options[] = { ARG_DELAY, 0 };
 static const int top_options[] = { ARG_INTERVAL, 'n', 0 };
 static const int redrive_options[] = { ARG_RATE, 0 };
+static const int jobs_options[] = { ARG_STATE, ARG_LIMIT, ARG_CURSOR, 0 };
 static const int offsets_options[] = { ARG_AT, 0 };
 static const int dump_options[] = { ARG_SHARD, ARG_FROM, ARG_GROUPS, 0 };
 static const int clean_options[] = { ARG_WAIT, ARG_PROGRESS, 0 };
@@ -671,6 +683,35 @@ static const struct verb verbs[] = {
           groups_delete,
           .example = "groups delete billing",
           .details = "Asks for confirmation on a terminal, and otherwise needs --yes." },
+        { "jobs list",
+          "GROUP TOPIC",
+          2,
+          2,
+          jobs_options,
+          "list the jobs of a lease group that are in one state",
+          jobs_list,
+          .example = "jobs list send mail --state retrying",
+          .details =
+                  "Needs --state. If there may be more jobs, stderr names the --cursor of the next page." },
+        { "jobs cancel",
+          "TOPIC JOB...",
+          2,
+          VERB_ANY,
+          NULL,
+          "keep jobs from being delivered to any lease group",
+          jobs_cancel,
+          .example = "jobs cancel mail 17",
+          .details =
+                  "A JOB is [PARTITION:]OFFSET. A job that is already running is not stopped, but is not retried." },
+        { "jobs run",
+          "GROUP TOPIC JOB...",
+          3,
+          VERB_ANY,
+          NULL,
+          "make delayed or retrying jobs due now",
+          jobs_run,
+          .example = "jobs run send mail 17",
+          .details = "A JOB is [PARTITION:]OFFSET. Other groups keep their own times." },
         { "dlq list",
           "[GROUP [TOPIC]]",
           0,
@@ -687,6 +728,25 @@ static const struct verb verbs[] = {
           "show dead letters and why they failed",
           dlq_show,
           .example = "dlq show billing orders" },
+        { "dlq retry",
+          "GROUP TOPIC [JOB...]",
+          2,
+          VERB_ANY,
+          NULL,
+          "queue dead letters again, for this group only",
+          dlq_retry,
+          .example = "dlq retry billing orders 17",
+          .details =
+                  "A JOB is the [PARTITION:]OFFSET that the message had in TOPIC. Without one, all dead letters are retried. Each gets a new offset, which no other reader receives." },
+        { "dlq delete",
+          "GROUP TOPIC JOB...",
+          3,
+          VERB_ANY,
+          NULL,
+          "delete single dead letters",
+          dlq_delete,
+          .example = "dlq delete billing orders 17",
+          .details = "A JOB is the [PARTITION:]OFFSET that the message had in TOPIC." },
         { "dlq redrive",
           "GROUP TOPIC",
           2,
@@ -696,9 +756,10 @@ static const struct verb verbs[] = {
           "reads the topic receives it again",
           dlq_redrive,
           .example = "dlq redrive billing orders --rate 100/s",
-          .details = "The dead letters are appended to TOPIC as new messages. Other groups that "
-                     "had already finished these messages therefore process them a second time. "
-                     "The command names those groups on stderr." },
+          .details =
+                  "The dead letters are appended to TOPIC as new messages. Other groups that "
+                  "had already finished these messages therefore process them a second time. "
+                  "The command names those groups on stderr. dlq retry sends to one group only." },
         { "dlq purge",
           "GROUP TOPIC",
           2,
@@ -972,6 +1033,14 @@ static int parse_option(struct options *o, int id, const char *value) {
                         &arg_view.settings, o, DRMQ_SETTING_TIMESTAMP_AFTER_MS, value);
         case ARG_BEFORE:
                 arg_view.before = value;
+                return 0;
+        case ARG_STATE:
+                arg_view.job_state = value;
+                return 0;
+        case ARG_LIMIT:
+                return options_uint(o, value, 1, UINT64_MAX, &arg_view.limit);
+        case ARG_CURSOR:
+                arg_view.cursor = value;
                 return 0;
         case ARG_IF_NOT_EXISTS:
                 arg_view.if_not_exists = true;

@@ -31,8 +31,10 @@ struct view {
         uint64_t shard; /* --shard, where has_shard */
         uint64_t from_index;
         bool has_shard, groups, progress, wait;
-        uint64_t n_rounds;      /* --count; 0: not given */
-        uint64_t interval_usec; /* --interval; 0: not given */
+        const char *job_state, *cursor; /* --state, --cursor; NULL: not given */
+        uint64_t limit;                 /* --limit; 0: not given */
+        uint64_t n_rounds;              /* --count; 0: not given */
+        uint64_t interval_usec;         /* --interval; 0: not given */
 };
 
 /* Prints @o, or says why not. Return: 0; negative errno, logged. */

@@ -1332,7 +1332,8 @@ int drmq_group_reset(drmq_client *c,
 
 struct drmq_group_why {
         /* "not-there" (yet), "new" (nobody had it), "leased", "waiting", "backing-off", "delayed", "dying",
-         * "done" (acknowledged, expired, or in the dead-letter topic), "gone" (retention took it) */
+         * "done" (acknowledged, expired, or in the dead-letter topic), "gone" (retention took it),
+         * "cancelled" */
         const char *state;
         uint32_t n_deliveries, n_failures; /* where it is known */
         uint64_t member;                   /* who has it */
@@ -1408,6 +1409,98 @@ int drmq_group_throttle(drmq_client *c,
                         const char *topic,
                         uint32_t partition,
                         enum drmq_group_key *ret);
+
+/* Single jobs: see drmq_jobs(3). A job is a message as a lease group sees it. */
+struct drmq_job_id {
+        uint32_t partition; /* DRMQ_PARTITION_ANY is accepted if the topic has only one */
+        uint64_t offset;
+};
+
+enum drmq_job_state {
+        DRMQ_JOB_READY = 0,
+        DRMQ_JOB_DELAYED = 1,
+        DRMQ_JOB_RETRYING = 2, /* it has failed, and its back-off has not ended */
+        DRMQ_JOB_RUNNING = 3,  /* it is leased */
+        DRMQ_JOB_DEAD = 4,
+};
+
+struct drmq_job {
+        struct drmq_job_id id;
+        uint32_t priority;
+        uint32_t n_deliveries, n_failures;
+        int exit_status;         /* of the last failed attempt; -1: none */
+        int64_t time_ms;         /* when it is or was due, or when it died; 0: not applicable */
+        const char *member_name; /* of a running job; otherwise empty */
+        /* These are any bytes, or NULL. The previews are the first 256 bytes. */
+        const void *error, *key_preview, *value_preview;
+        size_t error_size, key_preview_size, value_preview_size;
+        size_t key_size, value_size;
+        bool is_unreadable; /* the message is corrupt or cannot be decoded, so it has no preview */
+};
+
+/* Zero-initialize it for the first page. */
+struct drmq_job_cursor {
+        uint32_t partition;
+        int64_t due_ms;
+        uint64_t offset;
+};
+
+#define DRMQ_JOBS_PAGE_MAX 1000u
+/* Lists up to @n_max jobs, and advances @cursor. Return: 1 there may be more; 0 this is the last page;
+ * -ENOENT no such topic or group; -EBUSY the group is not a lease group; -EOPNOTSUPP a node is too old. */
+int drmq_jobs_list(drmq_client *c,
+                   const char *group,
+                   const char *topic,
+                   enum drmq_job_state state,
+                   struct drmq_job_cursor *cursor,
+                   size_t n_max,
+                   const struct drmq_job **ret,
+                   size_t *ret_n);
+
+struct drmq_job_result {
+        struct drmq_job_id id;
+        const char *group; /* empty: groups that are not named, or that do not exist yet */
+        /* With is_done: "cancelled", "due", "retried", "deleted" or "already". Without: "running", "finished",
+         * "unaffected", "not-found", "not-dead", "unreadable", "no-partition" or "limit". */
+        const char *outcome;
+        bool is_done;
+        struct drmq_job_id new_id; /* with "retried" */
+};
+/* It borrows @result, and must not use the client. If it returns nonzero, no further request is sent. */
+typedef int (*drmq_job_handler_t)(const struct drmq_job_result *result, void *userdata);
+
+/* These call @handler, which may be NULL, for each job; a cancellation calls it for each job and group.
+ * Repeating a call is safe. Return: 0; 1 the handler has stopped it; the errors of drmq_jobs_list(); -ENXIO no
+ * such partition; -EINVAL a job needs a partition. */
+int drmq_jobs_cancel(drmq_client *c,
+                     const char *topic,
+                     const struct drmq_job_id *jobs,
+                     size_t n,
+                     drmq_job_handler_t handler,
+                     void *userdata);
+/* Makes delayed or retrying jobs due now, for this group. */
+int drmq_jobs_run(drmq_client *c,
+                  const char *group,
+                  const char *topic,
+                  const struct drmq_job_id *jobs,
+                  size_t n,
+                  drmq_job_handler_t handler,
+                  void *userdata);
+/* Queues dead letters again, for this group only. @jobs: NULL for all that exist when the call begins. */
+int drmq_jobs_retry_dead(drmq_client *c,
+                         const char *group,
+                         const char *topic,
+                         const struct drmq_job_id *jobs,
+                         size_t n,
+                         drmq_job_handler_t handler,
+                         void *userdata);
+int drmq_jobs_delete_dead(drmq_client *c,
+                          const char *group,
+                          const char *topic,
+                          const struct drmq_job_id *jobs,
+                          size_t n,
+                          drmq_job_handler_t handler,
+                          void *userdata);
 
 /* A range of messages that one member holds. */
 struct drmq_lease_info {

@@ -22,6 +22,7 @@
         X(queues) \
         X(queue_admin) \
         X(group_settings) \
+        X(jobs) \
         X(consumer_groups) \
         X(openapi) \
         /* end */

@@ -788,6 +788,7 @@ int broker_new(struct io *io,
         list_init(&b->all_queries);
         list_init(&b->openings);
         list_init(&b->rejects);
+        list_init(&b->job_calls);
         list_init(&b->topic_changes);
         list_init(&b->waiting_topic_changes);
         list_init(&b->decisions);
@@ -894,6 +895,7 @@ struct broker *broker_free(struct broker *b) {
         offsets_free_all(b);
         produce_openings_free(b);
         ordered_rejects_free(b);
+        job_calls_free(b);
         topics_free_all(b);
         decisions_free_all(b);
         hand_overs_free_all(b);

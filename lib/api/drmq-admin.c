@@ -490,7 +490,7 @@ _public_ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret
 }
 
 /* One topic by name, without the numbers of its partitions. */
-static int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info **ret) {
+int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info **ret) {
         struct topics ts;
         int r;
 

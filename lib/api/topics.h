@@ -18,6 +18,8 @@ struct topics {
 int client_check_topic_name(drmq_client *c, const char *name);
 /* Looks up one topic, or all of them if @name is NULL. */
 int client_ask_topics(drmq_client *c, const char *name, struct topics *ret);
+/* Looks up one topic, without its offsets. */
+int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info **ret);
 void client_take_partition(drmq_client *c,
                            const Drmq__Proto__PartitionStatus *s,
                            struct drmq_partition_info *p);

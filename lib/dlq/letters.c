@@ -153,28 +153,42 @@ static int consumer_start(drmq_client *c, const struct dead_topic *t, drmq_consu
         return MIN(r, 0);
 }
 
-static int visit_if_left(drmq_client *c,
-                         const struct dead_topic *t,
-                         const drmq_message *m,
-                         dead_letter_visitor_t each,
-                         void *userdata) {
+/* Letters of one partition that are all left, or all redriven, retried or deleted. */
+struct known_run {
+        uint32_t partition;
+        uint64_t first, end;
+        bool is_left;
+};
+
+/* Return: 1 the letter is left; 0 it is not; an error. */
+static int
+is_left(drmq_client *c, const struct dead_topic *t, const drmq_message *m, struct known_run *run) {
         const uint32_t partition = drmq_message_partition(m);
         const uint64_t offset = drmq_message_offset(m);
 
-        if (t->mixed_end && partition < t->n_partitions && offset < t->mixed_end[partition]) {
+        if (!t->mixed_end || partition >= t->n_partitions || offset >= t->mixed_end[partition])
+                return 1;
+        if (partition != run->partition || offset < run->first || offset >= run->end) {
                 struct drmq_group_why why;
                 const int r = drmq_group_why(c, REDRIVE_GROUP, t->name, partition, offset, &why);
 
-                if (r < 0 || streq(why.state, "done"))
-                        return MIN(r, 0);
+                if (r < 0)
+                        return r;
+                *run = (struct known_run){
+                        partition,
+                        offset,
+                        why.last_offset + 1,
+                        !streq(why.state, "done") && !streq(why.state, "cancelled"),
+                };
         }
-        return each(m, userdata);
+        return run->is_left;
 }
 
 int dead_letters_read(drmq_client *c,
                       const struct dead_topic *t,
                       dead_letter_visitor_t each,
                       void *userdata) {
+        struct known_run run = {};
         drmq_consumer *k = NULL;
         int r = consumer_start(c, t, &k);
 
@@ -184,9 +198,13 @@ int dead_letters_read(drmq_client *c,
                 if (n == 0 && drmq_consumer_is_at_end(k))
                         break;
                 r = MIN(n, 0);
-                for (int i = 0; r == 0 && i < n; i++)
-                        r = visit_if_left(
-                                c, t, drmq_consumer_message(k, (size_t) i), each, userdata);
+                for (int i = 0; r == 0 && i < n; i++) {
+                        const drmq_message *m = drmq_consumer_message(k, (size_t) i);
+
+                        r = is_left(c, t, m, &run);
+                        if (r > 0)
+                                r = each(m, userdata);
+                }
         }
         drmq_consumer_free(k);
         return r;
@@ -249,6 +267,7 @@ const char *message_state_text(const char *state) {
                 { "acknowledged", "the message was acknowledged" },
                 { "expired", "the message's time to live expired" },
                 { "dead", "the message is in the dead-letter topic" },
+                { "cancelled", "the job was cancelled and will not be delivered" },
                 { "gone", "the message was deleted by retention" },
         };
 

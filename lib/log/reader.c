@@ -1144,6 +1144,14 @@ void log_read_position(const struct log_read *r, struct log_position *ret) {
         *ret = r->position;
 }
 
+void log_read_replace(struct log_read *r, size_t i, struct slice batch) {
+        struct log_read_slice *slice = (r->stored.n_slices > 0 ? r->stored.slices : r->slices) + i;
+
+        slice_done(&slice->batch);
+        slice->batch = batch;
+        r->n_held_bytes += batch.size;
+}
+
 void log_read_damage(const struct log_read *r,
                      uint64_t *ret_index,
                      uint64_t *ret_next_good_offset) {

@@ -112,6 +112,8 @@ const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *r
 int log_read_hide(struct log_read *r, size_t i);
 /* Where to go on; after 1. */
 void log_read_position(const struct log_read *r, struct log_position *ret);
+/* Replaces the batch of slice @i by one with the same offsets, which it takes. */
+void log_read_replace(struct log_read *r, size_t i, struct slice batch);
 /* After -EBADMSG: the first index that is damaged (or, where only a gap in offsets tells of the
  * damage, the first behind it), and the first offset behind the damage that is good (0: there is
  * none yet). */

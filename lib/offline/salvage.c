@@ -1043,25 +1043,70 @@ static int salvage_group(struct writer_log *l, struct group *was) {
         return append_operations(l, &w);
 }
 
-static int salvage_groups(struct writer_log *l, const struct state *messages) {
-        MAP_FOREACH(&messages->groups.by_id, n) {
-                int r = salvage_group(l, CONTAINER_OF(n, struct group, by_id));
+static int
+append_job(struct writer_log *l, struct byte_writer *w, unsigned op, uint64_t id, uint64_t offset) {
+        jobs_write(w, op, id, offset);
+        return w->size < (size_t) 1 << 20 ? 0 : append_operations(l, w);
+}
 
-                if (r < 0)
-                        return r;
+static bool was_late(const struct state *messages, const struct partition *p, uint64_t offset) {
+        for (struct group *g = groups_first_of(&messages->groups, p); g; g = group_next_of(g))
+                if (job_has_mark(g, MARK_LATE, offset))
+                        return true;
+        return false;
+}
+
+/* The cancellations that came too late for a group follow the groups, so that they are late again. */
+static int salvage_cancelled(struct writer_log *l, const struct state *messages, bool are_late) {
+        struct byte_writer w = {};
+        int r = 0;
+
+        MAP_FOREACH(&messages->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                struct offsets *marks = jobs_cancelled(&messages->groups.jobs, p->id);
+
+                for (uint64_t at = 0;
+                     r >= 0 && marks && (at = offsets_next(marks, at)) != UINT64_MAX;
+                     at++)
+                        if (was_late(messages, p, at) == are_late)
+                                r = append_job(l, &w, GROUP_OP_CANCEL, p->id, at);
         }
+        return r < 0 || (w.size == 0 && !w.failed) ? r : append_operations(l, &w);
+}
+
+static int salvage_early(struct writer_log *l, const struct group *was) {
+        const struct group *g = groups_find(&l->state->groups, was->partition->id, was->name);
+        struct offsets *marks = g ? jobs_marks(was, MARK_EARLY) : NULL;
+        struct byte_writer w = {};
+        int r = 0;
+
+        for (uint64_t at = 0; r >= 0 && marks && (at = offsets_next(marks, at)) != UINT64_MAX; at++)
+                r = append_job(l, &w, GROUP_OP_RUN, g->id, at);
+        return r < 0 || (w.size == 0 && !w.failed) ? r : append_operations(l, &w);
+}
+
+static int salvage_groups(struct writer_log *l, const struct state *messages) {
+        int r = salvage_cancelled(l, messages, /* are_late= */ false);
+
+        MAP_FOREACH(&messages->groups.by_id, n)
+                if (r >= 0)
+                        r = salvage_group(l, CONTAINER_OF(n, struct group, by_id));
+        if (r >= 0)
+                r = salvage_cancelled(l, messages, /* are_late= */ true);
+        MAP_FOREACH(&messages->groups.by_id, n)
+                if (r >= 0)
+                        r = salvage_early(l, CONTAINER_OF(n, struct group, by_id));
         /* The limits come last, because they would hold back the stand-in. */
         MAP_FOREACH(&messages->groups.pools.by_name, n) {
                 const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
                 struct byte_writer w = {};
-                int r;
 
-                group_write_limits(&w, p->name, &p->rules);
-                r = append_operations(l, &w);
                 if (r < 0)
                         return r;
+                group_write_limits(&w, p->name, &p->rules);
+                r = append_operations(l, &w);
         }
-        return 0;
+        return r;
 }
 
 /* The next message of a partition gets @offset, or a higher one: what was before is lost. */

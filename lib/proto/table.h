@@ -76,6 +76,11 @@ static_assert(sizeof(struct settle_row) == 48, "layout");
 /* The number of bytes of GroupFailure.text that a dead letter records. */
 #define FAILURE_TEXT_MAX 1024u
 
+/* The limits of FRAME_JOB_LIST and FRAME_JOB_CHANGE. */
+#define JOB_LIST_MAX 1000u
+#define JOB_CHANGE_MAX 100u
+#define JOB_PREVIEW_BYTES 256u
+
 struct settle_result {
         le32_t error; /* enum drmq_error; DUPLICATE is success: it had been acknowledged already */
 };

@@ -7,9 +7,8 @@
  * If the group's name has N dots, the topic is dlq..N.<group>.<topic>. No group has an empty name, so no
  * two pairs of group and topic share a dead-letter topic. Permissions depend on that. */
 
-#include "base/parse.h"
+#include "base/dead-letter-name.h"
 
-#define DEAD_LETTER_PREFIX "dlq."
 /* Sends dead letters back (drmqctl/dlq.c). Nothing dies of that: it needs no dead-letter topics of its own. */
 #define REDRIVE_GROUP "drmqctl-redrive"
 /* What all of the headers begin with. */
@@ -43,13 +42,8 @@
  * to DEAD_HEADER_LAST_OFFSET. */
 #define DEAD_WHY_UNDECODABLE "undecodable"
 
-/* Holds the dead-letter name of any valid group and topic, even if it is too long for a topic. */
-#define DEAD_LETTER_NAME_SIZE (2 * TOPIC_NAME_MAX + 16)
 #define DEAD_LETTER_NAME_ERROR                                                                     \
         "The dead-letter topic name %s would be longer than %u characters; use a shorter group name"
 
-/* Writes the name of the dead-letter topic, and returns @name. */
-char *
-dead_letter_name(const char *group, const char *topic, char name[static DEAD_LETTER_NAME_SIZE]);
 /* If @name is that of a dead-letter topic, copies the group and returns the topic. Otherwise returns NULL. */
 const char *dead_letter_split(const char *name, char group[static TOPIC_NAME_MAX + 1]);

@@ -151,6 +151,37 @@ int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below) {
         return 0;
 }
 
+int delays_take(struct delays *d, uint64_t partition_id, uint64_t offset, int64_t *ret_due_ms) {
+        struct delay_index *x = index_of(map_find(&d->indexes, &partition_id));
+        struct delayed_batch b;
+        size_t i = 0;
+
+        if (!grow(x->heap, x->n_allocated, x->n + 1))
+                return -ENOMEM;
+        while (offset - x->heap[i].first >= x->heap[i].n) /* I1 */
+                i++;
+        b = x->heap[i];
+        *ret_due_ms = b.due_ms;
+
+        /* Its ancestors each move down a place, which leaves the top to be dropped. */
+        for (; i > 0; i = (i - 1) / 2)
+                x->heap[i] = x->heap[(i - 1) / 2];
+        (void) index_pop(x);
+        if (offset > b.first)
+                index_push(
+                        x,
+                        (struct delayed_batch){ b.due_ms, b.first, (uint32_t) (offset - b.first) });
+        if (offset + 1 < b.first + b.n)
+                index_push(x,
+                           (struct delayed_batch){
+                                   b.due_ms, offset + 1, (uint32_t) (b.first + b.n - offset - 1) });
+        d->n_pending--;
+        if (x->n > 0)
+                return offsets_remove(&x->pending, offset, offset);
+        index_free(d, x); /* I3 */
+        return 0;
+}
+
 /* Adds the part of a batch that the group has moved past, and is not done with, to its ready sets. */
 static int group_take_due(struct group *g, const struct delayed_batch *b) {
         const uint64_t end = MIN(b->first + b->n, g->next_offset);

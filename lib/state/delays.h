@@ -48,6 +48,8 @@ uint64_t group_n_pending(struct group *g);
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);
 /* Removes the offsets of a partition that are lower than @below. */
 int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below);
+/* Removes one pending offset, which the caller then puts elsewhere in each group. Scans the index. */
+int delays_take(struct delays *d, uint64_t partition_id, uint64_t offset, int64_t *ret_due_ms);
 /* Hands the batches that are due to the groups. After a long pause, some are left for the next entry. */
 int delays_release(struct groups *gs, int64_t time_ms);
 

@@ -14,21 +14,36 @@ static int group_skip_dead(struct group *g) {
         return g->next_offset > first ? group_finish(g, first, g->next_offset - 1) : 0;
 }
 
-/* Moves the group past the offsets that it must not lease now: dead ones, and pending ones. */
+/* Returns the first cancelled offset from the group's next one on, or UINT64_MAX. */
+static uint64_t group_next_cancelled(const struct group *g) {
+        struct offsets *cancelled =
+                g->groups->jobs.n_marks > 0 ? jobs_marks(g, MARK_CANCELLED) : NULL;
+
+        return cancelled ? offsets_next(cancelled, g->next_offset) : UINT64_MAX;
+}
+
+/* Moves the group past the offsets that it must not lease now: dead, cancelled and pending ones. */
 static int group_skip(struct group *g, struct offsets *pending) {
         for (;;) {
                 const int r = group_skip_dead(g);
+                const uint64_t first = g->next_offset, cancelled = group_next_cancelled(g);
 
-                if (r < 0 || !pending || !offsets_has(pending, g->next_offset))
+                if (r >= 0 && cancelled == first) {
+                        g->next_offset = offsets_next_gap(jobs_marks(g, MARK_CANCELLED), first);
+                        if (group_finish(g, first, g->next_offset - 1) < 0)
+                                return -ENOMEM;
+                        continue;
+                }
+                if (r < 0 || !pending || !offsets_has(pending, first))
                         return r;
-                g->next_offset = offsets_next_gap(pending, g->next_offset);
+                g->next_offset = MIN(offsets_next_gap(pending, first), cancelled);
         }
 }
 
-/* Returns the end of the offsets from the next one on that are stable, live and not pending. */
+/* Returns the end of the offsets from the next one on that are stable, live, and neither cancelled nor pending. */
 static uint64_t group_new_end(const struct group *g, struct offsets *pending) {
         const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
-        uint64_t end = partition_stable_offset(g->partition);
+        uint64_t end = MIN(partition_stable_offset(g->partition), group_next_cancelled(g));
 
         if (dead)
                 end = MIN(end, dead->first);
@@ -36,7 +51,7 @@ static uint64_t group_new_end(const struct group *g, struct offsets *pending) {
 }
 
 /* Makes all new messages ready, for a group that does not lease them in the order of their offsets. */
-static int group_take_new(struct group *g, struct offsets *pending) {
+int group_take_new(struct group *g, struct offsets *pending) {
         for (;;) {
                 const int r = group_skip(g, pending);
                 const uint64_t first = g->next_offset, end = group_new_end(g, pending);

@@ -33,6 +33,25 @@ void waiting_unlink(struct group *g, struct waiting *w);
 int waiting_cut(struct group *g, struct waiting *w, uint64_t first, uint64_t last);
 /* Returns the run in @state with the earliest due time, then the lowest offset, or NULL. */
 struct waiting *group_first_in_state(const struct group *g, enum waiting_state state);
+/* Returns the first run in @state that is not before this place in their order, or NULL. */
+struct waiting *group_waiting_from(const struct group *g,
+                                   enum waiting_state state,
+                                   int64_t due_ms,
+                                   unsigned level,
+                                   uint64_t offset);
+/* Adds a copy of @like. Returns 0 or -ENOMEM. */
+int waiting_add(struct group *g, const struct waiting *like);
+/* Finishes one unfinished message of a lease, without counting it. Returns 0 or -ENOMEM. */
+int lease_finish(struct lease *l, uint64_t offset);
+/* Finds a group, or creates it at @offset with @flags. Returns 0 or -ENOMEM. */
+int group_get(struct state *s,
+              const char *name,
+              uint64_t partition_id,
+              uint64_t offset,
+              unsigned flags,
+              struct group **ret);
+/* Makes all new messages ready. @pending: of delays_pending(). Returns 0 or -ENOMEM. */
+int group_take_new(struct group *g, struct offsets *pending);
 /* Makes the delayed runs that are due at @time_ms ready. */
 void group_make_ready(struct group *g, int64_t time_ms);
 /* Makes a run ready, whatever its due time. The run must be unlinked; this takes it. */

@@ -75,6 +75,7 @@ void groups_init(struct groups *gs) {
         list_init(&gs->trimmed);
         list_init(&gs->unread);
         delays_init(&gs->delays);
+        jobs_init(&gs->jobs);
         group_pools_init(&gs->pools);
         failures_init(&gs->failures);
 }
@@ -132,6 +133,17 @@ struct waiting *group_waiting(const struct group *g, uint64_t offset) {
 
 struct waiting *group_first_in_state(const struct group *g, enum waiting_state state) {
         struct map_node *n = map_first(&g->waiting_by_state[state]);
+
+        return n ? CONTAINER_OF(n, struct waiting, in_state) : NULL;
+}
+
+struct waiting *group_waiting_from(const struct group *g,
+                                   enum waiting_state state,
+                                   int64_t due_ms,
+                                   unsigned level,
+                                   uint64_t offset) {
+        const struct due_key key = { .due_ms = due_ms, .level = level, .offset = offset };
+        struct map_node *n = map_find_ge(&g->waiting_by_state[state], &key);
 
         return n ? CONTAINER_OF(n, struct waiting, in_state) : NULL;
 }
@@ -432,7 +444,7 @@ static void waiting_insert(struct group *g, struct waiting *w) {
         waiting_link(g, w);
 }
 
-static int waiting_add(struct group *g, const struct waiting *like) {
+int waiting_add(struct group *g, const struct waiting *like) {
         struct waiting *w = mem_dup(like, sizeof(*like));
 
         if (!w)
@@ -476,6 +488,7 @@ void group_restore_levels(struct group *g) {
 /* ---- A group's life ---- */
 
 static void group_clear(struct group *g) {
+        jobs_forget(g, MARK_EARLY);
         failures_drop(g, 0, UINT64_MAX);
         MAP_FOREACH(&g->leases, n) {
                 struct lease *l = CONTAINER_OF(n, struct lease, by_offset);
@@ -497,6 +510,7 @@ static void group_clear(struct group *g) {
 }
 
 static void group_free(struct groups *gs, struct group *g) {
+        jobs_forget(g, MARK_LATE);
         group_limits_detach(g);
         group_clear(g);
         MAP_FOREACH(&g->members, n)
@@ -569,6 +583,7 @@ void groups_done(struct groups *gs) {
         MAP_FOREACH(&gs->by_id, n)
                 group_free(gs, CONTAINER_OF(n, struct group, by_id));
         delays_done(&gs->delays);
+        jobs_done(&gs->jobs);
         group_pools_done(&gs->pools);
         failures_clear(&gs->failures);
         gs->results = mem_free(gs->results);
@@ -728,11 +743,24 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
                 if (r >= 0)
                         r = waiting_add(g, &w);
                 group_keys_on_returned(g, &w);
+                if (r >= 0)
+                        r = jobs_sweep(g, q->first, q->last + 1);
                 if (w.state == WAITING_DYING)
                         group_count_recent(g, n_held, /* is_dead= */ true);
         }
         member_check_turn(m);
         return r;
+}
+
+int lease_finish(struct lease *l, uint64_t offset) {
+        struct member *m = l->member;
+
+        m->n_leased--;
+        m->group->n_leased--;
+        if (--l->n_held == 0)
+                lease_free(l);
+        member_check_turn(m);
+        return group_finish(m->group, offset, offset);
 }
 
 /* Of what is dying. */
@@ -877,13 +905,12 @@ void group_write_join(struct byte_writer *w, const struct group_join *j) {
         byte_writer_uleb(w, j->settings.backoff_max_ms);
 }
 
-/* Finds a group, or creates it at @offset with @flags. */
-static int group_get(struct state *s,
-                     const char *name,
-                     uint64_t partition_id,
-                     uint64_t offset,
-                     unsigned flags,
-                     struct group **ret) {
+int group_get(struct state *s,
+              const char *name,
+              uint64_t partition_id,
+              uint64_t offset,
+              unsigned flags,
+              struct group **ret) {
         struct partition *p;
         int r;
 
@@ -1140,7 +1167,7 @@ static int group_pass(struct group *g, uint64_t last, int64_t due_ms, int64_t ti
         if (due_ms > 0 && w.state == WAITING_READY)
                 group_keys_on_due(g, first, last);
         if (due_ms > 0)
-                return waiting_add(g, &w);
+                return waiting_add(g, &w) ?: jobs_sweep(g, first, last + 1);
 
         if (due_ms != GROUP_DUE_SKIP) {
                 g->n_expired += n;
@@ -1300,7 +1327,9 @@ static int groups_tell_or_fail(struct groups *gs, int r) {
 }
 
 int groups_apply_op(struct state *s, struct byte_reader *b) {
-        switch (byte_reader_u8(b)) {
+        const uint8_t op = byte_reader_u8(b);
+
+        switch (op) {
         case GROUP_OP_JOIN:
                 return apply_join(s, b, /* is_share= */ false);
         case GROUP_OP_SHARE:
@@ -1337,6 +1366,11 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return groups_tell_or_fail(&s->groups, group_apply_admit(&s->groups, b));
         case GROUP_OP_EXPIRE_READY:
                 return groups_tell_or_fail(&s->groups, group_apply_expire_ready(&s->groups, b));
+        case GROUP_OP_CANCEL:
+        case GROUP_OP_RUN:
+        case GROUP_OP_DISCARD:
+        case GROUP_OP_RETRIED:
+                return groups_tell_or_fail(&s->groups, jobs_apply_op(s, op, b));
         case GROUP_OP_METADATA:
                 return position_metadata_apply(s, b);
         case GROUP_OP_EXTRAS:
@@ -1437,7 +1471,8 @@ int groups_on_first_offset(struct groups *gs, struct partition *p) {
                         return -ENOMEM;
                 group_touch(gs, g);
         }
-        if (priorities_trim(p, p->first_offset) < 0)
+        if (priorities_trim(p, p->first_offset) < 0 ||
+            jobs_trim(&gs->jobs, p->id, p->first_offset) < 0)
                 return -ENOMEM;
         return delays_trim(&gs->delays, p->id, p->first_offset);
 }
@@ -1450,6 +1485,7 @@ void groups_on_partition_gone(struct groups *gs, struct partition *p) {
                CONTAINER_OF(n, struct group, by_name)->partition == p)
                 group_free(gs, CONTAINER_OF(n, struct group, by_name));
         (void) delays_trim(&gs->delays, p->id, UINT64_MAX); /* removing all needs no memory */
+        (void) jobs_trim(&gs->jobs, p->id, UINT64_MAX);
         priorities_free(p);
 }
 

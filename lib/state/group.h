@@ -66,6 +66,7 @@
 #include "state/delays.h"
 #include "state/failures.h"
 #include "state/group-limits.h"
+#include "state/jobs.h"
 #include "state/offsets.h"
 #include "state/priorities.h"
 
@@ -106,6 +107,10 @@ enum group_op {
         GROUP_OP_INDEX_PRIORITIES = 17,
         GROUP_OP_ADMIT = 18,
         GROUP_OP_EXPIRE_READY = 19,
+        GROUP_OP_CANCEL = 20, /* these four: state/jobs.h */
+        GROUP_OP_RUN = 21,
+        GROUP_OP_DISCARD = 22,
+        GROUP_OP_RETRIED = 23,
         GROUP_OP_SCHEDULE = 24, /* state/schedules.h */
         GROUP_OP_UNSCHEDULE = 25,
         GROUP_OP_LIMITS = 26,     /* state/group-limits.h */
@@ -171,6 +176,7 @@ enum group_result {
         GROUP_STALE,
         GROUP_UNKNOWN,
         GROUP_OTHER_MODE, /* there is a position of single mode */
+        GROUP_FULL,       /* a limit is reached */
 };
 
 struct group_settings {
@@ -300,6 +306,7 @@ struct groups {
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
         struct delays delays;
+        struct jobs jobs;
         bool has_priorities; /* since a GROUP_OP_INDEX_PRIORITIES */
         struct list unread;  /* groups that may have messages for the leader to admit */
         uint64_t n_admitted; /* by all groups */

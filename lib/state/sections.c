@@ -42,6 +42,7 @@ static const struct section sections[] = {
         { 17, priorities_are_used, priorities_encode, priorities_decode },
         { 18, ready_sets_are_used, ready_sets_encode, ready_sets_decode },
         { 19, group_keys_are_used, group_keys_encode, group_keys_decode },
+        { 20, jobs_are_used, jobs_encode, jobs_decode },
         { 22, schedules_are_used, schedules_encode, schedules_decode },
         { 23, group_limits_are_used, group_limits_encode, group_limits_decode },
         { 25, key_window_is_used, key_window_encode, key_window_apply },

@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "batch/builder.h"
+#include "batch/envelope.h"
 #include "batch/excerpt.h"
 #include "batch/plain.h"
 
@@ -186,11 +187,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         assert(codecs);
 
         while (n > 0) {
+                struct envelope envelope;
                 struct batch_view v;
 
                 if (batch_view_init(data, n, &v) < 0)
                         return 0;
                 (void) batch_verify_produced(&v, BATCH_ALLOW_TRANSACTIONAL);
+                if (envelope_parse((struct slice){ .data = v.data, .size = v.size }, &envelope)) {
+                        touch((const uint8_t *) envelope.group, envelope.group_size);
+                        touch(envelope.inner.data, envelope.inner.size);
+                }
                 if (batch_verify(&v) == 0)
                         read_batch(&v);
                 read_sealed(&v);

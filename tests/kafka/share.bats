@@ -26,6 +26,7 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 @test "a limit per key holds for the compressed batches of a Kafka producer" { py_case share per_key; }
 @test "only the first batch may exceed max_bytes" { py_case share max_bytes; }
 @test "a group name may have dots, also in drmqctl" { py_case share dotted_name; }
+@test "a share consumer gets advanced and retried jobs, and a consumer no retry" { py_case share single_jobs; }
 @test "group configs are validated, stored and listed" { py_case share_admin validation; }
 @test "share.auto.offset.reset says where a new group starts" { py_case share_admin starts; }
 @test "the share configs take effect in a running session" { py_case share_admin share_settings; }

@@ -330,3 +330,20 @@ def failover(directory):
 
     until(has_the_rest)
     assert received == {"b", "c"} and m.ack((1, 2, ACCEPT), partition=index) == 0
+
+
+def single_jobs():
+    make_queue("single", "dead cancelled", settings="--tries 1")
+    run("drmqctl jobs cancel single 1")
+    run("drmq-send single --delay 1h early")
+    m = Member("single")
+    assert m.fetch() == [(0, 0, "dead", 1)] and m.ack((0, 0, REJECT)) == 0
+    until(lambda: dead_letters("single"))
+    run("drmqctl jobs run single single 2")
+    assert m.fetch() == [(0, 2, "early", 1)]
+    run("drmqctl dlq retry single single")
+    assert m.fetch() == [(0, 3, "dead", 1)] and m.ack((2, 3, ACCEPT)) == 0
+    assert unfinished("single") == []
+    for isolation in ("read_committed", "read_uncommitted"):
+        seen = run(f"kcat -b $KAFKA -C -t single -e -X isolation.level={isolation}")
+        assert seen == ["dead", "cancelled", "early"], seen

@@ -328,6 +328,44 @@ void check_group_why(struct check *k, const void *message) {
         need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
 }
 
+/* A listing shows the start of each message. */
+void check_job_list(struct check *k, const void *message) {
+        const Drmq__Proto__JobListRequest *q = message;
+
+        need_partition(k, RIGHT_READ, q->partition_id);
+        if (q->state != DRMQ__PROTO__JOB_STATE__JOB_DEAD)
+                need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
+}
+
+static void need_resending(struct check *k, uint64_t partition_id) {
+        const struct topic_partition *tp = state_topic_partition(metadata(k), partition_id);
+        char group[TOPIC_NAME_MAX + 1];
+        const char *origin = tp ? dead_letter_split(tp->topic->name, group) : NULL;
+
+        need_partition(k, RIGHT_READ, partition_id);
+        if (origin)
+                need(k, RIGHT_WRITE, RESOURCE_TOPIC, origin);
+}
+
+/* A retry needs the rights of a redrive, and deleting a dead letter those of deleting them all. */
+void check_job_change(struct check *k, const void *message) {
+        const Drmq__Proto__JobChangeRequest *q = message;
+
+        switch (q->action) {
+        case DRMQ__PROTO__JOB_ACTION__JOB_CANCEL:
+                need_partition(k, RIGHT_WRITE, q->partition_id);
+                break;
+        case DRMQ__PROTO__JOB_ACTION__JOB_RUN:
+                need_group(k, RIGHT_MANAGE, q->group, q->partition_id);
+                break;
+        case DRMQ__PROTO__JOB_ACTION__JOB_RETRY:
+                need_resending(k, q->partition_id);
+                break;
+        default:
+                need_partition(k, RIGHT_MANAGE, q->partition_id);
+        }
+}
+
 /* A listing is filtered. Asking for one hidden group is denied, so that it does not seem to be missing. */
 void check_groups(struct check *k, const void *message) {
         const Drmq__Proto__GroupsRequest *q = message;
@@ -491,6 +529,23 @@ void describe_group_config(const struct broker *b, const void *message, char *de
 
         (void) b;
         (void) snprintf(dest, n, "change the configs of group \"%.249s\"", q->group);
+}
+
+void describe_job_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        static const char *const verbs[] = { "cancel", "run", "retry", "delete" };
+        const Drmq__Proto__JobChangeRequest *q = message;
+        char more[48] = "";
+
+        if (q->n_offset > 1)
+                (void) snprintf(more, sizeof(more), " and %zu more", q->n_offset - 1);
+        if (q->n_offset > 0)
+                (void) snprintf(dest,
+                                n,
+                                "%s the job at offset %" PRIu64 "%s of topic \"%.249s\"",
+                                word_of(verbs, ELEMENTSOF(verbs), (int) q->action),
+                                q->offset[0],
+                                more,
+                                topic_of(b, q->partition_id));
 }
 
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {

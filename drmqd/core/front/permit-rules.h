@@ -43,6 +43,8 @@ void check_group_change(struct check *k, const void *message);
 void check_group_alter(struct check *k, const void *message);
 void check_group_config(struct check *k, const void *message);
 void check_group_why(struct check *k, const void *message);
+void check_job_list(struct check *k, const void *message);
+void check_job_change(struct check *k, const void *message);
 void check_groups(struct check *k, const void *message);
 void check_ordered_groups(struct check *k, const void *message);
 void check_ordered_member(struct check *k, const void *message);
@@ -60,6 +62,7 @@ void describe_purge(const struct broker *b, const void *message, char *dest, siz
 void describe_group_change(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_group_alter(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_group_config(const struct broker *b, const void *message, char *dest, size_t n);
+void describe_job_change(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n);

@@ -136,6 +136,15 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "group_why", .client = handle_group_why,
                 .what = "describe groups", .role = ROLE_USER,
                 .descriptor = MESSAGE(group_why), .check = check_group_why },
+        [FRAME_JOB_LIST] = {
+                .name = "job_list", .client = handle_job_list,
+                .what = "list jobs", .role = ROLE_USER,
+                .descriptor = MESSAGE(job_list), .check = check_job_list },
+        [FRAME_JOB_CHANGE] = {
+                .name = "job_change", .client = handle_job_change,
+                .what = "change jobs", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(job_change), .check = check_job_change,
+                .describe = describe_job_change },
         [FRAME_ORDERED_MEMBER] = {
                 .name = "ordered_member", .client = handle_ordered_member,
                 .what = "join groups", .role = ROLE_USER,

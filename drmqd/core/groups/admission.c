@@ -3,6 +3,7 @@
 #include "drmqd/core/groups/admission.h"
 
 #include "base/alloc.h"
+#include "batch/envelope.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -145,10 +146,13 @@ static int span_read(struct span *s) {
 
         slices = log_read_slices(s->read, &n);
         for (size_t i = 0; i < n; i++) {
+                struct envelope envelope;
                 struct batch_view v;
 
                 if (batch_view_init(slices[i].batch.data, slices[i].batch.size, &v) < 0)
                         return i == 0 ? -EBADMSG : 0;
+                if (envelope_parse(slices[i].batch, &envelope)) /* a retried job keeps its key */
+                        v = envelope.inner;
                 if (span_hash_batch(s, &v) < 0)
                         return -ENOMEM;
                 s->read_end = MIN(s->end, (uint64_t) batch_next_offset(&v));

@@ -17,6 +17,7 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -43,6 +44,7 @@ struct dead_letters {
         /* What was read last, and goes on being read (I3). The job's as long as it runs. */
         struct log_read *read; /* NULL: nothing */
         uint64_t partition_id;
+        char group[TOPIC_NAME_MAX + 1]; /* whose envelopes are opened */
         struct batch_view view;
         struct batch_iterator records;
         bool is_unpacked;
@@ -304,6 +306,8 @@ static int read_job_run(struct io_job *job) {
         int r;
 
         r = log_read_run(d->read, /* may_block= */ true);
+        if (r > 0)
+                r = envelopes_open(d->read, d->group);
         if (r <= 0)
                 return r == -ENOMEM ? r : -EBADMSG;
         slices = log_read_slices(d->read, &n);
@@ -431,6 +435,7 @@ void dead_letters_go_on(struct dead_letters *d) {
 
         forget_batch(d);
         d->partition_id = g->partition->id;
+        (void) snprintf(d->group, sizeof(d->group), "%s", g->name);
         d->next_offset = 0;
         r = shard_log_read(d->shard->log,
                            g->partition->id,

@@ -77,34 +77,122 @@ letter_fill(struct letter *l, const struct letter_facts *f, const struct record 
         }
 }
 
-int letter_pack(const struct letter_facts *facts, const struct record *record, struct slice *ret) {
-        _cleanup_(mem_freep) struct record_header *headers =
-                new (struct record_header,
-                     (size_t) MIN(record->n_headers, KEPT_HEADERS_MAX) + HEADERS_MAX);
-        struct letter l = { .headers = headers };
+/* Packs @record with other headers. */
+static int pack(const struct record *record,
+                const struct record_header *headers,
+                size_t n,
+                struct slice *ret) {
         struct batch_seal seal = SEAL_INIT;
         struct builder b;
         int r;
 
-        if (!headers)
-                return -ENOMEM;
-        letter_fill(&l, facts, record);
         builder_init(&b, LETTER_BYTES_MAX, LETTER_BYTES_MAX);
         r = builder_append(&b,
                            record->key,
                            record->key_size,
                            record->value,
                            record->value_size,
-                           l.headers,
-                           l.n,
+                           headers,
+                           n,
                            record->timestamp_ms);
-        /* What came packed, or it would not have come. */
+        /* A message of this size was compressed when it arrived. */
         if (builder_size(&b) > REQUEST_BYTES_MAX)
                 seal.codec = CODEC_ZSTD;
         if (r >= 0)
                 r = builder_seal(&b, &seal, ret);
         builder_done(&b);
         return r;
+}
+
+int letter_pack(const struct letter_facts *facts, const struct record *record, struct slice *ret) {
+        _cleanup_(mem_freep) struct record_header *headers =
+                new (struct record_header,
+                     (size_t) MIN(record->n_headers, KEPT_HEADERS_MAX) + HEADERS_MAX);
+        struct letter l = { .headers = headers };
+
+        if (!headers)
+                return -ENOMEM;
+        letter_fill(&l, facts, record);
+        return pack(record, l.headers, l.n, ret);
+}
+
+static bool equals(const uint8_t *p, size_t n, const char *text) {
+        return n == strlen(text) && memcmp(p, text, n) == 0;
+}
+
+/* Returns false unless @h has that name, and its value is a number up to @max. */
+static bool
+is_number(const struct record_header *h, const char *name, uint64_t max, uint64_t *ret) {
+        char text[sizeof("18446744073709551615")] = "";
+
+        if (!equals(h->key, h->key_size, name) || h->value_size == 0 ||
+            h->value_size >= sizeof(text))
+                return false;
+        memcpy(text, h->value, h->value_size);
+        return parse_uint64_range(text, 0, max, ret) >= 0;
+}
+
+static void parse_header(const struct record_header *h, struct letter_contents *c) {
+        uint64_t v;
+
+        if (is_number(h, DEAD_HEADER_PARTITION, PARTITIONS_PER_TOPIC_MAX, &v))
+                c->partition = (uint32_t) v;
+        else if (is_number(h, DEAD_HEADER_OFFSET, OFFSET_MAX, &v))
+                c->offset = v;
+        else if (is_number(h, DEAD_HEADER_DELIVERIES, UINT32_MAX, &v))
+                c->n_deliveries = (uint32_t) v;
+        else if (is_number(h, DEAD_HEADER_FAILURES, UINT32_MAX, &v))
+                c->n_failures = (uint32_t) v;
+        else if (is_number(h, DEAD_HEADER_TIME, INT64_MAX, &v))
+                c->time_ms = (int64_t) v;
+        else if (is_number(h, DEAD_HEADER_TTL, INT64_MAX / 2, &v))
+                c->ttl_ms = v;
+        else if (is_number(h, DEAD_HEADER_PRIORITY, PRIORITY_LEVELS - 1, &v))
+                c->priority = (uint8_t) v;
+        else if (is_number(h, DEAD_HEADER_EXIT_STATUS, UINT32_MAX, &v)) {
+                c->has_status = true;
+                c->exit_status = (uint32_t) v;
+        } else if (equals(h->key, h->key_size, DEAD_HEADER_STDERR) ||
+                   equals(h->key, h->key_size, DEAD_HEADER_REASON)) {
+                c->text = h->value;
+                c->n_text = h->value_size;
+        }
+}
+
+void letter_parse(const struct record *record, uint32_t partition, struct letter_contents *ret) {
+        const struct letter_contents plain = {
+                .partition = partition,
+                .offset = (uint64_t) record->offset,
+                .n_own_headers = record->n_headers,
+        };
+        struct header_iterator it;
+        struct record_header h;
+
+        *ret = plain;
+        header_iterator_init(&it, record);
+        for (uint32_t i = 0; header_iterator_next(&it, &h); i++)
+                if (equals(h.key, h.key_size, DEAD_HEADER_WHY)) { /* the last one counts */
+                        *ret = plain;
+                        ret->n_own_headers = i;
+                        ret->is_raw = equals(h.value, h.value_size, DEAD_WHY_UNDECODABLE);
+                } else if (i > ret->n_own_headers)
+                        parse_header(&h, ret);
+}
+
+int letter_restore(const struct record *record,
+                   const struct letter_contents *c,
+                   struct slice *ret) {
+        const size_t n_max = MIN(c->n_own_headers, KEPT_HEADERS_MAX);
+        _cleanup_(mem_freep) struct record_header *headers = new (struct record_header, n_max + 1);
+        struct header_iterator it;
+        size_t n = 0;
+
+        if (!headers)
+                return -ENOMEM;
+        header_iterator_init(&it, record);
+        while (n < n_max && header_iterator_next(&it, headers + n))
+                n++;
+        return pack(record, headers, n, ret);
 }
 
 struct proposal *letter_proposal(struct shard *s,

@@ -24,6 +24,28 @@ struct letter_facts {
 /* It uses only its arguments, so a job can call it.
  * Return: 0; -ENOMEM; another error of builder_append() or builder_seal(). */
 int letter_pack(const struct letter_facts *facts, const struct record *record, struct slice *ret);
+
+/* What the headers of a dead letter say. It borrows from the record. */
+struct letter_contents {
+        uint32_t partition;
+        uint64_t offset;
+        uint32_t n_deliveries, n_failures;
+        int64_t time_ms;
+        uint64_t ttl_ms; /* 0: none */
+        uint8_t priority;
+        bool is_raw, has_status;
+        uint32_t exit_status;
+        const uint8_t *text; /* the standard error or the reason */
+        size_t n_text;
+        uint32_t n_own_headers; /* the first ones, which the message had */
+};
+
+/* Anyone who may write to the topic can send a letter, so any header may be missing or wrong. Without an origin,
+ * a letter stands for itself: its offset in partition number @partition. */
+void letter_parse(const struct record *record, uint32_t partition, struct letter_contents *ret);
+/* Packs the message that a letter holds. Return: as letter_pack(). */
+int letter_restore(const struct record *record, const struct letter_contents *c, struct slice *ret);
+
 /* Returns an entry that appends @letter to partition @target and applies @operations, or NULL if memory ran
  * out. Takes both. The letter is in the shard's head, so the caller must propose the entry at once. */
 struct proposal *letter_proposal(struct shard *s,

@@ -136,6 +136,7 @@ struct broker {
         struct timestamps *timestamps; /* timestamps.c */
         struct list openings;          /* produce-open.c */
         struct list rejects;           /* ordered-reject.c */
+        struct list job_calls;         /* job-call.c */
         uint64_t producer_counter;     /* producer-ids.c */
 
         struct metrics metrics;

@@ -64,7 +64,8 @@ struct metrics {
         uint32_t n_partitions_max;
         struct traffic rest;
         struct traffic deleted;
-        uint64_t n_duplicates; /* batches that were there already */
+        uint64_t n_duplicates;     /* batches that were there already */
+        uint64_t n_job_changes[4]; /* by the JobAction of drmq.proto */
 
         uint64_t n_requests[_FRAME_TYPE_MAX]; /* [0]: of types that it does not know */
         uint64_t n_errors[_DRMQ_ERROR_MAX];

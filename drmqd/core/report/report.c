@@ -172,6 +172,17 @@ static void report_requests(struct report *r) {
                                           1,
                                           m->n_errors[i]);
 
+        exposition_family(&r->e,
+                          "drmq_job_changes_total",
+                          COUNTER,
+                          "Single jobs that were changed, by action.");
+        for (size_t i = 0; i < ELEMENTSOF(m->n_job_changes); i++) {
+                static const char *const actions[] = { "cancel", "run", "retry", "delete" };
+
+                exposition_number(
+                        &r->e, &(struct label){ "action", actions[i] }, 1, m->n_job_changes[i]);
+        }
+
         single(r,
                "drmq_http_requests_total",
                COUNTER,
@@ -681,6 +692,16 @@ static void report_states(struct report *r) {
                 COUNTER,
                 "Ids and keys that were forgotten before their time because the shard had too many.",
                 s->state->keys.n_evicted);
+        PER_SHARD(r,
+                  "drmq_job_marks",
+                  GAUGE,
+                  "Offsets that are stored because jobs were cancelled or made due early.",
+                  s->state->groups.jobs.n_marks);
+        single(r,
+               "drmq_job_marks_limit",
+               GAUGE,
+               "Maximum number of job marks per shard.",
+               JOB_MARKS_MAX);
         PER_SHARD(r,
                   "drmq_checkpoint_index",
                   GAUGE,

@@ -78,6 +78,8 @@ bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *s
 /* Nobody can read what comes next: its delivery has failed, and it is in nobody's way. Where that lasts
  * it dies, and is counted as lost (dead-letter.c). */
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item);
+/* Returns the name of the item's lease group, or NULL if it has none. */
+const char *fetch_member_group(const struct fetch *f, const struct fetch_item *item);
 /* Makes an excerpt of a cached batch the item's read, if the fetch accepts one. Returns whether it did. */
 bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item);
 /* If the item has read a batch that is much larger than its run, caches the batch and takes an excerpt. */

@@ -62,6 +62,15 @@ static bool starts_withheld(const struct fetch_item *item, const struct log_read
         return is_withheld(item, log_read_slices(read, &n));
 }
 
+const char *fetch_member_group(const struct fetch *f, const struct fetch_item *item) {
+        const struct group *g = NULL;
+        struct shard *s;
+
+        if (f->member != 0 && broker_route(f->broker, item->partition_id, &s) == DRMQ_ERROR_NONE)
+                g = groups_find_id(&s->state->groups, item->group_id);
+        return g ? g->name : NULL;
+}
+
 bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item) {
         _cleanup_(log_read_freep) struct log_read *read = NULL;
 
@@ -318,6 +327,17 @@ void fetch_member_drop_ended(struct fetch *f) {
         }
 }
 
+/* Ends the run where jobs that were made due early begin or end. The time of their batch does not count. */
+static void item_heed_early(struct fetch_item *item, const struct group *g) {
+        struct offsets *early = jobs_marks(g, MARK_EARLY);
+
+        if (early && offsets_has(early, item->offset)) {
+                item->last = MIN(item->last, offsets_next_gap(early, item->offset) - 1);
+                item->time_ms = INT64_MAX;
+        } else if (early)
+                item->last = MIN(item->last, offsets_next(early, item->offset) - 1);
+}
+
 bool fetch_member_item_check(struct fetch *f,
                              struct fetch_item *item,
                              struct shard **ret_shard,
@@ -351,6 +371,7 @@ bool fetch_member_item_check(struct fetch *f,
                 item->delivery = l->delivery;
                 item->n_failures = l->n_failures;
                 item->time_ms = coordinator_now_ms(f->broker, *ret_shard);
+                item_heed_early(item, g);
                 item->wall_ms = expiry_ms(*ret_shard);
                 item->skips_empty = (*ret_shard)->state->policies.is_enabled;
                 *ret_limit =

@@ -28,6 +28,7 @@
 #include "base/bug.h"
 #include "batch/filler.h"
 #include "drmqd/core/conn/quota.h"
+#include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -625,6 +626,8 @@ static void fetch_on_read(struct fetch *f, int r) {
 
         if (r > 0)
                 r = fetch_hide_aborted(f, item);
+        if (r > 0)
+                r = envelopes_open(item->read, fetch_member_group(f, item));
         if (r > 0) {
                 struct log_position position;
                 size_t n_slices, n_bytes;

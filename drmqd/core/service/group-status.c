@@ -554,6 +554,7 @@ static void explain(struct shard *s,
                     Drmq__Proto__GroupWhyResponse *answer) {
         const struct lease *l = group_lease(g, offset);
         const struct waiting *w = group_waiting(g, offset);
+        struct offsets *cancelled = offset < OFFSET_MAX ? jobs_marks(g, MARK_CANCELLED) : NULL;
         uint64_t first, last;
 
         answer->last_offset = offset;
@@ -562,7 +563,9 @@ static void explain(struct shard *s,
         else if (offset < g->partition->first_offset) {
                 answer->state = (char *) "gone";
                 answer->last_offset = g->partition->first_offset - 1;
-        } else if (offset >= g->next_offset) {
+        } else if (job_is_cancelled(g, offset))
+                answer->state = (char *) "cancelled";
+        else if (offset >= g->next_offset) {
                 answer->state = (char *) "new";
                 answer->last_offset = g->partition->next_offset - 1;
         } else if (offset < g->first_offset || offsets_has(&g->done, offset)) {
@@ -586,7 +589,12 @@ static void explain(struct shard *s,
 
                 indexed.state = indexed.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
                 explain_waiting(&indexed, shard_timer_ms(s), answer);
+                if (indexed.due_ms == 0 && !g->keys)
+                        (void) group_next_ready(g, offset, &first, &answer->last_offset);
         }
+        if (cancelled)
+                answer->last_offset =
+                        MIN(answer->last_offset, offsets_next(cancelled, offset + 1) - 1);
 }
 
 static const char *const throttle_names[] = {

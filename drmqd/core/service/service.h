@@ -85,6 +85,11 @@ void handle_groups(struct request *r);
 void handle_group_change(struct request *r);
 void handle_group_why(struct request *r);
 
+/* job-list.c, job-change.c, job-call.c */
+void handle_job_list(struct request *r);
+void handle_job_change(struct request *r);
+void job_calls_free(struct broker *b);
+
 /* offsets.c */
 void handle_offsets(struct request *r);
 void offsets_free_all(struct broker *b);

@@ -34,8 +34,10 @@ count(const struct shard *s, const struct partition *p, struct offsets *done, ui
 }
 
 uint64_t shard_group_lag(const struct shard *s, struct group *g) {
+        const uint64_t n = count(s, g->partition, &g->done, g->first_offset);
+
         /* A message that a member holds is unfinished even if it has expired meanwhile. */
-        return MAX(count(s, g->partition, &g->done, g->first_offset),
+        return MAX(n - MIN(n, group_n_cancelled_ahead(g)),
                    g->n_leased + g->n_waiting[WAITING_DYING]);
 }
 

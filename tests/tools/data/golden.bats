@@ -309,3 +309,23 @@ serves_store() { # NODE
         stop_drmqd credentials
         [[ $status -eq 0 && $output == *ann* ]]
 }
+
+@test "a directory with cancelled, advanced and retried jobs is read, and salvaged" {
+        mkdir "$(drmqd_dir jobs)" "$(drmqd_dir saved)"
+        tar -C "$(drmqd_dir jobs)" -xzf "$golden/jobs/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir jobs)/data" --shard 1 >dump
+        for text in '2 is cancelled' '3 is due now' '0 is no longer a dead letter' '5 is a retried dead letter'; do
+                grep -q "$text" dump
+        done
+        drmqctl log salvage "$(drmqd_dir jobs)/data" --to "$(drmqd_dir saved)/data"
+        for node in jobs saved; do
+                start_drmqd_as $node
+                export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+                state=$(drmqctl groups why send mail 2 --json | jq -r .state)
+                letters=$(drmqctl jobs list send mail --state dead)
+                own=$(timeout 30 drmq-recv mail -g send -n 3 | sort | xargs)
+                other=$(timeout 30 drmq-recv mail -g other -n 3 | xargs)
+                stop_drmqd $node
+                [ "$state/$letters/$own/$other" = "cancelled//early plain retried/retried deleted plain" ]
+        done
+}

@@ -159,6 +159,11 @@ static const struct operation operations[] = {
         { &native, FRAME_GROUP_ALTER, ROLE_USER, 0, R, REQUEST(GroupAlter, group_alter, .group = "g", .is_worker = true,
           ONE(setting, GroupStoredSetting, group_stored_setting, .key = 6, .value = 5)) },
         { &native, FRAME_GROUP_WHY, ROLE_USER, D, D, REQUEST(GroupWhy, group_why, .group = "g", .partition_id = ACCESS_PARTITION) },
+        { &native, FRAME_JOB_LIST, ROLE_USER, R, D, REQUEST(JobList, job_list, .group = "g", .partition_id = ACCESS_PARTITION) },
+        { &native, FRAME_JOB_CHANGE, ROLE_USER, W, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION) },
+        { &native, FRAME_JOB_CHANGE, ROLE_USER, D, M, REQUEST(JobChange, job_change, .group = "g", .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_RUN) },
+        { &native, FRAME_JOB_CHANGE, ROLE_USER, R, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_RETRY) },
+        { &native, FRAME_JOB_CHANGE, ROLE_USER, M, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_DELETE) },
         { &native, FRAME_ORDERED_MEMBER, ROLE_USER, R, R, REQUEST(OrderedMember, ordered_member, .group = "g", NAMED(topic)) },
         { &native, FRAME_ORDERED_GROUPS, ROLE_USER, 0, D, REQUEST(OrderedGroups, ordered_groups, .group = "g") },
 

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The routes for single jobs: list, cancel and run, and retry and delete for dead letters. They run in the
+ * thread pool. */
+
+#include "base/alloc.h"
+#include "base/format.h"
+#include "dlq/job-text.h"
+#include "dlq/letters.h"
+
+#include "drmq-gateway/server/areas.h"
+
+#define LIST_LIMIT_DEFAULT 100u
+/* A request names at most this many jobs, and a retry of all dead letters ends after about as many. */
+#define CHANGE_JOBS_MAX 1000u
+
+/* Fails the request unless the group has consumed the topic. */
+static int check_group(struct http_request *q, drmq_client *c) {
+        const int r = group_has_consumed(c, q->group, q->topic);
+
+        if (r != 0)
+                return MIN(r, 0);
+        return http_fail(q, 404, "Group %s has never consumed topic %s.", q->group, q->topic);
+}
+
+/* ---- List ---- */
+
+/* Sets @name if the bytes are text or missing, and otherwise @name_base64. Return: 0; -1. */
+static int
+set_bytes(json_t *job, const char *name, const char *name_base64, const void *p, size_t n) {
+        _cleanup_(mem_freep) char *encoded = NULL;
+
+        if (!p || utf8_is_valid(p, n))
+                return json_object_set_new(job, name, p ? json_stringn_nocheck(p, n) : json_null());
+        encoded = base64_encode(p, n);
+        return json_object_set_new(job, name_base64, json_string(encoded));
+}
+
+static json_t *number_or_null(bool is_known, int64_t v) {
+        return is_known ? json_integer(v) : json_null();
+}
+
+static json_t *
+job_to_json(const struct drmq_job *j, const char *state_name, enum drmq_job_state state) {
+        const bool has_member =
+                j->member_name[0] && utf8_is_valid(j->member_name, strlen(j->member_name));
+        const size_t n_key = job_preview_size(j->key_preview, j->key_preview_size, j->key_size);
+        const size_t n_value =
+                job_preview_size(j->value_preview, j->value_preview_size, j->value_size);
+        char id[JOB_ID_SIZE];
+        /* clang-format off */
+        json_auto_t *job = json_pack(
+                "{ss sI sI ss sI sI sI so so ss? so sI sb sb}",
+                "job", job_id_format(j->id, id),
+                "partition", (json_int_t) j->id.partition,
+                "offset", (json_int_t) j->id.offset,
+                "state", state_name,
+                "priority", (json_int_t) j->priority,
+                "attempts", (json_int_t) j->n_failures + (state == DRMQ_JOB_RUNNING),
+                "deliveries", (json_int_t) j->n_deliveries,
+                "due_at", number_or_null(state != DRMQ_JOB_DEAD && j->time_ms > 0, j->time_ms),
+                "dead_at", number_or_null(state == DRMQ_JOB_DEAD && j->time_ms > 0, j->time_ms),
+                "member", has_member ? j->member_name : NULL,
+                "exit_status", number_or_null(j->exit_status >= 0, j->exit_status),
+                "value_bytes", (json_int_t) j->value_size,
+                "truncated", n_key < j->key_size || n_value < j->value_size,
+                "unreadable", j->is_unreadable);
+        /* clang-format on */
+
+        if (set_bytes(job, "error", "error_base64", j->error, j->error_size) < 0 ||
+            set_bytes(job, "key", "key_base64", j->key_preview, n_key) < 0 ||
+            set_bytes(job, "value", "value_base64", j->value_preview, n_value) < 0)
+                return NULL;
+        return TAKE_PTR(job);
+}
+
+static int list_jobs(struct http_request *q, drmq_client *c) {
+        const char *state_name = http_query(q, "state"), *from = http_query(q, "cursor");
+        json_auto_t *list = json_array();
+        uint64_t limit = LIST_LIMIT_DEFAULT;
+        struct drmq_job_cursor cursor = {};
+        char next[JOB_CURSOR_SIZE];
+        const struct drmq_job *jobs;
+        enum drmq_job_state state;
+        int has_more, r;
+        size_t n;
+
+        if (http_query_allow(q, "state limit cursor") < 0 ||
+            http_query_uint(q, "limit", 1, DRMQ_JOBS_PAGE_MAX, &limit) < 0)
+                return -EINVAL;
+        if (!state_name || job_state_parse(state_name, &state) < 0)
+                return http_fail(q, 400, "\"state\" must be " JOB_STATES ".");
+        if (from && job_cursor_parse(from, &cursor) < 0)
+                return http_fail(
+                        q, 400, "\"cursor\" must be the \"next_cursor\" of an earlier response.");
+
+        has_more = drmq_jobs_list(c, q->group, q->topic, state, &cursor, limit, &jobs, &n);
+        if (has_more < 0)
+                return has_more;
+        for (size_t i = 0; i < n; i++)
+                if (json_array_append_new(list, job_to_json(jobs + i, state_name, state)) < 0)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+        r = n == 0 && state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
+        if (r < 0)
+                return r;
+        return http_reply_json(q,
+                               200,
+                               json_pack("{sO ss?}",
+                                         "jobs",
+                                         list,
+                                         "next_cursor",
+                                         has_more ? job_cursor_format(&cursor, next) : NULL));
+}
+
+/* ---- Changes ---- */
+
+struct change {
+        struct drmq_job_id *ids; /* NULL: all dead letters */
+        size_t n_ids;
+        json_t *results;
+        size_t n_done, n_failed;
+        usec_t deadline_usec;
+        bool lacks_memory;
+};
+
+static void change_done(struct change *x) {
+        mem_free(x->ids);
+        json_decref(x->results);
+}
+
+static int parse_id(const json_t *id, struct drmq_job_id *ret) {
+        if (json_is_integer(id) && json_integer_value(id) >= 0) {
+                *ret = (struct drmq_job_id){ DRMQ_PARTITION_ANY,
+                                             (uint64_t) json_integer_value(id) };
+                return 0;
+        }
+        return json_is_string(id) && strlen(json_string_value(id)) == json_string_length(id)
+                       ? job_id_parse(json_string_value(id), ret)
+                       : -EINVAL;
+}
+
+static int change_init(struct change *x, struct http_request *q, bool allows_all) {
+        const json_t *jobs;
+
+        if (http_query_allow(q, "") < 0 || http_json(q, "jobs") < 0)
+                return -EINVAL;
+        x->results = json_array();
+        x->deadline_usec = usec_add(now_monotonic_usec(), q->gateway->config.timeout_usec);
+        jobs = json_object_get(q->json, "jobs");
+        if (!jobs && allows_all)
+                return 0;
+
+        x->n_ids = json_array_size(jobs);
+        if (x->n_ids == 0 || x->n_ids > CHANGE_JOBS_MAX)
+                return http_fail(
+                        q, 400, "\"jobs\" must be an array of 1 to %u jobs.", CHANGE_JOBS_MAX);
+        x->ids = new (struct drmq_job_id, x->n_ids);
+        if (!x->ids)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        for (size_t i = 0; i < x->n_ids; i++)
+                if (parse_id(json_array_get(jobs, i), x->ids + i) < 0)
+                        return http_fail(q,
+                                         400,
+                                         "\"jobs\"[%zu] must be an offset or \"PARTITION:OFFSET\".",
+                                         i);
+        return 0;
+}
+
+static int on_result(const struct drmq_job_result *result, void *userdata) {
+        const bool has_group =
+                result->group[0] && utf8_is_valid(result->group, strlen(result->group));
+        char id[JOB_ID_SIZE], new_id[JOB_ID_SIZE];
+        struct change *x = userdata;
+
+        *(result->is_done ? &x->n_done : &x->n_failed) += 1;
+        /* Letters that cannot be retried stay in place. They must neither fill the response nor end it. */
+        if (!x->ids && !result->is_done && x->n_failed > CHANGE_JOBS_MAX)
+                return now_monotonic_usec() >= x->deadline_usec;
+
+        /* clang-format off */
+        x->lacks_memory |= json_array_append_new(x->results, json_pack(
+                "{ss ss? ss sb ss? ss?}",
+                "job", job_id_format(result->id, id),
+                "group", has_group ? result->group : NULL,
+                "result", result->outcome,
+                "ok", result->is_done,
+                "new_job", streq(result->outcome, "retried") ? job_id_format(result->new_id, new_id) : NULL,
+                "explanation", job_outcome_text(result->outcome))) < 0;
+        /* clang-format on */
+        return !x->ids &&
+               (x->n_done >= CHANGE_JOBS_MAX || now_monotonic_usec() >= x->deadline_usec);
+}
+
+/* @r: the result of the library call. An error after some results is reported together with them. */
+static int change_reply(struct change *x, struct http_request *q, drmq_client *c, int r) {
+        json_t *problem;
+
+        if (x->lacks_memory)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        if (r >= 0)
+                return http_reply_json(
+                        q, 200, json_pack("{sO sb}", "results", x->results, "more", r > 0));
+        if (json_array_size(x->results) == 0)
+                return r;
+        problem = http_problem(http_status_of_errno(r), drmq_client_error(c));
+        (void) json_object_set(problem, "results", x->results);
+        return http_reply_problem(q, problem);
+}
+
+static int cancel_jobs(struct http_request *q, drmq_client *c) {
+        _cleanup_(change_done) struct change x = {};
+        const int r = change_init(&x, q, /* allows_all= */ false);
+
+        if (r < 0)
+                return r;
+        return change_reply(&x, q, c, drmq_jobs_cancel(c, q->topic, x.ids, x.n_ids, on_result, &x));
+}
+
+static int
+change_for_group(struct http_request *q, drmq_client *c, typeof(drmq_jobs_run) *function) {
+        _cleanup_(change_done) struct change x = {};
+        int r = change_init(&x, q, /* allows_all= */ function == drmq_jobs_retry_dead);
+
+        if (r < 0)
+                return r;
+        r = function(c, q->group, q->topic, x.ids, x.n_ids, on_result, &x);
+        if (r == 0 && json_array_size(x.results) == 0)
+                r = check_group(q, c);
+        return change_reply(&x, q, c, r);
+}
+
+static int run_jobs(struct http_request *q, drmq_client *c) {
+        return change_for_group(q, c, drmq_jobs_run);
+}
+
+static int retry_letters(struct http_request *q, drmq_client *c) {
+        return change_for_group(q, c, drmq_jobs_retry_dead);
+}
+
+static int delete_letters(struct http_request *q, drmq_client *c) {
+        return change_for_group(q, c, drmq_jobs_delete_dead);
+}
+
+static const struct route routes[] = {
+        { "GET", "/consumer-groups/{group}/topics/{topic}/jobs", .work = list_jobs },
+        { "POST", "/topics/{topic}/jobs/cancel", .work = cancel_jobs },
+        { "POST", "/consumer-groups/{group}/topics/{topic}/jobs/run", .work = run_jobs },
+        { "POST",
+          "/consumer-groups/{group}/topics/{topic}/dead-letters/retry",
+          .work = retry_letters },
+        { "POST",
+          "/consumer-groups/{group}/topics/{topic}/dead-letters/delete",
+          .work = delete_letters },
+        {},
+};
+
+const struct area jobs_area = { .routes = routes };

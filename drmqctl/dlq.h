@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The parts of dlq.c that jobs.c uses too. */
+
+#include "drmqctl/view.h"
+
+/* For a group without dead letters: checks that it exists, and reads @topic unless that is NULL.
+ * Return: EXIT_DONE; EXIT_FAILED or a negative errno, logged. */
+int none_there(const struct view *v, const char *group, const char *topic);
+/* The first fills its cell if the bytes are text, the second if they are not. They return false if memory
+ * ran out. */
+bool put_bytes(struct output *o, const void *p, size_t n);
+bool put_base64(struct output *o, const void *p, size_t n);

@@ -1,0 +1,443 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * FRAME_JOB_CHANGE: cancels jobs, makes them due, and retries or deletes dead letters (state/jobs.h).
+ *
+ *  I1  A retry appends an envelope (batch/envelope.h) to the source topic and discards the letter in one
+ *      entry, so the job is never in both places or in neither.
+ *  I2  That entry cannot be withdrawn, so the letter is checked at a barrier. Of the retries of one
+ *      partition, only one is in flight, and a letter that a redrive holds is claimed first.
+ */
+#include "base/alloc.h"
+#include "batch/envelope.h"
+#include "drmqd/core/conn/filter.h"
+#include "drmqd/core/groups/letter.h"
+#include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/job-call.h"
+#include "proto/table.h"
+
+/* The result of a cancellation names this many groups. The others are reported without a name. */
+#define NAMED_GROUPS_MAX 100u
+
+static Drmq__Proto__JobAction action_of(const struct job_call *call) {
+        return ((const Drmq__Proto__JobChangeRequest *) call->message)->action;
+}
+
+/* ---- The response ---- */
+
+struct results {
+        Drmq__Proto__JobResult *rows;
+        size_t n, n_allocated;
+        size_t first; /* the first row of the current job */
+        bool failed;
+};
+
+static void results_add(struct results *rs,
+                        const struct job_item *item,
+                        const char *group,
+                        const char *outcome) {
+        Drmq__Proto__JobResult *row;
+
+        if (!group[0])
+                for (size_t i = rs->first; i < rs->n; i++)
+                        if (!rs->rows[i].group[0] && streq(rs->rows[i].outcome, outcome))
+                                return;
+        if (!grow(rs->rows, rs->n_allocated, rs->n + 1)) {
+                rs->failed = true;
+                return;
+        }
+        row = rs->rows + rs->n++;
+        drmq__proto__job_result__init(row);
+        row->offset = item->offset;
+        row->group = (char *) group;
+        row->outcome = (char *) outcome;
+        row->new_partition = item->partition;
+        row->new_offset = item->new_offset;
+}
+
+static const char *
+shown_name(const struct job_call *call, const struct results *rs, const char *group) {
+        struct conn *c = call->request->conn;
+
+        return c && rs->n - rs->first < NAMED_GROUPS_MAX &&
+                               filter_shows_group(c, group, call->partition_id)
+                       ? group
+                       : "";
+}
+
+/* Adds a row for each group that the cancelled job was meant for. */
+static void
+results_add_groups(struct results *rs, struct job_call *call, const struct job_item *item) {
+        struct state *s = call->shard->state;
+        const struct partition *p = state_partition(s, call->partition_id);
+
+        for (struct group *g = groups_first_of(&s->groups, p); g; g = group_next_of(g))
+                if (!item->owner || streq(item->owner, g->name))
+                        results_add(rs,
+                                    item,
+                                    shown_name(call, rs, g->name),
+                                    job_is_cancelled(g, item->offset)            ? "cancelled"
+                                    : job_state(g, item->offset) == JOBS_RUNNING ? "running"
+                                                                                 : "finished");
+        for (struct map_node *n = item->owner ? NULL : state_position_from(s, p->id, ""); n;
+             n = map_next(n)) {
+                const struct position *position = CONTAINER_OF(n, struct position, by_key);
+
+                if (position->partition_id != p->id)
+                        break;
+                results_add(rs, item, shown_name(call, rs, position->group), "unaffected");
+        }
+        if (rs->n == rs->first)
+                results_add(rs, item, "", "cancelled");
+}
+
+/* Reports the first n_read items, and frees the call. */
+static void respond(struct job_call *owned) {
+        _cleanup_(job_call_freep) struct job_call *call = owned;
+        Drmq__Proto__JobChangeResponse answer = DRMQ__PROTO__JOB_CHANGE_RESPONSE__INIT;
+        struct results rs = {};
+
+        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                rs.first = rs.n;
+                if (streq(item->outcome, "cancelled"))
+                        results_add_groups(&rs, call, item);
+                else
+                        results_add(&rs, item, call->group, item->outcome);
+        }
+        answer.result = new (Drmq__Proto__JobResult *, rs.n + 1);
+        if (rs.failed || !answer.result)
+                job_call_fail(call, -ENOMEM);
+        else {
+                for (; answer.n_result < rs.n; answer.n_result++)
+                        answer.result[answer.n_result] = rs.rows + answer.n_result;
+                answer.n_handled = (uint32_t) call->n_read;
+                request_answer(call->request, &answer, NULL, 0, NULL, 0);
+        }
+        mem_free(answer.result);
+        mem_free(rs.rows);
+}
+
+static void fail(struct job_call *call, int error) {
+        job_call_fail(call, error);
+        job_call_free(call);
+}
+
+static void count_change(struct job_call *call) {
+        call->request->broker->metrics.n_job_changes[action_of(call)]++;
+}
+
+/* ---- Cancel, run and delete: the state validates them when they are applied ---- */
+
+static const char *outcome_of(Drmq__Proto__JobAction action, enum group_result result) {
+        static const char *const done[] = {
+                [DRMQ__PROTO__JOB_ACTION__JOB_CANCEL] = "cancelled",
+                [DRMQ__PROTO__JOB_ACTION__JOB_RUN] = "due",
+                [DRMQ__PROTO__JOB_ACTION__JOB_DELETE] = "deleted",
+        };
+
+        switch (result) {
+        case GROUP_DONE:
+                return done[action];
+        case GROUP_ALREADY:
+                return action == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL ? "cancelled"
+                       : action == DRMQ__PROTO__JOB_ACTION__JOB_RUN  ? "finished"
+                                                                     : "already";
+        case GROUP_STALE:
+                return "running";
+        case GROUP_FULL:
+                return "limit";
+        default:
+                return "not-found";
+        }
+}
+
+static void on_applied(struct group_ask *ask, int error, const uint8_t *results) {
+        struct job_call *call = CONTAINER_OF(ask, struct job_call, ask);
+
+        if (error < 0) {
+                fail(call, error);
+                return;
+        }
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                if (item->outcome)
+                        continue;
+                if (*results == GROUP_DONE)
+                        count_change(call);
+                item->outcome = outcome_of(action_of(call), *results++);
+        }
+        respond(call);
+}
+
+static void write_operations(struct job_call *call) {
+        struct coordinator *c = call->shard->coordinator;
+        struct group *g = NULL;
+        size_t n = 0;
+
+        if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_RUN) {
+                g = job_call_group(
+                        call, call->partition_id, "Send the message again without a delay");
+                if (!g) {
+                        job_call_free(call);
+                        return;
+                }
+        }
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                if (item->presence == JOB_ABSENT) {
+                        item->outcome = "not-found";
+                        continue;
+                }
+                if (g && item->presence == JOB_PRESENT && item->not_before_ms == 0 &&
+                    job_state(g, item->offset) == JOBS_READY) {
+                        item->outcome = "due";
+                        continue;
+                }
+                if (n++ == 0)
+                        coordinator_ask(c, &call->ask, on_applied);
+                if (g)
+                        jobs_write(coordinator_write(c), GROUP_OP_RUN, g->id, item->offset);
+                else if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL)
+                        jobs_write(coordinator_write(c),
+                                   GROUP_OP_CANCEL,
+                                   call->partition_id,
+                                   item->offset);
+                else
+                        jobs_write(coordinator_write(c),
+                                   GROUP_OP_DISCARD,
+                                   call->partition_id,
+                                   item->offset);
+        }
+        if (n == 0)
+                respond(call);
+}
+
+/* ---- Retry ---- */
+
+static int pack_retry(struct job_call *call, struct job_item *item, const struct record *record) {
+        _cleanup_(slice_done) struct slice message = {};
+        struct letter_contents letter;
+        int r;
+
+        letter_parse(record, call->partition, &letter);
+        item->partition = letter.partition;
+        item->ttl_ms = letter.ttl_ms;
+        item->priority = letter.priority;
+        r = letter.is_raw ? -EBADMSG : letter_restore(record, &letter, &message);
+        if (r >= 0)
+                r = envelope_pack(call->group, message, record->timestamp_ms, &item->bytes);
+        if (r < 0)
+                item->presence = JOB_UNREADABLE;
+        return r == -ENOMEM ? r : 0;
+}
+
+/* Returns the id of the partition that the job came from, or 0 if this shard does not have it. */
+static uint64_t source_of(const struct job_call *call, const struct job_item *item) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+
+        return t && item->partition < t->n_partitions &&
+                               t->partitions[item->partition]->shard == call->shard->number
+                       ? t->partitions[item->partition]->id
+                       : 0;
+}
+
+/* I2. Return: 1; 0 a redrive is sending the letter; -ENOMEM. */
+static int claim_letter(struct job_call *call, uint64_t offset) {
+        const struct group *g =
+                groups_find(&call->shard->state->groups, call->partition_id, REDRIVE_GROUP);
+        const struct lease *l = g ? group_lease(g, offset) : NULL;
+
+        if (!l)
+                return 1;
+        return coordinator_claim(call->shard->coordinator,
+                                 &(struct group_settle){ .group_id = g->id,
+                                                         .n_resets = g->n_resets,
+                                                         .first = offset,
+                                                         .last = offset,
+                                                         .delivery = l->delivery });
+}
+
+/* Gives an outcome to each letter that cannot be retried. It stops before one that must wait, which the client
+ * then asks for again. Returns the number of letters to retry, or -1 if the request has failed. */
+static int check_letters(struct job_call *call) {
+        int n = 0;
+
+        for (size_t i = 0; i < call->n_read; i++) {
+                struct job_item *item = call->items + i;
+
+                if (item->presence == JOB_ABSENT)
+                        item->outcome = "not-found";
+                else if (!dead_letter_is_left(call->shard->state, call->partition_id, item->offset))
+                        item->outcome = "already";
+                else if (item->presence == JOB_UNREADABLE)
+                        item->outcome = "unreadable";
+                else if (source_of(call, item) == 0)
+                        item->outcome = "no-partition";
+                else if (
+                        !job_call_group(
+                                call,
+                                source_of(call, item),
+                                "Resend its dead letters to all readers with: drmqctl dlq redrive"))
+                        return -1;
+                else if (claim_letter(call, item->offset) <= 0)
+                        call->n_read = i;
+                else
+                        n++;
+        }
+        return n;
+}
+
+/* I1. Adds the envelopes to the shard's head. Return: 0; -ENOMEM. */
+static int fill_proposal(struct job_call *call, struct proposal *p, int64_t time_ms) {
+        _cleanup_(byte_writer_done) struct byte_writer operations = {};
+        struct shard *s = call->shard;
+        const uint64_t ticket = shard_next_ticket(s);
+        unsigned n = 0;
+
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                const uint64_t target = source_of(call, item);
+                struct batch_view v;
+                int r;
+
+                if (item->outcome)
+                        continue;
+                item->new_offset = head_next_offset(&s->head, target);
+                p->slices[n++] = (struct entry_slice){
+                        .partition_id = target,
+                        .base_offset = item->new_offset,
+                        .expires_at_ms =
+                                item->ttl_ms > 0 ? shard_now_ms(s) + (int64_t) item->ttl_ms : 0,
+                        .priority = item->priority,
+                        .batch = item->bytes.data,
+                        .batch_bytes = (uint32_t) item->bytes.size,
+                };
+                r = batch_view_init(item->bytes.data, item->bytes.size, &v);
+                assert(r == 0); /* envelope_pack() made it */
+                r = head_add(&s->head, ticket, target, &v, item->new_offset, time_ms);
+                if (r < 0)
+                        return r;
+                jobs_write(&operations, GROUP_OP_DISCARD, call->partition_id, item->offset);
+                jobs_write(&operations,
+                           GROUP_OP_RETRIED,
+                           groups_find(&s->state->groups, target, call->group)->id,
+                           item->new_offset);
+        }
+        return outcomes_add(p, n, s, &operations, ticket, time_ms);
+}
+
+static void on_retried(struct waiter *w, int error) {
+        struct job_call *call = CONTAINER_OF(w, struct job_call, waiter);
+
+        if (error < 0) {
+                fail(call, error);
+                return;
+        }
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++)
+                if (!item->outcome) {
+                        item->outcome = "retried";
+                        count_change(call);
+                }
+        respond(call);
+}
+
+static bool has_rival(const struct job_call *call) {
+        LIST_FOREACH(&call->request->broker->job_calls, other, struct job_call, link)
+                if (other->is_proposed && other->partition_id == call->partition_id)
+                        return true;
+        return false;
+}
+
+static void on_barrier(struct group_barrier *barrier, int error) {
+        struct job_call *call = CONTAINER_OF(barrier, struct job_call, barrier);
+        struct proposal *p;
+        int64_t time_ms;
+        int n;
+
+        if (error < 0) {
+                fail(call, error);
+                return;
+        }
+        if (has_rival(call)) { /* I2 */
+                coordinator_wait(call->shard->coordinator, barrier, on_barrier);
+                return;
+        }
+        n = check_letters(call);
+        if (n <= 0) {
+                if (n == 0)
+                        respond(call);
+                else
+                        job_call_free(call);
+                return;
+        }
+
+        time_ms = shard_append_time_ms(call->shard);
+        p = proposal_new(ENTRY_PRODUCE, (unsigned) n + 1);
+        if (!p || fill_proposal(call, p, time_ms) < 0) {
+                proposal_free(p);
+                shard_forget_head(call->shard);
+                fail(call, -ENOMEM);
+                return;
+        }
+        call->is_proposed = true;
+        shard_propose(call->shard, p, time_ms, &call->waiter, on_retried);
+}
+
+static void await_barrier(struct job_call *call) {
+        coordinator_wait(call->shard->coordinator, &call->barrier, on_barrier);
+}
+
+/* ---- The request ---- */
+
+static bool request_is_valid(const Drmq__Proto__JobChangeRequest *q) {
+        for (size_t i = 1; i < q->n_offset; i++)
+                if (q->offset[i] <= q->offset[i - 1])
+                        return false;
+        return q->n_offset > 0 && q->n_offset <= JOB_CHANGE_MAX &&
+               (unsigned) q->action <= DRMQ__PROTO__JOB_ACTION__JOB_DELETE;
+}
+
+void handle_job_change(struct request *r) {
+        _cleanup_(message_freep) void *message = NULL;
+        const Drmq__Proto__JobChangeRequest *q;
+        struct job_call *call;
+        uint64_t position;
+
+        if (!request_unpack(r, &drmq__proto__job_change_request__descriptor, &message))
+                return;
+        q = message;
+        if (!request_is_valid(q)) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to change jobs is malformed");
+                return;
+        }
+        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOBS) {
+                if (!request_await_metadata(r, handle_job_change))
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_UNKNOWN_TYPE,
+                                "Single jobs cannot be changed until every node runs this version");
+                return;
+        }
+        call = job_call_new(r,
+                            &message,
+                            q->partition_id,
+                            q->action == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL ? ""
+                            : q->action == DRMQ__PROTO__JOB_ACTION__JOB_RUN  ? q->group
+                                                                             : NULL,
+                            q->n_offset,
+                            handle_job_change);
+        if (!call)
+                return;
+        if (q->action >= DRMQ__PROTO__JOB_ACTION__JOB_RETRY &&
+            state_position(call->shard->state, REDRIVE_GROUP, q->partition_id, &position)) {
+                request_fail(
+                        r, DRMQ_ERROR_OTHER_MODE, "Group " REDRIVE_GROUP ": " GROUP_READS_ALONE);
+                job_call_free(call);
+                return;
+        }
+
+        for (; call->n_items < q->n_offset; call->n_items++)
+                call->items[call->n_items].offset = q->offset[call->n_items];
+        call->visit = q->action == DRMQ__PROTO__JOB_ACTION__JOB_RETRY ? pack_retry : NULL;
+        call->on_read = call->visit ? await_barrier : write_operations;
+        job_call_read(call);
+}

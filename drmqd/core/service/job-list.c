@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* FRAME_JOB_LIST: a page of the jobs of one partition that are in one state. */
+
+#include "base/alloc.h"
+#include "drmqd/core/groups/letter.h"
+#include "drmqd/core/service/job-call.h"
+#include "proto/table.h"
+
+static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&
+                      (int) DRMQ__PROTO__JOB_STATE__JOB_DELAYED == (int) JOBS_DELAYED &&
+                      (int) DRMQ__PROTO__JOB_STATE__JOB_RETRYING == (int) JOBS_RETRYING &&
+                      (int) DRMQ__PROTO__JOB_STATE__JOB_RUNNING == (int) JOBS_RUNNING &&
+                      (int) DRMQ__PROTO__JOB_STATE__JOB_DEAD == (int) JOBS_DEAD,
+              "the protocol has the numbers of the state");
+
+static bool lists_dead(const struct job_call *call) {
+        return ((const Drmq__Proto__JobListRequest *) call->message)->state ==
+               DRMQ__PROTO__JOB_STATE__JOB_DEAD;
+}
+
+/* Copies the start of @p to *@at, and advances that. */
+static ProtobufCBinaryData keep(uint8_t **at, const uint8_t *p, size_t n, size_t n_max) {
+        const ProtobufCBinaryData kept = { .data = *at, .len = MIN(n, n_max) };
+
+        if (kept.len > 0)
+                memcpy(*at, p, kept.len);
+        *at += kept.len;
+        return kept;
+}
+
+static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
+        Drmq__Proto__Job *row = &item->row;
+        struct letter_contents letter = {};
+        struct buf *b;
+        uint8_t *at;
+
+        if (lists_dead(call)) {
+                letter_parse(record, call->partition, &letter);
+                row->partition = letter.partition;
+                item->priority = letter.priority;
+                row->offset = letter.offset;
+                row->n_deliveries = letter.n_deliveries;
+                row->n_failures = letter.n_failures;
+                row->time_ms = letter.time_ms;
+                row->has_status = letter.has_status;
+                row->exit_status = letter.exit_status;
+        }
+
+        b = buf_new(2 * JOB_PREVIEW_BYTES + MIN(letter.n_text, (size_t) FAILURE_TEXT_MAX));
+        if (!b)
+                return -ENOMEM;
+        at = b->data;
+        row->key = keep(&at, record->key, record->key_size, JOB_PREVIEW_BYTES);
+        row->value = keep(&at, record->value, record->value_size, JOB_PREVIEW_BYTES);
+        row->text = keep(&at, letter.text, letter.n_text, FAILURE_TEXT_MAX);
+        row->key_size = record->key ? (int64_t) record->key_size : -1;
+        row->value_size = record->value ? (int64_t) record->value_size : -1;
+        item->bytes = slice_of(b, b->data, (size_t) (at - b->data));
+        buf_unref(b);
+        return 0;
+}
+
+/* Adds what the group knows. Returns false if the job has left the state while it was read. */
+static bool describe(struct job_call *call, struct group *g, struct job_item *item) {
+        const Drmq__Proto__JobListRequest *q = call->message;
+        const struct lease *l = group_lease(g, item->offset);
+        const struct waiting *w = group_waiting(g, item->offset);
+        const int64_t now_ms = shard_now_ms(call->shard);
+        Drmq__Proto__Job *row = &item->row;
+        const struct failure *failure;
+
+        if (job_state(g, item->offset) != (enum job_state) q->state ||
+            (!l && item->expires_at_ms > 0 && item->expires_at_ms <= now_ms))
+                return false;
+
+        row->n_deliveries = l ? l->delivery : w ? w->n_deliveries : 0;
+        row->n_failures = l ? l->n_failures : w ? w->n_failures : 0;
+        if (l)
+                row->member_name = l->member->name;
+        else if (q->state == DRMQ__PROTO__JOB_STATE__JOB_RETRYING)
+                row->time_ms = now_ms + MAX(w->due_ms - shard_timer_ms(call->shard), INT64_C(0));
+        else if (!job_has_mark(g, MARK_EARLY, item->offset))
+                row->time_ms = item->not_before_ms;
+
+        failure = failures_find(g, item->offset);
+        if (failure) {
+                row->has_status = failure->kind == FAILURE_EXIT;
+                row->exit_status = failure->exit_status;
+                row->text = (ProtobufCBinaryData){ failure->n_text, (uint8_t *) failure->text };
+        }
+        return true;
+}
+
+static void on_read(struct job_call *owned) {
+        _cleanup_(job_call_freep) struct job_call *call = owned;
+        _cleanup_(mem_freep) Drmq__Proto__Job **rows = new (Drmq__Proto__Job *, call->n_read + 1);
+        Drmq__Proto__JobListResponse answer = DRMQ__PROTO__JOB_LIST_RESPONSE__INIT;
+        struct group *g = groups_find(&call->shard->state->groups, call->partition_id, call->group);
+        const struct job_cursor next =
+                call->n_read < call->n_items ? call->items[call->n_read].position : call->next;
+
+        if (!rows) {
+                job_call_fail(call, -ENOMEM);
+                return;
+        }
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                item->row.priority = MIN(item->priority, PRIORITY_LEVELS - 1);
+                item->row.is_unreadable = item->presence == JOB_UNREADABLE;
+                if (item->presence != JOB_ABSENT &&
+                    (lists_dead(call) || (g && describe(call, g, item))))
+                        rows[answer.n_job++] = &item->row;
+        }
+        answer.job = rows;
+        answer.has_more = next.offset != UINT64_MAX;
+        answer.next_due_ms = next.due_ms;
+        answer.next_offset = next.offset;
+        request_answer(call->request, &answer, NULL, 0, NULL, 0);
+}
+
+static void find_jobs(struct job_call *call, struct group *g) {
+        const Drmq__Proto__JobListRequest *q = call->message;
+        struct job_search search = {
+                .state = call->shard->state,
+                .partition = state_partition(call->shard->state, call->partition_id),
+                .group = g,
+                .wanted = (enum job_state) q->state,
+                .next = { .due_ms = q->from_due_ms, .offset = q->from_offset },
+        };
+        struct job_cursor found;
+
+        while (call->n_items < q->limit && job_search_next(&search, &found)) {
+                struct job_item *item = call->items + call->n_items++;
+
+                item->offset = found.offset;
+                item->position = found;
+                drmq__proto__job__init(&item->row);
+                item->row.partition = call->partition;
+                item->row.offset = item->row.letter_offset = found.offset;
+                item->row.key_size = item->row.value_size = -1;
+        }
+        call->next = search.next;
+}
+
+void handle_job_list(struct request *r) {
+        _cleanup_(message_freep) void *message = NULL;
+        const Drmq__Proto__JobListRequest *q;
+        struct job_call *call;
+        struct group *g = NULL;
+
+        if (!request_unpack(r, &drmq__proto__job_list_request__descriptor, &message))
+                return;
+        q = message;
+        if ((unsigned) q->state > JOBS_DEAD || q->limit == 0 || q->limit > JOB_LIST_MAX) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to list jobs is malformed");
+                return;
+        }
+        call = job_call_new(r,
+                            &message,
+                            q->partition_id,
+                            q->state == DRMQ__PROTO__JOB_STATE__JOB_DEAD ? NULL : q->group,
+                            q->limit,
+                            handle_job_list);
+        if (!call)
+                return;
+        if (!lists_dead(call)) {
+                g = job_call_group(call, q->partition_id, "Only its dead letters can be listed");
+                if (!g) {
+                        job_call_free(call);
+                        return;
+                }
+        }
+
+        find_jobs(call, g);
+        call->visit = visit;
+        call->on_read = on_read;
+        job_call_read(call);
+}

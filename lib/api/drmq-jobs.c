@@ -1,0 +1,503 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Single jobs: listing, cancelling, making due, and retrying or deleting dead letters. Each request goes to the
+ * leader of one partition. */
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "api/api.h"
+#include "api/topics.h"
+#include "base/alloc.h"
+#include "base/dead-letter-name.h"
+
+static int call_leader(drmq_client *c,
+                       const struct drmq_partition_info *p,
+                       enum frame_type type,
+                       const void *message,
+                       int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
+                       void *userdata) {
+        const int r = client_call_to(c,
+                                     p->shard,
+                                     type,
+                                     message,
+                                     type == FRAME_JOB_LIST
+                                             ? &drmq__proto__job_list_response__descriptor
+                                             : &drmq__proto__job_change_response__descriptor,
+                                     on_answer,
+                                     userdata);
+
+        if (r == -EOPNOTSUPP)
+                client_say(c,
+                           "single jobs cannot be controlled until every node runs version 0.4 or "
+                           "later; upgrade drmqd");
+        return r;
+}
+
+static int check_group_name(drmq_client *c, const char *group) {
+        if (group_name_is_valid(group))
+                return 0;
+        client_say(c, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, group);
+        return -EINVAL;
+}
+
+/* Finds the dead-letter topic, with its offsets. *@ret is NULL if there is none. */
+static int find_letters(drmq_client *c,
+                        const char *group,
+                        const char *topic,
+                        bool with_offsets,
+                        const struct drmq_topic_info **ret) {
+        char name[DEAD_LETTER_NAME_SIZE];
+        struct drmq_topic_info *found = NULL;
+        int r;
+
+        *ret = NULL;
+        if (!topic_name_is_valid(dead_letter_name(group, topic, name)))
+                return 0;
+        r = with_offsets ? drmq_topic_describe(c, name, ret) : client_find_topic(c, name, &found);
+        if (r >= 0 && found)
+                *ret = found;
+        return r == -ENOENT ? 0 : r;
+}
+
+/* ---- Listing ---- */
+
+struct page {
+        drmq_client *client;
+        struct drmq_job_cursor *cursor;
+        struct drmq_job *jobs;
+        size_t n, n_max;
+};
+
+/* Returns false if memory ran out. */
+static bool
+keep_bytes(drmq_client *c, ProtobufCBinaryData bytes, bool is_present, const void **ret) {
+        char *copy = is_present ? client_keep(c, bytes.len + 1) : NULL;
+
+        if (copy) {
+                if (bytes.len > 0)
+                        memcpy(copy, bytes.data, bytes.len);
+                copy[bytes.len] = '\0';
+        }
+        *ret = copy;
+        return copy || !is_present;
+}
+
+static bool take_job(drmq_client *c, const Drmq__Proto__Job *m, struct drmq_job *j) {
+        *j = (struct drmq_job){
+                .id = { .partition = m->partition, .offset = m->offset },
+                .priority = m->priority,
+                .n_deliveries = m->n_deliveries,
+                .n_failures = m->n_failures,
+                .time_ms = m->time_ms,
+                .member_name = client_keep_string(c, m->member_name),
+                .exit_status = m->has_status ? (int) MIN(m->exit_status, (uint32_t) INT32_MAX) : -1,
+                .error_size = m->text.len,
+                .key_preview_size = m->key.len,
+                .value_preview_size = m->value.len,
+                .key_size = (size_t) MAX(m->key_size, (int64_t) m->key.len),
+                .value_size = (size_t) MAX(m->value_size, (int64_t) m->value.len),
+                .is_unreadable = m->is_unreadable,
+        };
+        return j->member_name && keep_bytes(c, m->text, m->text.len > 0, &j->error) &&
+               keep_bytes(c, m->key, m->key_size >= 0, &j->key_preview) &&
+               keep_bytes(c, m->value, m->value_size >= 0, &j->value_preview);
+}
+
+static void cursor_advance(struct drmq_job_cursor *cursor, const Drmq__Proto__JobListResponse *m) {
+        if (m && m->has_more) {
+                cursor->due_ms = m->next_due_ms;
+                cursor->offset = m->next_offset;
+        } else
+                *cursor = (struct drmq_job_cursor){ .partition = cursor->partition + 1 };
+}
+
+static int on_page(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__JobListResponse *m = (const void *) answer;
+        struct page *p = userdata;
+
+        if (r < 0)
+                return r;
+        if (m->n_job > p->n_max - p->n)
+                return client_no_sense(p->client);
+        for (size_t i = 0; i < m->n_job; i++)
+                if (!take_job(p->client, m->job[i], p->jobs + p->n++))
+                        return client_no_memory(p->client);
+        cursor_advance(p->cursor, m);
+        return 0;
+}
+
+/* A group may be missing from the partitions that were added since its workers last joined. */
+static int fill_page(struct page *p,
+                     const struct drmq_topic_info *t,
+                     const char *group,
+                     enum drmq_job_state state) {
+        bool is_known = p->cursor->partition > 0;
+
+        while (p->n < p->n_max && p->cursor->partition < t->n_partitions) {
+                const struct drmq_partition_info *partition = t->partitions + p->cursor->partition;
+                Drmq__Proto__JobListRequest q = DRMQ__PROTO__JOB_LIST_REQUEST__INIT;
+                int r;
+
+                q.group = (char *) group;
+                q.partition_id = partition->id;
+                q.state = (Drmq__Proto__JobState) state;
+                q.from_due_ms = p->cursor->due_ms;
+                q.from_offset = p->cursor->offset;
+                q.limit = (uint32_t) (p->n_max - p->n);
+                r = call_leader(p->client, partition, FRAME_JOB_LIST, &q, on_page, p);
+                if (r == -ENOENT)
+                        cursor_advance(p->cursor, NULL);
+                else if (r < 0)
+                        return r;
+                else
+                        is_known = true;
+        }
+        return is_known ? 0 : -ENOENT;
+}
+
+_public_ int drmq_jobs_list(drmq_client *c,
+                            const char *group,
+                            const char *topic,
+                            enum drmq_job_state state,
+                            struct drmq_job_cursor *cursor,
+                            size_t n_max,
+                            const struct drmq_job **ret,
+                            size_t *ret_n) {
+        struct drmq_job_cursor next;
+        struct page p = { .client = c, .cursor = &next, .n_max = n_max };
+        const struct drmq_topic_info *t = NULL;
+        struct drmq_topic_info *source = NULL;
+        int r;
+
+        assert_return(c && group && topic && cursor && ret && ret_n, -EINVAL);
+        assert_return((unsigned) state <= DRMQ_JOB_DEAD, -EINVAL);
+        assert_return(n_max > 0 && n_max <= DRMQ_JOBS_PAGE_MAX, -EINVAL);
+        static_assert(DRMQ_JOBS_PAGE_MAX == JOB_LIST_MAX, "a page fits into one request");
+
+        client_forget(c);
+        next = *cursor;
+        r = check_group_name(c, group);
+        if (r >= 0 && state == DRMQ_JOB_DEAD)
+                r = find_letters(c, group, topic, /* with_offsets= */ false, &t);
+        if (r >= 0 && !t)
+                r = client_find_topic(c, topic, &source);
+        if (r < 0)
+                return r;
+        if (state != DRMQ_JOB_DEAD)
+                t = source;
+
+        p.jobs = client_keep(c, n_max * sizeof(*p.jobs));
+        if (!p.jobs)
+                return client_no_memory(c);
+        r = t ? fill_page(&p, t, group, state) : 0;
+        if (r < 0)
+                return r;
+        *cursor = next;
+        *ret = p.jobs;
+        *ret_n = p.n;
+        return t && next.partition < t->n_partitions;
+}
+
+/* ---- Changes ---- */
+
+struct change {
+        drmq_client *client;
+        Drmq__Proto__JobAction action;
+        const char *group;
+        drmq_job_handler_t handler;
+        void *userdata;
+        bool is_stopped; /* by the handler */
+
+        struct drmq_job_id *wanted; /* sorted, each once */
+        bool *is_found;             /* of each wanted one, among the dead letters */
+        size_t n_wanted, n_found;
+
+        /* The next request: offsets in one partition, and the jobs that they stand for. */
+        uint64_t offsets[JOB_CHANGE_MAX];
+        struct drmq_job_id ids[JOB_CHANGE_MAX];
+        size_t n, n_handled;
+};
+
+static void change_done(struct change *x) {
+        mem_free(x->wanted);
+        mem_free(x->is_found);
+}
+
+static int id_compare(const void *a, const void *b) {
+        const struct drmq_job_id *x = a, *y = b;
+
+        return x->partition != y->partition ? CMP(x->partition, y->partition)
+                                            : CMP(x->offset, y->offset);
+}
+
+static int change_set_jobs(struct change *x,
+                           const struct drmq_topic_info *t,
+                           const struct drmq_job_id *jobs,
+                           size_t n) {
+        x->wanted = new (struct drmq_job_id, n + 1);
+        x->is_found = new0(bool, n + 1);
+        if (!x->wanted || !x->is_found)
+                return client_no_memory(x->client);
+
+        for (size_t i = 0; i < n; i++) {
+                x->wanted[i] = jobs[i];
+                if (jobs[i].partition == DRMQ_PARTITION_ANY && t->n_partitions == 1)
+                        x->wanted[i].partition = 0;
+                else if (jobs[i].partition == DRMQ_PARTITION_ANY) {
+                        client_say(x->client,
+                                   "topic %s has %zu partitions, so job %" PRIu64
+                                   " must be named as PARTITION:%" PRIu64,
+                                   t->name,
+                                   t->n_partitions,
+                                   jobs[i].offset,
+                                   jobs[i].offset);
+                        return -EINVAL;
+                } else if (jobs[i].partition >= t->n_partitions) {
+                        client_say(x->client,
+                                   "topic %s has no partition %" PRIu32,
+                                   t->name,
+                                   jobs[i].partition);
+                        return -ENXIO;
+                }
+        }
+        qsort(x->wanted, n, sizeof(*x->wanted), id_compare);
+        for (size_t i = 0; i < n; i++)
+                if (i == 0 || id_compare(x->wanted + i, x->wanted + x->n_wanted - 1) != 0)
+                        x->wanted[x->n_wanted++] = x->wanted[i];
+        return 0;
+}
+
+static void report(struct change *x, struct drmq_job_result result) {
+        static const char *const successes[] = {
+                "cancelled", "due", "retried", "deleted", "already"
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(successes); i++)
+                result.is_done |= streq(result.outcome, successes[i]);
+        if (x->handler && x->handler(&result, x->userdata) != 0)
+                x->is_stopped = true;
+}
+
+static int on_changed(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__JobChangeResponse *m = (const void *) answer;
+        struct change *x = userdata;
+        size_t at = x->n_handled;
+
+        if (r < 0)
+                return r;
+        if (m->n_handled > x->n - x->n_handled)
+                return client_no_sense(x->client);
+        x->n_handled += m->n_handled;
+        for (size_t i = 0; i < m->n_result; i++) {
+                const Drmq__Proto__JobResult *row = m->result[i];
+
+                while (at < x->n_handled && x->offsets[at] != row->offset)
+                        at++;
+                if (at == x->n_handled)
+                        return client_no_sense(x->client);
+                report(x,
+                       (struct drmq_job_result){
+                               .id = x->ids[at],
+                               .group = row->group,
+                               .outcome = row->outcome,
+                               .new_id = { row->new_partition, row->new_offset },
+                       });
+        }
+        return 0;
+}
+
+static int change_send(struct change *x, const struct drmq_partition_info *p) {
+        int r = 0;
+
+        for (x->n_handled = 0; r >= 0 && x->n_handled < x->n;) {
+                Drmq__Proto__JobChangeRequest q = DRMQ__PROTO__JOB_CHANGE_REQUEST__INIT;
+
+                q.action = x->action;
+                q.group = (char *) x->group;
+                q.partition_id = p->id;
+                q.offset = x->offsets + x->n_handled;
+                q.n_offset = x->n - x->n_handled;
+                r = call_leader(x->client, p, FRAME_JOB_CHANGE, &q, on_changed, x);
+        }
+        x->n = 0;
+        return r;
+}
+
+static int change_jobs(struct change *x, const struct drmq_topic_info *t) {
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && !x->is_stopped && i < x->n_wanted; i++) {
+                const struct drmq_job_id id = x->wanted[i];
+
+                x->offsets[x->n] = id.offset;
+                x->ids[x->n++] = id;
+                if (x->n == JOB_CHANGE_MAX || i + 1 == x->n_wanted ||
+                    x->wanted[i + 1].partition != id.partition)
+                        r = change_send(x, t->partitions + id.partition);
+        }
+        return r;
+}
+
+/* A scan of one partition of a dead-letter topic, which ends where the partition ended before the first change.
+ * A job that dies again is therefore not retried twice. */
+struct scan {
+        struct change *change;
+        uint64_t next, end;
+};
+
+/* Whether the letter's job is wanted, and has not been seen before. */
+static bool take_wanted(struct change *x, const struct drmq_job_id *id) {
+        const struct drmq_job_id *found;
+
+        if (x->n_wanted == 0)
+                return true;
+        found = bsearch(id, x->wanted, x->n_wanted, sizeof(*id), id_compare);
+        if (!found || x->is_found[found - x->wanted])
+                return false;
+        x->is_found[found - x->wanted] = true;
+        x->n_found++;
+        return true;
+}
+
+static int on_letters(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__JobListResponse *m = (const void *) answer;
+        struct scan *s = userdata;
+        struct change *x = s->change;
+
+        if (r < 0)
+                return r;
+        s->next = m->has_more ? m->next_offset : s->end;
+        for (size_t i = 0; i < m->n_job && m->job[i]->letter_offset < s->end; i++) {
+                const struct drmq_job_id id = { m->job[i]->partition, m->job[i]->offset };
+
+                if (x->n == JOB_CHANGE_MAX) {
+                        s->next = m->job[i]->letter_offset;
+                        break;
+                }
+                if (take_wanted(x, &id)) {
+                        x->offsets[x->n] = m->job[i]->letter_offset;
+                        x->ids[x->n++] = id;
+                }
+        }
+        return 0;
+}
+
+static int change_letters_of(struct change *x, const struct drmq_partition_info *p) {
+        struct scan s = { .change = x, .next = p->first_offset, .end = p->next_offset };
+        int r = 0;
+
+        while (r >= 0 && !x->is_stopped && s.next < s.end &&
+               (x->n_wanted == 0 || x->n_found < x->n_wanted)) {
+                Drmq__Proto__JobListRequest q = DRMQ__PROTO__JOB_LIST_REQUEST__INIT;
+
+                q.partition_id = p->id;
+                q.state = DRMQ__PROTO__JOB_STATE__JOB_DEAD;
+                q.from_offset = s.next;
+                q.limit = x->n_wanted > 0 ? JOB_LIST_MAX : JOB_CHANGE_MAX;
+                r = call_leader(x->client, p, FRAME_JOB_LIST, &q, on_letters, &s);
+                if (r >= 0)
+                        r = change_send(x, p);
+        }
+        return r;
+}
+
+static int change_letters(struct change *x, const char *topic) {
+        const struct drmq_topic_info *t;
+        int r;
+
+        r = find_letters(x->client, x->group, topic, /* with_offsets= */ true, &t);
+        for (size_t i = 0; r >= 0 && t && i < t->n_partitions; i++)
+                r = change_letters_of(x, t->partitions + i);
+        for (size_t i = 0; r >= 0 && !x->is_stopped && i < x->n_wanted; i++)
+                if (!x->is_found[i])
+                        report(x,
+                               (struct drmq_job_result){ .id = x->wanted[i],
+                                                         .group = x->group,
+                                                         .outcome = "not-dead" });
+        return r;
+}
+
+/* @group: NULL for all of them. */
+static int change(drmq_client *c,
+                  Drmq__Proto__JobAction action,
+                  const char *group,
+                  const char *topic,
+                  const struct drmq_job_id *jobs,
+                  size_t n,
+                  drmq_job_handler_t handler,
+                  void *userdata) {
+        _cleanup_(change_done) struct change x = {
+                .client = c,
+                .action = action,
+                .group = group ?: "",
+                .handler = handler,
+                .userdata = userdata,
+        };
+        struct drmq_topic_info *t;
+        int r;
+
+        assert_return(c && topic, -EINVAL);
+        assert_return(jobs || n == 0, -EINVAL);
+
+        client_forget(c);
+        r = group ? check_group_name(c, group) : 0;
+        if (r >= 0)
+                r = client_find_topic(c, topic, &t);
+        if (r >= 0)
+                r = change_set_jobs(&x, t, jobs, n);
+        if (r >= 0)
+                r = action >= DRMQ__PROTO__JOB_ACTION__JOB_RETRY ? change_letters(&x, topic)
+                                                                 : change_jobs(&x, t);
+        return r < 0 ? r : x.is_stopped;
+}
+
+_public_ int drmq_jobs_cancel(drmq_client *c,
+                              const char *topic,
+                              const struct drmq_job_id *jobs,
+                              size_t n,
+                              drmq_job_handler_t handler,
+                              void *userdata) {
+        return change(
+                c, DRMQ__PROTO__JOB_ACTION__JOB_CANCEL, NULL, topic, jobs, n, handler, userdata);
+}
+
+_public_ int drmq_jobs_run(drmq_client *c,
+                           const char *group,
+                           const char *topic,
+                           const struct drmq_job_id *jobs,
+                           size_t n,
+                           drmq_job_handler_t handler,
+                           void *userdata) {
+        assert_return(group, -EINVAL);
+
+        return change(
+                c, DRMQ__PROTO__JOB_ACTION__JOB_RUN, group, topic, jobs, n, handler, userdata);
+}
+
+_public_ int drmq_jobs_retry_dead(drmq_client *c,
+                                  const char *group,
+                                  const char *topic,
+                                  const struct drmq_job_id *jobs,
+                                  size_t n,
+                                  drmq_job_handler_t handler,
+                                  void *userdata) {
+        assert_return(group, -EINVAL);
+        assert_return(!jobs || n > 0, -EINVAL);
+
+        return change(
+                c, DRMQ__PROTO__JOB_ACTION__JOB_RETRY, group, topic, jobs, n, handler, userdata);
+}
+
+_public_ int drmq_jobs_delete_dead(drmq_client *c,
+                                   const char *group,
+                                   const char *topic,
+                                   const struct drmq_job_id *jobs,
+                                   size_t n,
+                                   drmq_job_handler_t handler,
+                                   void *userdata) {
+        assert_return(group && n > 0, -EINVAL);
+
+        return change(
+                c, DRMQ__PROTO__JOB_ACTION__JOB_DELETE, group, topic, jobs, n, handler, userdata);
+}

@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "dlq/job-text.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/macro.h"
+#include "base/parse.h"
+#include "base/text.h"
+
+int job_state_parse(const char *text, enum drmq_job_state *ret) {
+        static const char *const names[] = {
+                [DRMQ_JOB_READY] = "ready",       [DRMQ_JOB_DELAYED] = "delayed",
+                [DRMQ_JOB_RETRYING] = "retrying", [DRMQ_JOB_RUNNING] = "running",
+                [DRMQ_JOB_DEAD] = "dead",
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(names); i++)
+                if (streq(text, names[i])) {
+                        *ret = (enum drmq_job_state) i;
+                        return 0;
+                }
+        return -EINVAL;
+}
+
+/* Parses the number before the next @separator or the end, and moves *@text past both. */
+static bool take_number(const char **text, char separator, uint64_t max, uint64_t *ret) {
+        const char *end = strchr(*text, separator);
+        char number[sizeof("18446744073709551615")];
+        const size_t n = end ? (size_t) (end - *text) : 0;
+
+        if (n == 0 || n >= sizeof(number))
+                return false;
+        memcpy(number, *text, n);
+        number[n] = '\0';
+        *text = end + (separator != '\0');
+        return parse_uint64_range(number, 0, max, ret) >= 0;
+}
+
+int job_id_parse(const char *text, struct drmq_job_id *ret) {
+        uint64_t partition = DRMQ_PARTITION_ANY, offset;
+
+        if ((strchr(text, ':') && !take_number(&text, ':', DRMQ_PARTITION_ANY - 1, &partition)) ||
+            !take_number(&text, '\0', INT64_MAX, &offset))
+                return -EINVAL;
+        *ret = (struct drmq_job_id){ .partition = (uint32_t) partition, .offset = offset };
+        return 0;
+}
+
+int job_cursor_parse(const char *text, struct drmq_job_cursor *ret) {
+        uint64_t partition, due_ms, offset;
+
+        if (!take_number(&text, '-', UINT32_MAX, &partition) ||
+            !take_number(&text, '-', INT64_MAX, &due_ms) ||
+            !take_number(&text, '\0', INT64_MAX, &offset))
+                return -EINVAL;
+        *ret = (struct drmq_job_cursor){ (uint32_t) partition, (int64_t) due_ms, offset };
+        return 0;
+}
+
+char *job_id_format(struct drmq_job_id id, char text[static JOB_ID_SIZE]) {
+        (void) snprintf(text, JOB_ID_SIZE, "%" PRIu32 ":%" PRIu64, id.partition, id.offset);
+        return text;
+}
+
+char *job_cursor_format(const struct drmq_job_cursor *cursor, char text[static JOB_CURSOR_SIZE]) {
+        (void) snprintf(text,
+                        JOB_CURSOR_SIZE,
+                        "%" PRIu32 "-%" PRId64 "-%" PRIu64,
+                        cursor->partition,
+                        cursor->due_ms,
+                        cursor->offset);
+        return text;
+}
+
+const char *job_outcome_text(const char *outcome) {
+        static const struct {
+                const char *outcome, *text;
+        } texts[] = {
+                { "cancelled", "it will not be delivered" },
+                { "due", "it goes to the next free worker" },
+                { "retried", "it was queued again, for this group only" },
+                { "deleted", "the dead letter was deleted" },
+                { "already", "the dead letter was retried or deleted in the meantime" },
+                { "running", "a worker already has it" },
+                { "finished", "the group has already finished it" },
+                { "unaffected", "this group reads by offset, and receives cancelled messages too" },
+                { "not-found", "there is no such job, or its message was deleted" },
+                { "not-dead",
+                  "it is not a dead letter of the group, or was already retried or deleted" },
+                { "unreadable",
+                  "the dead letter is corrupt, or holds a batch that cannot be decoded" },
+                { "no-partition", "its topic was re-created on other shards; use dlq redrive" },
+                { "limit",
+                  "the shard has too many cancelled or advanced jobs; purge old messages" },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(texts); i++)
+                if (streq(texts[i].outcome, outcome))
+                        return texts[i].text;
+        return NULL;
+}
+
+size_t job_preview_size(const void *preview, size_t n_preview, size_t n_whole) {
+        const uint8_t *p = preview;
+
+        for (size_t back = 1; n_preview < n_whole && back <= MIN(n_preview, (size_t) 3); back++)
+                if (p[n_preview - back] >= 0xc0)
+                        return utf8_sequence_length(p + n_preview - back, back) > 0
+                                       ? n_preview
+                                       : n_preview - back;
+        return n_preview;
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The text forms of jobs that drmqctl and drmq-gateway share. */
+
+#include "drmq.h"
+
+#define JOB_STATES "ready, delayed, retrying, running or dead"
+#define JOB_ID_SIZE sizeof("4294967295:18446744073709551615")
+#define JOB_CURSOR_SIZE 64u
+
+/* The parsers return 0 or -EINVAL. */
+int job_state_parse(const char *text, enum drmq_job_state *ret);
+/* Parses [PARTITION:]OFFSET. Without a partition, that is DRMQ_PARTITION_ANY. */
+int job_id_parse(const char *text, struct drmq_job_id *ret);
+int job_cursor_parse(const char *text, struct drmq_job_cursor *ret);
+
+/* These return @text. */
+char *job_id_format(struct drmq_job_id id, char text[static JOB_ID_SIZE]);
+char *job_cursor_format(const struct drmq_job_cursor *cursor, char text[static JOB_CURSOR_SIZE]);
+
+/* Explains an outcome of struct drmq_job_result. Returns NULL if it is unknown. */
+const char *job_outcome_text(const char *outcome);
+/* Returns the size of a preview without a UTF-8 sequence that was cut off at its end. */
+size_t job_preview_size(const void *preview, size_t n_preview, size_t n_whole);

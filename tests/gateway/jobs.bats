@@ -1,0 +1,61 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The routes for single jobs, with a worker that uses HTTP.
+
+load gateway
+
+queue=/consumer-groups/g/topics/t
+
+setup_file() { start_drmqd && start_gateway; }
+teardown_file() { stop_gateway && stop_drmqd; }
+
+has_dead() {
+        http GET "$queue/jobs?state=dead"
+        replies 200 ".jobs | length == $1" 2>/dev/null
+}
+
+@test "jobs are listed, cancelled, made due, retried and deleted" {
+        drmq-send t dead deleted
+        drmq-recv t -g g -e --exec 'echo why >&2; exit 100'
+        wait_until has_dead 2
+        replies 200 '.jobs[0] | .job == "0:0" and .error == "why\n" and .attempts == 1 and .dead_at > 0'
+        drmq-send t --delay 1h early cancelled waits
+        http GET "$queue/jobs?state=delayed&limit=2"
+        replies 200 '[.jobs[].value] == ["early", "cancelled"]'
+        http GET "$queue/jobs?state=delayed&cursor=$(jq -r .next_cursor "$reply")"
+        replies 200 '[.jobs[].value] == ["waits"] and .next_cursor == null'
+
+        http POST /topics/t/jobs/cancel -d '{"jobs":[3,"0:99"]}'
+        replies 200 '[.results[] | [.job, .result, .ok]] == [["0:3", "cancelled", true], ["0:99", "not-found", false]]'
+        http GET $queue/partitions/0/messages/3
+        replies 200 '.state == "cancelled"'
+        http POST $queue/jobs/run -d '{"jobs":["2", 3]}'
+        replies 200 '[.results[].result] == ["due", "finished"]'
+        http POST $queue/dead-letters/delete -d '{"jobs":[1]}'
+        replies 200 '.results[0].result == "deleted"'
+        http POST $queue/dead-letters/retry
+        replies 200 '[.results[].new_job] == ["0:5"] and .more == false'
+
+        http POST $queue/receive -d '{"max_messages":10,"wait_ms":10000}'
+        replies 200 '[.messages[].value] == ["early", "dead"]'
+        http GET "$queue/jobs?state=running"
+        replies 200 '[.jobs[].job] == ["0:2", "0:5"]'
+        http GET $queue/dead-letters
+        replies 200 '.total == 0 and .dead_letters == []'
+}
+
+@test "bad requests name the field" {
+        http GET "$queue/jobs?state=lost"
+        problem 400 '"state" must be'
+        http GET "$queue/jobs?state=ready&cursor=1-"
+        problem 400 '"cursor"'
+        for jobs in '[]' '"1"' null; do
+                http POST $queue/dead-letters/retry -d "{\"jobs\":$jobs}"
+                problem 400 '"jobs" must be an array'
+        done
+        http POST /topics/t/jobs/cancel -d '{"jobs":[1,-1]}'
+        problem 400 '"jobs"\[1\]'
+        http POST /topics/missing/jobs/cancel -d '{"jobs":[1]}'
+        problem 404
+}

@@ -1,0 +1,280 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Control of single jobs: drmqctl jobs list, cancel and run, and dlq retry and delete.
+# shellcheck disable=SC2016 # the commands of --exec expand their own variables
+
+load ../../lib/drmq
+load ../../lib/access
+load ../../lib/cluster
+load ../../lib/workers
+topic=t$BATS_TEST_NUMBER
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+setup() { cd "$BATS_TEST_TMPDIR" || return; }
+
+teardown() {
+        stop_workers
+        [ -z "${cluster:-}" ] || cluster_teardown
+        [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
+}
+
+own_daemon() {
+        start_drmqd_as "$topic" "$@"
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+}
+
+# Creates the topic and these groups.
+make_queue() {
+        local group
+
+        drmqctl topics create "$topic" --if-not-exists
+        for group; do drmq-recv "$topic" -g "$group" -e; done
+}
+
+field() { drmqctl jobs list "${group:-g}" "$topic" --state "$1" --json --limit 5000 | jq -r "$2" | xargs; } # STATE FILTER
+has_jobs() { [ "$(field "$1" .value | wc -w)" = "$2" ]; }
+take() { timeout 30 drmq-recv "$topic" -g "$@" | xargs; }
+results() { cut -f 1-3 <<<"$output" | xargs; }
+state_of() { drmqctl groups why "$1" "$topic" "$2" --json | jq -r .state; }
+lag_of() { drmqctl groups list --json | jq --arg g "$1" --arg t "$topic" 'select(.group == $g and .topic == $t) | .lag'; }
+
+kill_all() { # N
+        timeout 60 drmq-recv "$topic" -g g -e --exec 'echo no luck >&2; exit 100'
+        wait_until has_jobs dead "$1"
+}
+
+@test "each state lists its jobs, with the last error and a safe preview" {
+        drmq-send "$topic" --priority 2 doomed
+        kill_all 1
+        drmq-send "$topic" failing
+        start_worker "$topic" --backoff 1h --exec 'printf "first\nsmtp \033[31mdown\n" >&2; exit 3'
+        wait_until has_jobs retrying 1
+        stop_workers
+        drmq-send "$topic" slow
+        start_worker "$topic" --exec 'sleep 60'
+        wait_until has_jobs running 1
+        drmqctl groups pause g "$topic"
+        drmq-send "$topic" --delay 1h later
+        printf 'a\033]0;x\a\tb\0\377%0300d' 0 >odd
+        drmq-send "$topic" --file odd
+
+        [ "$(field dead '"\(.job),\(.priority),\(.attempts),\(.exit_status),\(.error)"')" = "0:0,2,1,100,no luck" ]
+        [ "$(field running '"\(.job),\(.attempts),\(.value)"')" = 0:2,1,slow ]
+        for state in retrying delayed; do
+                drmqctl jobs list g "$topic" --state $state --json |
+                        jq -e '.due_time | sub("\\..*"; "Z") | fromdate - now | . > 200 and . <= 3600'
+        done
+        run_timeout drmqctl jobs list g "$topic" --state retrying
+        [[ $output == $'0:1\tretrying\t0\t1\t'*$'\t3\tsmtp '*$'down\t-\tfailing' && $output != *$'\033'* ]]
+        run_timeout drmqctl jobs list g "$topic" --state ready
+        [[ $output == $'0:4\tready'*000... && $output != *[$'\033\a\377']* && ${#output} -lt 120 ]]
+        [ "$(field ready '"\(.value_bytes),\(.truncated),\(.value_base64 | length)"')" = 311,true,344 ]
+        kill -- "-$worker"
+}
+
+@test "pages cover all partitions, each job once" {
+        drmqctl topics create "$topic" --partitions 3
+        make_queue g
+        for p in 0 2; do seq 1200 | drmq-send "$topic" --partition $p; done
+        cursor=0-0-0
+        while [ -n "$cursor" ]; do
+                drmqctl jobs list g "$topic" --state ready --limit 1100 --cursor "$cursor" >>all 2>err
+                cursor=$(sed -n 's/.*--cursor //p' err)
+        done
+        cut -f 1 all | cmp - <(seq -f 0:%g 0 1199 && seq -f 2:%g 0 1199)
+        [ "$(drmqctl jobs list g "$topic" --state ready | wc -l)" = 100 ]
+        run_timeout drmqctl jobs cancel "$topic" 5
+        expect 2
+        says 'has 3 partitions, so job 5 must be named as PARTITION:5'
+}
+
+@test "a cancelled job reaches no lease group, also after a reset or a restart" {
+        own_daemon
+        make_queue g fast
+        drmq-send "$topic" a b c
+        drmq-send "$topic" --delay 1h d
+        [ "$(take fast -n 1)" = a ]
+
+        run_timeout drmqctl jobs cancel "$topic" 1 0:3
+        expect 0
+        [ "$(results)" = "0:1 fast cancelled 0:1 g cancelled 0:3 fast cancelled 0:3 g cancelled" ]
+        for _ in 1 2; do
+                run_timeout drmqctl jobs cancel "$topic" 0 9
+                expect 7
+                [ "$(results)" = "0:0 fast finished 0:0 g cancelled 0:9 - not-found" ]
+        done
+        [ "$(field ready .value)/$(field delayed .value)/$(lag_of g)/$(state_of g 1)" = c//1/cancelled ]
+        drmqctl metrics | grep -qx 'drmq_job_changes_total{action="cancel"} 3'
+
+        stop_drmqd "$topic" KILL
+        own_daemon
+        drmqctl groups reset fast "$topic" --to beginning --yes
+        for group in g fast new; do [ "$(take $group -e)" = c ]; done
+        [ "$(drmq-recv "$topic" -n 3 | xargs)" = "a b c" ]
+}
+
+@test "a running job is reported, and is not retried" {
+        drmq-send "$topic" a
+        start_worker "$topic" --backoff 1ms --exec 'echo run; until [ -e "$dir/go" ]; do sleep 0.02; done; exit 1'
+        wait_until has_lines out 1
+        run_timeout drmqctl jobs cancel "$topic" 0
+        expect 1
+        [ "$(results)" = "0:0 g running" ]
+        touch go
+        is_cancelled() { [ "$(state_of g 0)" = cancelled ]; }
+        wait_until is_cancelled
+        [ "$(cat out)/$(lag_of g)" = run/0 ]
+}
+
+@test "run makes one job due for one group" {
+        make_queue g other
+        drmq-send "$topic" --delay 1h a b c
+        drmqctl jobs run g "$topic" 1
+        [ "$(field ready .value)/$(field delayed .value)/$(group=other field delayed .value)" = "b/a c/a b c" ]
+
+        start_worker "$topic" --backoff 1h --exec 'exit 1'
+        wait_until has_jobs retrying 1
+        stop_workers
+        drmqctl jobs run g "$topic" 1
+        [ "$(field ready '"\(.value),\(.attempts)"')/$(take g -n 1)" = b,1/b ]
+        drmq-send "$topic" last
+        [ "$(take other -n 1)/$(take new -n 1)" = last/last ]
+        run_timeout drmqctl jobs run g "$topic" 1
+        expect 1
+        [ "$(results)" = "0:1 g finished" ]
+}
+
+@test "a retry reaches its group only, with its priority, after the original is gone" {
+        make_queue g idle
+        drmq-send "$topic" --priority 3 --json <<<'{"key":"k","value":"charge","headers":{"h":"1","drmq-dead-why":"own"}}'
+        drmq-send "$topic" spare
+        contents() { jq -c '[.timestamp, .key, .value, .headers, .priority]'; }
+        drmq-recv "$topic" -n 1 --json | contents >original
+        kill_all 2
+        drmqctl topics purge "$topic" --yes
+        drmq-send "$topic" before
+        [ "$(take idle -e)" = before ]
+
+        run_timeout drmqctl dlq retry g "$topic" 0 --json
+        expect 0
+        jq -e '.result == "retried" and .new_job == "0:3"' <<<"$output"
+        run_timeout drmqctl dlq retry g "$topic" 0
+        expect 1
+        [ "$(results)" = "0:0 g not-dead" ]
+        [ "$(field dead .value)/$(dead value)/$(field ready .value)/$(lag_of idle)" = "spare/spare/before charge/0" ]
+
+        drmq-send "$topic" after
+        [ "$(take idle -e)/$(take new -e)/$(take ordered --ordered -e)" = "after/before after/before after" ]
+        [ "$(drmq-recv "$topic" -e | xargs)" = "before after" ]
+        [ "$(drmq-recv "$topic" -e --dir "$(drmqd_dir)/data" | xargs)" = "before after" ]
+        drmq-recv "$topic" -g g -n 1 --json | contents | cmp original -
+}
+
+@test "a retried job can die again, and a deleted letter is not redriven" {
+        make_queue g other
+        drmq-send "$topic" a b c
+        kill_all 3
+        drmqctl dlq delete g "$topic" 1
+        drmqctl dlq retry g "$topic" 2
+        kill_all 2
+        [ "$(field dead '"\(.job)=\(.value)"')" = "0:0=a 0:3=c" ]
+        run_timeout drmqctl dlq redrive g "$topic"
+        expect 0
+        says "use: drmqctl dlq retry g $topic"
+        [ "$(take g -e)" = "a c" ]
+}
+
+@test "with a limit per key, a retry waits for its key and a cancellation frees it" {
+        own_daemon
+        drmqctl groups alter g --per-key 1
+        drmq-send "$topic" -K : k:dead
+        kill_all 1
+        drmq-send "$topic" -K : k:failing
+        start_worker "$topic" --backoff 1h --exec '[ "$(cat)" != failing ]'
+        wait_until has_jobs retrying 1
+        stop_workers
+        drmqctl dlq retry g "$topic"
+        drmq-send "$topic" -K : other:free
+        [ "$(take g -n 1)" = free ]
+        drmqctl jobs cancel "$topic" 1
+        [ "$(take g -n 1)" = dead ]
+}
+
+@test "a retry survives compaction, and replaces no value" {
+        drmqctl topics create "$topic" --cleanup compact
+        drmq-send "$topic" -K : k:old
+        kill_all 1
+        drmq-send "$topic" -K : k:middle
+        drmqctl dlq retry g "$topic"
+        drmq-send "$topic" -K : k:new
+        drmqctl clean --wait
+        [ "$(drmq-recv "$topic" -e)/$(take g -e)" = "new/old new" ]
+}
+
+@test "concurrent retries and a redrive, through a failover, send each job once" {
+        cluster_setup
+        cluster_start 3
+        export DRMQ_BROKERS
+        DRMQ_BROKERS=$(cluster_brokers)
+        seq 300 | drmq-send "$topic"
+        kill_all 300
+        drmqctl dlq retry g "$topic" 7
+        pids=()
+        for verb in retry retry redrive retry; do
+                timeout 60 drmqctl dlq $verb g "$topic" >>out 3>&- &
+                pids+=($!)
+        done
+        cluster_kill "$(cluster_leader 1)"
+        for pid in "${pids[@]}"; do wait "$pid" || true; done
+        drmqctl dlq retry g "$topic"
+        timeout 60 drmq-recv "$topic" -g g -e | sort -n | cmp - <(seq 300)
+}
+
+@test "groups that read by offset, missing groups and old clusters get a clear error" {
+        drmq-send "$topic" a
+        drmq-recv "$topic" -g g --ordered -e --exec 'exit 100'
+        for command in "dlq retry g $topic" "jobs run g $topic 0" "jobs list g $topic --state ready"; do
+                # shellcheck disable=SC2086
+                run_timeout drmqctl $command
+                expect 1
+                says 'reads topic .* by offset'
+        done
+        run_timeout drmqctl jobs cancel "$topic" 0
+        expect 1
+        says 'affects only lease groups'
+        drmqctl dlq delete g "$topic" 0
+        for command in "dlq retry nobody $topic" "jobs list nobody $topic --state "{dead,ready}; do
+                # shellcheck disable=SC2086
+                run_timeout drmqctl $command
+                expect 1
+                says 'nobody does not exist'
+        done
+        run_timeout drmqctl jobs cancel "$topic" 1:x
+        expect 2
+
+        own_daemon --set cluster.feature_level=7
+        drmq-send "$topic" a
+        run_timeout drmqctl jobs cancel "$topic" 0
+        expect 1
+        says 'until every node runs'
+}
+
+@test "a retry needs the right to write, and a cancellation hides other groups" {
+        own_daemon
+        # shellcheck disable=SC2034 # for as()
+        TCP=$(cat "$(drmqd_dir "$topic")/address")
+        make_queue g secret
+        drmq-send "$topic" a
+        kill_all 1
+        add_user worker
+        drmqctl acl allow worker read --topic "$topic" --group g --group 'drmqctl-*'
+        as worker drmqctl jobs list g "$topic" --state dead | grep -q 'no luck'
+        denied worker write drmqctl dlq retry g "$topic"
+        denied worker manage drmqctl dlq delete g "$topic" 0
+        drmqctl acl allow worker write --topic "$topic"
+        as worker drmqctl dlq retry g "$topic"
+        run --separate-stderr as worker drmqctl jobs cancel "$topic" 0 1
+        [ "$(results)" = "0:0 g finished 0:0 - cancelled 0:1 g cancelled" ]
+}
