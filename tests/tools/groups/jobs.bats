@@ -203,13 +203,14 @@ kill_all() { # N
 }
 
 @test "a retry survives compaction, and replaces no value" {
-        drmqctl topics create "$topic" --cleanup compact
+        drmqctl topics create "$topic" --cleanup compact --tombstone-retention 1s
         drmq-send "$topic" -K : k:old
         kill_all 1
         drmq-send "$topic" -K : k:middle
         drmqctl dlq retry g "$topic"
-        drmq-send "$topic" -K : k:new
-        drmqctl clean --wait
+        drmq-send "$topic" --json <<<'{"key":"k","value":"new"}'$'\n''{"key":"gone","value":null}'
+        is_compacted() { drmqctl clean --wait && [ "$(drmq-recv "$topic" -e -f '%k\n')" = k ]; }
+        patience=30 wait_until is_compacted
         [ "$(drmq-recv "$topic" -e)/$(take g -e)" = "new/old new" ]
 }
 
