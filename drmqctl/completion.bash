@@ -5,7 +5,7 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --produce --consume --requests --connections --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
 
         case $prev in
         --breaker)
@@ -61,6 +61,9 @@ _drmqctl() {
         --user | --topic | --group | --expires | --label | --produce | --consume | --requests | --connections)
                 return
                 ;;
+        --cron | --zone | --every | --key | --value | --header | --priority)
+                return
+                ;;
         --ca | --cert | --cert-key | --password-file | --token-file)
                 _drmq_files
                 return
@@ -79,13 +82,14 @@ _drmqctl() {
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --expires= --label= \
                         --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
                         --produce= --consume= --requests= --connections= \
+                        --cron= --zone= --every= --key= --value= --header= --priority= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version
                 return
         fi
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq whoami users acl tokens quota connections log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq schedules whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume
@@ -119,6 +123,12 @@ _drmqctl() {
                 ;;
         tokens)
                 _drmq_offer list create revoke
+                ;;
+        schedules)
+                _drmq_offer list add pause resume run remove
+                ;;
+        'schedules list' | 'schedules pause' | 'schedules resume' | 'schedules run' | 'schedules remove')
+                _drmq_offer "$(_drmq_ask drmqctl schedules list)"
                 ;;
         quota)
                 _drmq_offer list set remove

@@ -65,6 +65,13 @@ _arguments -C -s -S \
         '*--group=[acl allow, revoke\: groups; repeatable]:pattern: ' \
         '--expires=[tokens create\: expire after TIME (default never)]:time: ' \
         '--label=[tokens create\: a note for tokens list]:text: ' \
+        '--cron=[schedules add\: fire at these times]:cron: ' \
+        '--zone=[schedules add\: time zone of --cron (default UTC)]:zone: ' \
+        '--every=[schedules add\: fire at this interval]:every: ' \
+        '--key=[schedules add\: key of the message]:key: ' \
+        '--value=[schedules add\: value of the message (default empty)]:value: ' \
+        '*--header=[schedules add\: a header; repeatable]:header: ' \
+        '--priority=[schedules add\: priority from 0 (default) to 3]:priority: ' \
         '--produce=[quota set\: bytes in, such as 10M/s, or none]:limit: ' \
         '--consume=[quota set\: bytes out, such as 10M/s, or none]:limit: ' \
         '--requests=[quota set\: requests, such as 500/s, or none]:limit: ' \
@@ -105,6 +112,7 @@ first)
                 'users:list, add, passwd, role, remove'
                 'acl:list, allow, revoke'
                 'tokens:list, create, revoke'
+                'schedules:list, add, pause, resume, run, remove'
                 'quota:list, set, remove'
                 'connections:list who is connected, on all nodes'
                 'log:dump, verify, salvage, accept-loss'
@@ -222,6 +230,19 @@ rest)
                                 'list:list permission rules'
                                 'allow:grant rights on topics or groups'
                                 'revoke:take rights away'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        schedules)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list schedules with their state and next time'
+                                'add:append a message to a topic at recurring times'
+                                'pause:stop a schedule until it is resumed'
+                                'resume:continue a schedule with its next occurrence'
+                                'run:append the message of a schedule now'
+                                'remove:remove a schedule'
                         )
                         _describe verb verbs
                 fi

@@ -11,6 +11,7 @@
 #include "base/format.h"
 #include "base/parse.h"
 #include "batch/batch.h"
+#include "drmqctl/schedule-text.h"
 #include "state/topic-configs.h"
 #include "state/group.h"
 
@@ -395,6 +396,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         case ADMIN_GROUP_CONFIG:
                 describe_group_config(b, line, n_line);
                 break;
+        case ADMIN_SCHEDULE:
+                describe_schedule(b, t->node, line, n_line);
+                break;
         case ADMIN_BALANCING:
                 x = byte_reader_uleb(b);
                 y = byte_reader_u8(b);
@@ -761,6 +765,10 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                                 n_line,
                                 "the log is %" PRIu64 " ms ahead of the clock",
                                 byte_reader_uleb(b));
+                break;
+        case GROUP_OP_SCHEDULE:
+        case GROUP_OP_UNSCHEDULE:
+                describe_schedule_status(b, op == GROUP_OP_SCHEDULE, line, n_line);
                 break;
         case GROUP_OP_LIMITS:
                 describe_limits(b, line, n_line);

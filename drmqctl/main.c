@@ -15,6 +15,7 @@
 #include "drmqctl/jobs.h"
 #include "drmqctl/quotas.h"
 #include "drmqctl/dedup.h"
+#include "drmqctl/schedules.h"
 #include "drmqctl/scrub.h"
 #include "drmqctl/users.h"
 #include "drmqctl/view.h"
@@ -260,6 +261,33 @@ static const struct option_spec options[] = {
           "quota set: requests, such as 500/s, or none",
           true },
         { ARG_QUOTA_CONNECTIONS, "connections", "N", "quota set: connections, or none", true },
+        { ARG_SCHEDULE_CRON,
+          "cron",
+          "EXPRESSION",
+          "schedules add: fire at these times, such as '0 3 * * *'",
+          true },
+        { ARG_SCHEDULE_ZONE,
+          "zone",
+          "NAME",
+          "schedules add: time zone of --cron (default UTC)",
+          true },
+        { ARG_SCHEDULE_EVERY, "every", "TIME", "schedules add: fire at this interval", true },
+        { ARG_SCHEDULE_KEY, "key", "TEXT", "schedules add: key of the message", true },
+        { ARG_SCHEDULE_VALUE,
+          "value",
+          "TEXT",
+          "schedules add: value of the message (default empty)",
+          true },
+        { ARG_SCHEDULE_HEADER,
+          "header",
+          "NAME=VALUE",
+          "schedules add: a header; repeatable",
+          true },
+        { ARG_SCHEDULE_PRIORITY,
+          "priority",
+          "N",
+          "schedules add: priority from 0 (default) to 3",
+          true },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
         OPTIONS_TLS,
         OPTIONS_IDENTITY,
@@ -291,6 +319,11 @@ static const int group_alter_options[] = { ARG_RATE,          ARG_GROUP_CONCURRE
                                            ARG_GROUP_PER_KEY, ARG_GROUP_LEASE,
                                            ARG_GROUP_TRIES,   ARG_GROUP_BACKOFF,
                                            ARG_GROUP_BREAKER, 0 };
+static const int schedule_options[] = {
+        ARG_SCHEDULE_CRON,     ARG_SCHEDULE_ZONE,  ARG_SCHEDULE_EVERY,
+        ARG_SCHEDULE_KEY,      ARG_SCHEDULE_VALUE, ARG_SCHEDULE_HEADER,
+        ARG_SCHEDULE_PRIORITY, ARG_PARTITION,      0
+};
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
@@ -312,6 +345,9 @@ static const struct option_spec transfer_to = {
 };
 static const struct option_spec reset_to = {
         ARG_TO, "to", "WHERE", "beginning, end, an offset, -N or a time (required)", true
+};
+static const struct option_spec schedule_partition = {
+        ARG_PARTITION, "partition", "N", "the partition (default: by key, or else by name)", true
 };
 static const struct option_spec salvage_to = {
         ARG_TO, "to", "DIR", "the directory to create (required)", true
@@ -769,6 +805,57 @@ static const struct verb verbs[] = {
           dlq_purge,
           .example = "dlq purge billing orders",
           .details = "Asks for confirmation on a terminal, and otherwise needs --yes." },
+        { "schedules list",
+          "[NAME]",
+          0,
+          1,
+          NULL,
+          "list schedules with their state and next time",
+          schedules_list,
+          .example = "schedules list" },
+        { "schedules add",
+          "NAME TOPIC",
+          2,
+          2,
+          schedule_options,
+          "append a message to a topic at recurring times",
+          schedules_add,
+          .example = "schedules add ping checks --every 5s --value ping",
+          .details =
+                  "Either --cron or --every is required. The fields of --cron are minute, hour, day of month, month and day of week: '0 3 * * *' is 03:00 every day.",
+          .own_option = &schedule_partition },
+        { "schedules pause",
+          "NAME",
+          1,
+          1,
+          NULL,
+          "stop a schedule until it is resumed",
+          schedules_pause,
+          .example = "schedules pause nightly" },
+        { "schedules resume",
+          "NAME",
+          1,
+          1,
+          NULL,
+          "continue a schedule with its next occurrence",
+          schedules_resume,
+          .example = "schedules resume nightly" },
+        { "schedules run",
+          "NAME",
+          1,
+          1,
+          NULL,
+          "append the message of a schedule now",
+          schedules_run,
+          .example = "schedules run nightly" },
+        { "schedules remove",
+          "NAME",
+          1,
+          1,
+          NULL,
+          "remove a schedule",
+          schedules_remove,
+          .example = "schedules remove nightly" },
         { "whoami",
           "",
           0,
@@ -990,6 +1077,8 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return groups_alter_parse_option(o, id - ARG_GROUP_SETTING, value);
         if (id >= ARG_QUOTA_PRODUCE && id <= ARG_QUOTA_CONNECTIONS)
                 return quota_parse_option(o, id, value);
+        if (id >= ARG_SCHEDULE_CRON && id <= ARG_SCHEDULE_PRIORITY)
+                return schedules_parse_option(o, id, value);
 
         switch (id) {
         case ARG_TABLE:

@@ -160,6 +160,25 @@ static void find_corrupt_nodes(drmq_client *client, struct findings *f) {
                              info->corrupt_nodes[i]);
 }
 
+/* Only the leaders know this, so it is asked only of a cluster that is otherwise healthy. */
+static void find_stuck_schedules(drmq_client *client, struct findings *f) {
+        const struct drmq_schedule_info *infos;
+        size_t n, n_stuck = 0;
+
+        if (f->health != CLUSTER_HEALTHY ||
+            drmq_schedules_list(client, /* name= */ NULL, &infos, &n) < 0)
+                return;
+        for (size_t i = 0; i < n; i++)
+                n_stuck += infos[i].state == DRMQ_SCHEDULE_BLOCKED ||
+                           infos[i].state == DRMQ_SCHEDULE_SUSPENDED;
+        if (n_stuck > 0)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "%zu schedule%s cannot fire (see drmqctl schedules list)",
+                             n_stuck,
+                             n_stuck == 1 ? "" : "s");
+}
+
 /* Returns "healthy", "degraded: node 3 is down, …" or "no quorum: …" as a new string, or NULL. */
 static char *describe_state(const struct findings *f, bool is_screen) {
         static const char *const names[] = {
@@ -378,6 +397,7 @@ int status_show(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         find_corrupt_nodes(v->client, &s.findings);
+        find_stuck_schedules(v->client, &s.findings);
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");

@@ -18,7 +18,7 @@ static bool get_header(const drmq_message *m, size_t i, struct header *h) {
         return drmq_message_header(m, i, &h->name, &h->name_size, &h->value, &h->value_size) >= 0;
 }
 
-static json_t *bytes_to_json(const void *p, size_t n) {
+json_t *bytes_to_json(const void *p, size_t n) {
         _cleanup_(mem_freep) char *encoded = NULL;
 
         if (!p)
@@ -29,16 +29,14 @@ static json_t *bytes_to_json(const void *p, size_t n) {
         return json_pack("{ss}", "base64", encoded);
 }
 
-static int add_to_object(json_t *headers, const struct header *h) {
-        json_t *earlier = json_object_getn(headers, h->name, h->name_size);
-        json_t *value = bytes_to_json(h->value, h->value_size);
+int headers_json_add(json_t *headers, const char *name, size_t name_size, const void *p, size_t n) {
+        json_t *earlier = json_object_getn(headers, name, name_size);
+        json_t *value = bytes_to_json(p, n);
 
         if (json_is_array(earlier))
                 return json_array_append_new(earlier, value);
-        return json_object_setn_new_nocheck(headers,
-                                            h->name,
-                                            h->name_size,
-                                            earlier ? json_pack("[Oo]", earlier, value) : value);
+        return json_object_setn_new_nocheck(
+                headers, name, name_size, earlier ? json_pack("[Oo]", earlier, value) : value);
 }
 
 static int add_to_list(json_t *headers, const struct header *h) {
@@ -64,7 +62,9 @@ static void put_headers(struct writer *w, const drmq_message *m) {
                 is_list = !utf8_is_valid(h.name, h.name_size);
         headers = is_list ? json_array() : json_object();
         for (size_t i = 0; get_header(m, i, &h); i++)
-                if ((is_list ? add_to_list(headers, &h) : add_to_object(headers, &h)) < 0)
+                if ((is_list ? add_to_list(headers, &h)
+                             : headers_json_add(
+                                       headers, h.name, h.name_size, h.value, h.value_size)) < 0)
                         w->error = -ENOMEM;
         writer_put_tree(w, headers);
 }

@@ -11,9 +11,16 @@
  * not UTF-8, "headers" is a list of {"key":...,"value":...}. The produce route accepts all these forms.
  */
 
+#include <jansson.h>
+
 #include "cli/writer.h"
 #include "drmq.h"
 
 /* Writes the fields without the braces, so that the caller can add its own. */
 void message_put_fields(struct writer *w, const drmq_message *m);
 void message_put(struct writer *w, const drmq_message *m);
+
+/* Returns a string, null, or {"base64":"..."}. NULL: no memory. */
+json_t *bytes_to_json(const void *p, size_t n);
+/* Adds a header whose name is UTF-8 to the object @headers. Return: 0; -1 no memory. */
+int headers_json_add(json_t *headers, const char *name, size_t name_size, const void *p, size_t n);

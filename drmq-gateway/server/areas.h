@@ -24,6 +24,7 @@
         X(group_settings) \
         X(jobs) \
         X(consumer_groups) \
+        X(schedules) \
         X(openapi) \
         /* end */
 /* clang-format on */

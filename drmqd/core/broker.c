@@ -44,6 +44,7 @@
 #include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/produce-open.h"
+#include "drmqd/core/service/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "log/recovery.h"
@@ -298,8 +299,10 @@ static void on_settle(struct broker *b) {
                 auth_settle(b);
                 ordered_settle(b->ordered);
                 classic_settle(b->classic);
-                for (size_t i = 0; i < b->n_shards; i++)
+                for (size_t i = 0; i < b->n_shards; i++) {
+                        scheduler_settle(b->shards[i]->scheduler);
                         coordinator_settle(b->shards[i]->coordinator);
+                }
                 peering_settle(b);
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
@@ -546,8 +549,11 @@ static int broker_open_shard(struct broker *b,
                 r = settings_sync_new(b, s, &s->settings);
         if (r >= 0 && number != SHARD_METADATA)
                 r = enforcer_new(b, s, &s->enforcer);
+        if (r >= 0 && number != SHARD_METADATA)
+                r = scheduler_new(b, s, &s->scheduler);
         if (r < 0) {
                 s->settings = settings_sync_free(s->settings);
+                s->enforcer = enforcer_free(s->enforcer);
                 s->coordinator = coordinator_free(s->coordinator);
                 shard_free(s);
                 return r;
@@ -590,6 +596,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         ship_forget(b->ships, s);
         mender_forget(b->mender, number);
         scrubber_forget(b->scrubber, s);
+        s->scheduler = scheduler_free(s->scheduler);
         s->enforcer = enforcer_free(s->enforcer);
         s->settings = settings_sync_free(s->settings);
         s->coordinator = coordinator_free(s->coordinator);
@@ -885,6 +892,9 @@ struct broker *broker_free(struct broker *b) {
                 b->shards[i]->enforcer = enforcer_free(b->shards[i]->enforcer);
         for (size_t i = 0; i < b->n_shards; i++)
                 b->shards[i]->settings = settings_sync_free(b->shards[i]->settings);
+        for (size_t i = 0; i < b->n_shards; i++)
+                b->shards[i]->scheduler = scheduler_free(b->shards[i]->scheduler);
+        b->zones = zone_cache_free(b->zones);
         b->ships = ships_free(b->ships);
         b->mender = mender_free(b->mender);
         b->range_reads = range_reads_free(b->range_reads);

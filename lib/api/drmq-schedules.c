@@ -8,8 +8,6 @@
 #include "base/alloc.h"
 #include "base/parse.h"
 
-#define FEATURE_LEVEL 8u
-
 struct row {
         struct drmq_schedule_info info;
         uint64_t id, partition_id, shard;
@@ -41,10 +39,16 @@ static int not_found(drmq_client *c, const char *name) {
 }
 
 static int begin(drmq_client *c, const char *name) {
-        const int r = name ? check_name(c, name) : 0;
-
         client_forget(c);
-        return r < 0 ? r : client_check_level(c, FEATURE_LEVEL, "Schedules");
+        return name ? check_name(c, name) : 0;
+}
+
+static int explain(drmq_client *c, int r) {
+        if (r == -EOPNOTSUPP)
+                client_say(
+                        c,
+                        "Schedules are not available until every node of the cluster runs version 0.4.0 or later");
+        return r;
 }
 
 /* ---- Listing ---- */
@@ -165,7 +169,7 @@ static int ask_shard(struct listing *l, uint64_t shard, const char *name) {
                                    on_page,
                                    l);
         while (r >= 0 && l->after[0]);
-        return r;
+        return explain(l->client, r);
 }
 
 static int ask_definitions(struct listing *l, const char *name) {
@@ -263,7 +267,7 @@ static int send_change(drmq_client *c,
                            m->name);
                 return -EEXIST;
         }
-        return r >= 0 && ret->is_gone ? not_found(c, m->name) : r;
+        return r >= 0 && ret->is_gone ? not_found(c, m->name) : explain(c, r);
 }
 
 static ProtobufCBinaryData bytes_of(const void *p, size_t n) {

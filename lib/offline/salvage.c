@@ -554,6 +554,27 @@ static int append_group_configs(struct writer_log *l, const struct state *topics
         return 0;
 }
 
+/* The users have new ids in the new log. A schedule whose owner was removed gets an id that none has. */
+static int append_schedules(struct writer_log *l, const struct state *topics) {
+        struct byte_writer w = {};
+
+        MAP_FOREACH(&topics->schedules.by_name, n) {
+                struct schedule x = *CONTAINER_OF(n, struct schedule, by_name);
+                const struct access_user *u = access_find_user(&topics->access, x.owner);
+                int r;
+
+                x.owner_id = u && u->id == x.owner_id
+                                     ? access_find_user(&l->state->access, x.owner)->id
+                                     : 0;
+                schedule_write_add(&w, /* call= */ 0, &x);
+                r = w.size < ACCESS_BYTES && map_next(n) ? 0
+                                                         : append_admin(l, &w, /* time_ms= */ 0);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
 static int append_settings(struct writer_log *l, const struct topic *t) {
         struct byte_writer w = {};
         struct topic_draft d;
@@ -644,6 +665,8 @@ static int salvage_topics(struct salvage *s,
                 r = append_group_configs(&l, topics);
         if (r >= 0)
                 r = append_access(s, &l, topics);
+        if (r >= 0)
+                r = append_schedules(&l, topics);
         return r < 0 ? r : writer_log_finish(&l);
 }
 
@@ -934,6 +957,24 @@ static int append_deletions(struct writer_log *l, const struct state *messages) 
         return append_admin(l, &w, /* time_ms= */ 0);
 }
 
+/* One entry is enough: a status takes less than 200 bytes. */
+static int append_schedule_statuses(struct writer_log *l, const struct state *messages) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        MAP_FOREACH(&messages->schedules.progress, n) {
+                const struct schedule_progress *p =
+                        CONTAINER_OF(n, struct schedule_progress, by_id);
+
+                schedule_write_status(&w, p->id, &p->status);
+        }
+        if (w.failed || w.size == 0)
+                return byte_writer_result(&w);
+        return writer_log_append(l,
+                                 &(struct entry){ .kind = ENTRY_GROUP,
+                                                  .body = w.data,
+                                                  .body_bytes = (uint32_t) w.size });
+}
+
 /* What groups have committed, all at once. */
 static int append_positions(struct writer_log *l, const struct state *messages) {
         _cleanup_(byte_writer_done) struct byte_writer w = {};
@@ -1176,6 +1217,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         r = append_deletions(&l, messages);
         if (r >= 0)
                 r = append_positions(&l, messages);
+        if (r >= 0)
+                r = append_schedule_statuses(&l, messages);
         if (r >= 0)
                 r = salvage_groups(&l, messages);
         return r < 0 ? r : writer_log_finish(&l);

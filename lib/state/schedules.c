@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/cron.h"
 #include "base/parse.h"
+#include "state/schedule-codec.h"
 #include "state/schedule-message.h"
 #include "state/state.h"
 
@@ -20,7 +21,7 @@ static int progress_compare(const void *id, const struct map_node *n) {
         return CMP(*(const uint64_t *) id, CONTAINER_OF(n, struct schedule_progress, by_id)->id);
 }
 
-static struct schedule *schedule_free(struct schedule *x) {
+struct schedule *schedule_free(struct schedule *x) {
         if (!x)
                 return NULL;
         mem_free(x->name);
@@ -30,7 +31,6 @@ static struct schedule *schedule_free(struct schedule *x) {
         mem_free(x->message);
         return mem_free(x);
 }
-DEFINE_CLEANUP(struct schedule *, schedule_free)
 
 static void schedule_remove(struct schedules *ss, struct schedule *x) {
         map_remove(&ss->by_name, &x->by_name);
@@ -120,10 +120,8 @@ static void write_schedule(struct byte_writer *w, const struct schedule *x) {
         write_time(w, x->first_ms);
 }
 
-/* Return: 1 it was added; 0 it breaks I1, or its name or id is taken; -EBADMSG; -ENOMEM. */
-static int read_schedule(struct state *s, struct byte_reader *b, uint64_t index) {
+int schedule_read(struct byte_reader *b, struct schedule **ret) {
         _cleanup_(schedule_freep) struct schedule *x = new0(struct schedule, 1);
-        struct schedules *ss = &s->schedules;
         struct schedule_message decoded;
         const uint8_t *message;
 
@@ -150,13 +148,25 @@ static int read_schedule(struct state *s, struct byte_reader *b, uint64_t index)
         if (x->owner_kind >= _SCHEDULE_OWNER_MAX ||
             !schedule_message_decode(message, x->message_bytes, &decoded))
                 return -EBADMSG;
+        x->message = mem_dup(message, x->message_bytes);
+        if (!x->message)
+                return -ENOMEM;
+        *ret = TAKE_PTR(x);
+        return 0;
+}
+
+/* Return: 1 it was added; 0 it breaks I1, or its name or id is taken; -EBADMSG; -ENOMEM. */
+static int add_schedule(struct state *s, struct byte_reader *b, uint64_t index) {
+        _cleanup_(schedule_freep) struct schedule *x = NULL;
+        struct schedules *ss = &s->schedules;
+        const int r = schedule_read(b, &x);
+
+        if (r < 0)
+                return r;
         if (schedule_find(s, x->name) || schedule_find_id(s, x->id) ||
             !state_topic_partition(s, x->partition_id) || !schedules_have_room(s, x->message_bytes))
                 return 0;
 
-        x->message = mem_dup(message, x->message_bytes);
-        if (!x->message)
-                return -ENOMEM;
         x->changed_index = index;
         (void) map_insert(&ss->by_name, x->name, &x->by_name, NULL);
         (void) map_insert(&ss->by_id, &x->id, &x->by_id, NULL);
@@ -218,8 +228,7 @@ int schedule_apply(struct state *s, struct byte_reader *b) {
         const uint8_t op = byte_reader_u8(b);
         struct byte_reader at_call = *b;
         const uint64_t call = byte_reader_le64(b);
-        const int r =
-                op == SCHEDULE_OP_ADD ? read_schedule(s, b, s->index) : apply_change(s, op, b);
+        const int r = op == SCHEDULE_OP_ADD ? add_schedule(s, b, s->index) : apply_change(s, op, b);
 
         return r > 0 && call != 0 ? state_apply_call(s, &at_call) : MIN(r, 0);
 }
@@ -259,9 +268,8 @@ void schedule_write_status(struct byte_writer *w,
                 byte_writer_le64(w, id);
 }
 
-int schedule_apply_status(struct state *s, struct byte_reader *b) {
-        const uint64_t id = byte_reader_le64(b);
-        struct schedule_status t = {}, *stored;
+int schedule_read_status(struct byte_reader *b, struct schedule_status *ret) {
+        struct schedule_status t = {};
         int64_t previous_ms = 0;
 
         t.epoch = byte_reader_uleb(b);
@@ -281,10 +289,16 @@ int schedule_apply_status(struct state *s, struct byte_reader *b) {
                 p->first_ms = previous_ms + read_time(b);
                 previous_ms = p->last_ms = p->first_ms + read_time(b);
         }
-        if (b->failed || previous_ms > SCHEDULE_NEVER_MS)
-                return -EBADMSG;
+        *ret = t;
+        return b->failed || previous_ms > SCHEDULE_NEVER_MS ? -EBADMSG : 0;
+}
 
-        stored = (struct schedule_status *) schedule_status_find(s, id);
+int schedule_apply_status(struct state *s, struct byte_reader *b) {
+        const uint64_t id = byte_reader_le64(b);
+        struct schedule_status t, *stored = (struct schedule_status *) schedule_status_find(s, id);
+
+        if (schedule_read_status(b, &t) < 0)
+                return -EBADMSG;
         if (!stored) {
                 struct schedule_progress *p = new0(struct schedule_progress, 1);
 
@@ -335,7 +349,7 @@ int schedules_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t i = 0; i < n; i++) {
                 const uint64_t index = byte_reader_uleb(b);
 
-                r = index < previous ? 0 : read_schedule(s, b, index);
+                r = index < previous ? 0 : add_schedule(s, b, index);
                 if (r <= 0)
                         return r < 0 ? r : -EBADMSG;
                 previous = index;

@@ -27,6 +27,8 @@
  *     deleted, revived
  *                   what topic settings and purges delete (keeper.h)
  *     latest        compaction keeps the latest value of each key (updater.h)
+ *     repeated, skipped
+ *                   each occurrence of a schedule is appended once, or reported as missed (timekeeper.h)
  *     owners, fenced
  *                   what the members of an ordered group are told (owners.h)
  *     kafka         what a Kafka client is told besides messages (kafka.h)

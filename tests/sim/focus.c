@@ -159,6 +159,16 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "schedules",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_TIMEKEEPER,
+                .acts = CRASHES | CUTS | ACT(PAUSE) | ACT(WALL_JUMPS) | ACT(WALL_YEARS) |
+                        ACT(DISK_FULL),
+                .pause_max_usec = USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "kafka",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,
@@ -192,6 +202,8 @@ unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed) {
                 parts |= SIM_PART_KAFKA_GROUP;
         if (seed % 4 == 3 || seed % 8 == 6)
                 parts |= SIM_PART_UPDATER | SIM_PART_CLEANER;
+        if (seed % 4 == 1)
+                parts |= SIM_PART_TIMEKEEPER;
         if (seed % 7 < 3)
                 parts |= SIM_PART_BALANCER;
         if (seed % 3 != 1)

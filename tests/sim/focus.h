@@ -26,6 +26,7 @@ enum sim_part {
         SIM_PART_BALANCER =
                 1U << 12U, /* more shards than fit on each node; cluster.replace_after is short */
         SIM_PART_GOSSIP = 1U << 13U, /* a cluster counts as large from five nodes on */
+        SIM_PART_TIMEKEEPER = 1U << 14U,
 };
 
 struct sim_focus {

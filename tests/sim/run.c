@@ -29,6 +29,7 @@
 #include "tests/sim/prober.h"
 #include "tests/sim/rot.h"
 #include "tests/sim/save.h"
+#include "tests/sim/timekeeper.h"
 #include "tests/sim/updater.h"
 #include "tests/sim/workers.h"
 
@@ -68,9 +69,10 @@ struct run {
         struct sim_kafka *kafka; /* NULL if there is none */
         struct sim_kafka_group *kafka_group;
         struct sim_keyed keyed;
-        struct sim_keeper *keeper;   /* NULL if there is none */
-        struct sim_updater *updater; /* NULL if there is none */
-        struct sim_owners owners;    /* all is NULL if there are none */
+        struct sim_keeper *keeper;         /* NULL if there is none */
+        struct sim_updater *updater;       /* NULL if there is none */
+        struct sim_owners owners;          /* all is NULL if there are none */
+        struct sim_timekeeper *timekeeper; /* NULL if there is none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
@@ -524,6 +526,7 @@ static void tear_down(struct run *run) {
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
+        sim_timekeeper_free(run->timekeeper);
         sim_updater_free(run->updater);
         sim_kafka_free(run->kafka);
         sim_kafka_group_free(run->kafka_group);
@@ -853,6 +856,10 @@ static bool updater_is_done(struct run *run) {
         return sim_updater_is_done(run->updater);
 }
 
+static bool timekeeper_is_done(struct run *run) {
+        return sim_timekeeper_is_done(run->timekeeper);
+}
+
 static bool keeper_is_done(struct run *run) {
         return sim_keeper_is_done(run->keeper);
 }
@@ -1043,6 +1050,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_UPDATER))
                 run->updater = sim_updater_start(&run->clients, o->seed);
+        if (run->check && has(run, SIM_PART_TIMEKEEPER))
+                run->timekeeper = sim_timekeeper_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_KAFKA))
                 run->kafka = sim_kafka_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_KAFKA_GROUP))
@@ -1064,6 +1073,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         sim_trace(run->verdict->trace, "no more faults");
         if (run->keeper)
                 sim_keeper_calm(run->keeper);
+        if (run->timekeeper)
+                sim_timekeeper_calm(run->timekeeper);
         if (run->updater)
                 sim_updater_calm(run->updater);
         if (run->owners.all) {
@@ -1099,6 +1110,10 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
             !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
                 return;
         run->keeper = sim_keeper_free(run->keeper);
+        if (run->timekeeper &&
+            !run_until(run, timekeeper_is_done, "the schedules are paused and read"))
+                return;
+        run->timekeeper = sim_timekeeper_free(run->timekeeper);
         if (run->updater && !run_until(run, updater_is_done, "only the latest values are left"))
                 return;
         run->updater = sim_updater_free(run->updater);

@@ -78,6 +78,10 @@ exercised() {
                 'replicas of dead nodes rebuilt' 'power cut'
 }
 
+@test "schedules fire under faults" {
+        exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
+}
+
 @test "the Kafka front end runs under faults" {
         exercised kafka 'Kafka batches acknowledged' 'Kafka commits acknowledged' 'power cut'
 }
@@ -158,6 +162,10 @@ exercised() {
 
 @test "planted: a commit is accepted from a former owner" {
         found stale-owner ordered-groups fenced
+}
+
+@test "planted: an occurrence and its progress are two entries" {
+        found fire-apart schedules repeated skipped
 }
 
 @test "planted: a checkpoint leaves producers out" {

@@ -54,6 +54,8 @@ static const char *const count_names[_SIM_COUNT_MAX] = {
         [SIM_COUNT_SCRUB_REPAIRS] = "files repaired by the scrubber",
         [SIM_COUNT_KAFKA_BATCHES] = "Kafka batches acknowledged",
         [SIM_COUNT_KAFKA_COMMITS] = "Kafka commits acknowledged",
+        [SIM_COUNT_OCCURRENCES] = "occurrences of schedules",
+        [SIM_COUNT_LATE_OCCURRENCES] = "occurrences that followed missed ones",
 };
 
 const char *sim_count_name(enum sim_count c) {

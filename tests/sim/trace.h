@@ -64,6 +64,9 @@ enum sim_count {
         /* In Kafka clients. */
         SIM_COUNT_KAFKA_BATCHES,
         SIM_COUNT_KAFKA_COMMITS,
+        /* In schedules. */
+        SIM_COUNT_OCCURRENCES,
+        SIM_COUNT_LATE_OCCURRENCES,
         _SIM_COUNT_MAX,
 };
 

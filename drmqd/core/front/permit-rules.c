@@ -389,6 +389,18 @@ void check_ordered_member(struct check *k, const void *message) {
                 need(k, RIGHT_READ, RESOURCE_TOPIC, q->topic[i]);
 }
 
+/* To pause, resume or remove a schedule, the handler requires its owner or the manage right. */
+void check_schedule_change(struct check *k, const void *message) {
+        const Drmq__Proto__ScheduleChangeRequest *q = message;
+
+        if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD)
+                need(k, RIGHT_WRITE, RESOURCE_TOPIC, q->schedule->topic);
+        else if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN)
+                need_partition(k, RIGHT_WRITE, q->schedule->partition_id);
+        else if (q->schedule)
+                need_partition(k, RIGHT_DESCRIBE, q->schedule->partition_id);
+}
+
 void check_clean(struct check *k, const void *message) {
         if (((const Drmq__Proto__CleanRequest *) message)->start)
                 deny_operation(k, "start the cluster's cleaner");
@@ -546,6 +558,16 @@ void describe_job_change(const struct broker *b, const void *message, char *dest
                                 q->offset[0],
                                 more,
                                 topic_of(b, q->partition_id));
+}
+
+void describe_schedule_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        static const char *const verbs[] = { "run", "add", "pause", "resume", "remove" };
+        const Drmq__Proto__ScheduleChangeRequest *q = message;
+
+        (void) b;
+        if (q->schedule && (unsigned) q->action < ELEMENTSOF(verbs))
+                (void) snprintf(
+                        dest, n, "%s schedule \"%.249s\"", verbs[q->action], q->schedule->name);
 }
 
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {

@@ -48,6 +48,7 @@ void check_job_change(struct check *k, const void *message);
 void check_groups(struct check *k, const void *message);
 void check_ordered_groups(struct check *k, const void *message);
 void check_ordered_member(struct check *k, const void *message);
+void check_schedule_change(struct check *k, const void *message);
 void check_clean(struct check *k, const void *message);
 void check_scrub(struct check *k, const void *message);
 void check_access_list(struct check *k, const void *message);
@@ -63,6 +64,7 @@ void describe_group_change(const struct broker *b, const void *message, char *de
 void describe_group_alter(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_group_config(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_job_change(const struct broker *b, const void *message, char *dest, size_t n);
+void describe_schedule_change(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n);

@@ -19,6 +19,7 @@
 #include "drmqd/core/service/clean.h"
 #include "drmqd/core/service/group-alter.h"
 #include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
@@ -161,6 +162,16 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_TRANSACTIONS] = {
                 .name = "transactions", .client = handle_transactions, .is_forwarded = true,
                 .what = "list transactions", .role = ROLE_ADMIN },
+
+        /* Schedules. The listing has only those of topics that the client may see. */
+        [FRAME_SCHEDULES] = {
+                .name = "schedules", .client = handle_schedules,
+                .what = "list schedules", .role = ROLE_USER },
+        [FRAME_SCHEDULE_CHANGE] = {
+                .name = "schedule_change", .client = handle_schedule_change,
+                .what = "change schedules", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(schedule_change), .check = check_schedule_change,
+                .describe = describe_schedule_change },
 
         /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
         [FRAME_STATUS] = {

@@ -59,13 +59,23 @@ struct kafka_counters {
         uint64_t n_errors; /* responses that contain an error code */
 };
 
+enum schedule_state {
+        SCHEDULE_ACTIVE,
+        SCHEDULE_PAUSED,
+        SCHEDULE_BLOCKED,
+        SCHEDULE_SUSPENDED,
+        _SCHEDULE_STATE_MAX,
+};
+
 struct metrics {
         struct map partitions;
         uint32_t n_partitions_max;
         struct traffic rest;
         struct traffic deleted;
-        uint64_t n_duplicates;     /* batches that were there already */
-        uint64_t n_job_changes[4]; /* by the JobAction of drmq.proto */
+        uint64_t n_duplicates;                        /* batches that were there already */
+        uint64_t n_job_changes[4];                    /* by the JobAction of drmq.proto */
+        uint64_t n_schedules[_SCHEDULE_STATE_MAX];    /* on the shards that this node leads */
+        uint64_t n_occurrences, n_missed_occurrences; /* of schedules */
 
         uint64_t n_requests[_FRAME_TYPE_MAX]; /* [0]: of types that it does not know */
         uint64_t n_errors[_DRMQ_ERROR_MAX];

@@ -216,6 +216,13 @@ static bool find_shortfall(const struct broker *b, const struct reason *why) {
         return shortfall_next(&search, &s) && explain(why, "%s", shortfall_format(&s, text));
 }
 
+static bool find_stuck_schedules(const struct broker *b, const struct reason *why) {
+        const uint64_t n = b->metrics.n_schedules[SCHEDULE_BLOCKED] +
+                           b->metrics.n_schedules[SCHEDULE_SUSPENDED];
+
+        return n > 0 && explain(why, "%" PRIu64 " schedule%s cannot fire", n, n == 1 ? "" : "s");
+}
+
 /* A replica that is moving to or from this node hears no leader for a moment. */
 static bool is_in_transit(const struct broker *b, const struct shard *s) {
         const struct cluster_shard *c =
@@ -235,7 +242,7 @@ static bool find_degradation(const struct broker *b, const struct reason *why) {
                 if (find_missing_voter(&broker_metadata_state(b)->cluster, b->shards[i], why) ||
                     find_lagging_member(b, b->shards[i], why))
                         return true;
-        return find_shortfall(b, why);
+        return find_shortfall(b, why) || find_stuck_schedules(b, why);
 }
 
 enum broker_condition broker_condition(const struct broker *b, char *dest, size_t n_dest) {

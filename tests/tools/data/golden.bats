@@ -329,3 +329,20 @@ serves_store() { # NODE
                 [ "$state/$letters/$own/$other" = "cancelled//early plain retried/retried deleted plain" ]
         done
 }
+
+@test "a directory with schedules is read" {
+        local data socket
+        data=$(drmqd_dir schedules)/data
+        socket=unix:$(drmqd_dir schedules)/socket
+        mkdir "$(drmqd_dir schedules)"
+        tar -C "$(drmqd_dir schedules)" -xzf "$golden/schedules/stopped.tar.gz"
+        drmqctl log dump "$data" >dump
+        for text in 'nightly for jobs/0: 0 3 \* \* \* Europe/Berlin' {pause,resume,remove,forget}' schedule' '2 fired, 0 missed'; do
+                grep -q "$text" dump
+        done
+        drmqctl log verify "$data"
+        start_drmqd_as schedules
+        run drmqctl -b "$socket" schedules list --json
+        stop_drmqd schedules
+        jq -se 'map([.name, .state, .value]) == [["nightly", "active", "build"], ["often", "paused", "v"]] and .[1].fired == 2' <<<"$output"
+}

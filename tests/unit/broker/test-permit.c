@@ -164,6 +164,11 @@ static const struct operation operations[] = {
         { &native, FRAME_JOB_CHANGE, ROLE_USER, D, M, REQUEST(JobChange, job_change, .group = "g", .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_RUN) },
         { &native, FRAME_JOB_CHANGE, ROLE_USER, R, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_RETRY) },
         { &native, FRAME_JOB_CHANGE, ROLE_USER, M, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_DELETE) },
+        { &native, FRAME_SCHEDULES, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_SCHEDULE_CHANGE, ROLE_USER, W, 0, REQUEST(ScheduleChange, schedule_change, .call = 1,
+          .action = DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD, .schedule = PROTO(Schedule, schedule, .topic = "t")) },
+        { &native, FRAME_SCHEDULE_CHANGE, ROLE_USER, W, 0, REQUEST(ScheduleChange, schedule_change, .call = 1,
+          .schedule = PROTO(Schedule, schedule, .partition_id = ACCESS_PARTITION)) },
         { &native, FRAME_ORDERED_MEMBER, ROLE_USER, R, R, REQUEST(OrderedMember, ordered_member, .group = "g", NAMED(topic)) },
         { &native, FRAME_ORDERED_GROUPS, ROLE_USER, 0, D, REQUEST(OrderedGroups, ordered_groups, .group = "g") },
 

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The routes for schedules. */
+#include "base/parse.h"
+#include "cli/schedule-state.h"
+#include "drmq-gateway/api/message.h"
+#include "drmq-gateway/server/areas.h"
+#include "input/json.h"
+
+#define FIELDS_OF_ADD                                                                              \
+        "topic partition cron zone every key key_base64 value value_base64 headers priority"
+
+static json_t *number_or_null(bool is_known, int64_t n) {
+        return is_known ? json_integer(n) : json_null();
+}
+
+static int
+set_bytes(json_t *object, const char *name, const char *base64_name, const void *p, size_t n) {
+        json_auto_t *bytes = bytes_to_json(p, n);
+
+        return json_is_object(bytes)
+                       ? json_object_set(object, base64_name, json_object_get(bytes, "base64"))
+                       : json_object_set(object, name, bytes);
+}
+
+static int set_message(json_t *object, const struct drmq_schedule *s) {
+        json_t *headers = json_object();
+
+        if (json_object_set_new(object, "headers", headers) < 0)
+                return -ENOMEM;
+        for (const struct drmq_header *h = s->headers; h < s->headers + s->n_headers; h++)
+                if (utf8_is_valid(h->name, strlen(h->name)) &&
+                    headers_json_add(headers, h->name, strlen(h->name), h->value, h->value_size) <
+                            0)
+                        return -ENOMEM;
+        return set_bytes(object, "key", "key_base64", s->key, s->key_size)
+                       ?: set_bytes(object, "value", "value_base64", s->value, s->value_size);
+}
+
+static json_t *schedule_to_json(const struct drmq_schedule_info *i) {
+        const struct drmq_schedule *s = &i->schedule;
+        const bool is_known = i->state != DRMQ_SCHEDULE_UNKNOWN;
+        /* clang-format off */
+        json_auto_t *json = json_pack(
+                "{ss ss sI ss? ss? so sI ss sI ss ss? so so so so so so}",
+                "name", s->name,
+                "topic", s->topic,
+                "partition", (json_int_t) s->partition,
+                "cron", s->cron,
+                "zone", s->cron ? s->zone ?: "UTC" : NULL,
+                "every_ms", number_or_null(!s->cron, (int64_t) (s->every_usec / USEC_PER_MSEC)),
+                "priority", (json_int_t) s->priority,
+                "owner", i->owner,
+                "created", (json_int_t) i->created_ms,
+                "state", schedule_state_name(i->state),
+                "problem", i->problem,
+                "next", number_or_null(i->next_ms > 0, i->next_ms),
+                "last", number_or_null(i->n_fired > 0, i->last_ms),
+                "last_offset", number_or_null(i->n_fired > 0, (int64_t) i->last_offset),
+                "fired", number_or_null(is_known, (int64_t) i->n_fired),
+                "missed", number_or_null(is_known, (int64_t) i->n_missed),
+                "missed_since", number_or_null(i->n_missed > 0, i->missed_ms));
+        /* clang-format on */
+
+        return json && (i->is_message_hidden || set_message(json, s) == 0) ? TAKE_PTR(json) : NULL;
+}
+
+static int list_schedules(struct http_request *q, drmq_client *c) {
+        const struct drmq_schedule_info *infos;
+        struct writer w;
+        size_t n;
+        const int r = drmq_schedules_list(c, /* name= */ NULL, &infos, &n);
+
+        if (r < 0)
+                return r;
+        writer_init_memory(&w);
+        writer_put_string(&w, "{\"schedules\":[");
+        for (size_t i = 0; i < n; i++) {
+                if (i > 0)
+                        writer_put_byte(&w, ',');
+                writer_put_tree(&w, schedule_to_json(infos + i));
+        }
+        writer_put_string(&w, "]}\n");
+        return http_reply_writer(q, 200, "application/json", &w);
+}
+
+static int get_schedule(struct http_request *q, drmq_client *c) {
+        const struct drmq_schedule_info *info;
+        size_t n;
+        const int r = drmq_schedules_list(c, http_param(q, "schedule"), &info, &n);
+
+        return r < 0 ? r : http_reply_json(q, 200, schedule_to_json(info));
+}
+
+/* jansson permits a NUL in a string, which would cut it short. */
+static int read_text(struct http_request *q, const char *name, const char **ret) {
+        const int r = http_json_string(q, name, ret);
+
+        if (r > 0 && (!**ret || strlen(*ret) != json_string_length(json_object_get(q->json, name))))
+                return http_fail(q, 400, "Field \"%s\" must not be empty or contain a NUL.", name);
+        return r;
+}
+
+static int read_timing(struct http_request *q, struct drmq_schedule *s) {
+        const char *every = NULL;
+
+        if (read_text(q, "topic", &s->topic) < 0 || read_text(q, "cron", &s->cron) < 0 ||
+            read_text(q, "zone", &s->zone) < 0 || read_text(q, "every", &every) < 0)
+                return -EINVAL;
+        if (!s->topic)
+                return http_fail(q, 400, "Field \"topic\" is required.");
+        if (every && (parse_duration(every, &s->every_usec) < 0 || s->every_usec == 0))
+                return http_fail(q, 400, "Field \"every\" must be a duration such as \"5min\".");
+        return 0;
+}
+
+static int add_schedule(struct http_request *q, drmq_client *c) {
+        static const struct drmq_outgoing defaults = { .partition = DRMQ_PARTITION_ANY,
+                                                       .value = "" };
+        _cleanup_(json_message_done) struct json_message m = {};
+        struct drmq_schedule s = { .name = http_param(q, "schedule") };
+        const char *begin;
+        int64_t next_ms;
+        int r;
+
+        if (http_json(q, FIELDS_OF_ADD) < 0 || read_timing(q, &s) < 0)
+                return -EINVAL;
+        begin = memchr(q->body, '{', q->body_size);
+        r = json_message_parse(
+                &m,
+                (struct json_text){
+                        begin,
+                        (size_t) ((char *) memrchr(q->body, '}', q->body_size) + 1 - begin) },
+                &defaults,
+                /* ignore_topic= */ false);
+        if (r < 0)
+                return r == -EBADMSG ? http_fail(q, 400, "The message is not valid: %s.", m.error)
+                                     : http_fail_errno(q, r, "The message could not be read.");
+
+        s.partition = m.outgoing.partition;
+        s.key = m.outgoing.key;
+        s.key_size = m.outgoing.key_size;
+        s.value = m.outgoing.value;
+        s.value_size = m.outgoing.value_size;
+        s.headers = m.outgoing.headers;
+        s.n_headers = m.outgoing.n_headers;
+        s.priority = m.priority;
+        r = drmq_schedule_add(c, &s, &next_ms);
+        if (r < 0)
+                return r;
+        return http_reply_json(
+                q,
+                201,
+                json_pack("{ss so}", "name", s.name, "next", number_or_null(next_ms > 0, next_ms)));
+}
+
+static int run_schedule(struct http_request *q, drmq_client *c) {
+        uint32_t partition;
+        uint64_t offset;
+        const int r = drmq_schedule_run(c, http_param(q, "schedule"), &partition, &offset);
+
+        if (r < 0)
+                return r;
+        return http_reply_json(q,
+                               200,
+                               json_pack("{sI sI}",
+                                         "partition",
+                                         (json_int_t) partition,
+                                         "offset",
+                                         (json_int_t) offset));
+}
+
+static int reply_done(struct http_request *q, int r) {
+        return r < 0 ? r : http_reply_empty(q, 204);
+}
+
+static int pause_schedule(struct http_request *q, drmq_client *c) {
+        return reply_done(q, drmq_schedule_pause(c, http_param(q, "schedule")));
+}
+
+static int resume_schedule(struct http_request *q, drmq_client *c) {
+        return reply_done(q, drmq_schedule_resume(c, http_param(q, "schedule")));
+}
+
+static int remove_schedule(struct http_request *q, drmq_client *c) {
+        return reply_done(q, drmq_schedule_remove(c, http_param(q, "schedule")));
+}
+
+static const struct route routes[] = {
+        { "GET", "/schedules", .work = list_schedules },
+        { "GET", "/schedules/{schedule}", .work = get_schedule },
+        { "POST", "/schedules/{schedule}", .work = add_schedule },
+        { "DELETE", "/schedules/{schedule}", .work = remove_schedule },
+        { "POST", "/schedules/{schedule}/pause", .work = pause_schedule },
+        { "POST", "/schedules/{schedule}/resume", .work = resume_schedule },
+        { "POST", "/schedules/{schedule}/run", .work = run_schedule },
+        {},
+};
+
+const struct area schedules_area = { .routes = routes };

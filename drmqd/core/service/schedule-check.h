@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The reasons why a schedule cannot fire. */
+
+#include "drmqd/core/conn/principal.h"
+#include "drmqd/core/service/schedule-times.h"
+#include "proto/error.h"
+
+struct shard;
+
+enum schedule_problem {
+        SCHEDULE_OK,
+        SCHEDULE_NOT_PERMITTED,
+        SCHEDULE_NO_ZONE,
+        SCHEDULE_NEEDS_KEY,
+        SCHEDULE_TOO_LARGE,
+        SCHEDULE_DISK_FULL,
+        SCHEDULE_TOO_MANY_FAILED,
+        SCHEDULE_CLOCK_BACK,
+        SCHEDULE_NO_MEMORY,
+        _SCHEDULE_PROBLEM_MAX,
+};
+
+/* Completes "cannot fire: ". It is empty for SCHEDULE_OK. */
+const char *schedule_problem_text(enum schedule_problem p);
+enum drmq_error schedule_problem_error(enum schedule_problem p);
+
+void schedule_set_owner(struct schedule *x, const struct principal *p);
+bool schedule_is_owned_by(const struct schedule *x, const struct principal *p);
+
+/* Checks the message against the settings of its topic. */
+enum schedule_problem schedule_check_message(const struct broker *b, const struct schedule *x);
+/* Also checks that its shard @s accepts messages. */
+enum schedule_problem
+schedule_check_append(const struct broker *b, struct shard *s, const struct schedule *x);
+/* Also checks the owner, the zone and the clock. @ret is valid if the result is SCHEDULE_OK. */
+enum schedule_problem schedule_check(struct broker *b,
+                                     struct shard *s,
+                                     const struct schedule *x,
+                                     const struct schedule_status *status,
+                                     int64_t now_ms,
+                                     struct schedule_timing *ret);

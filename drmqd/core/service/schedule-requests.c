@@ -1,0 +1,500 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests that list and change schedules. */
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "batch/partitioner.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/scheduler.h"
+#include "drmqd/core/service/service.h"
+#include "state/schedule-message.h"
+
+static_assert(FEATURE_LEVEL_SCHEDULES == FEATURE_LEVEL_SHARE_GROUPS,
+              "share_groups_are_known() checks it");
+
+#define PAGE_ROWS 1000u
+#define PAGE_BYTES ((size_t) 256 << 10)
+
+static void fail_no_memory(struct request *r) {
+        request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+}
+
+/* Returns the shard once this node leads it and has applied every acknowledged change of schedules, with no
+ * occurrence in flight. Otherwise the request has failed or is deferred. */
+static struct shard *route(struct request *r, uint64_t number, void (*handler)(struct request *r)) {
+        struct shard *s = broker_find_shard(r->broker, number);
+        const enum drmq_error refusal = s ? broker_refusal(r->broker, s) : DRMQ_ERROR_NOT_LEADER;
+
+        if (!r->conn)
+                request_drop(r);
+        else if (refusal != DRMQ_ERROR_NONE)
+                request_fail_of(r,
+                                number,
+                                refusal,
+                                "Shard %" PRIu64 ": %s",
+                                number,
+                                drmq_error_text(refusal));
+        else if (!request_await_metadata(r, handler) &&
+                 (number == SHARD_METADATA ||
+                  (!request_await(r, AWAITED_SHARDS, &number, 1, handler) &&
+                   !scheduler_defer(s->scheduler, r, handler))))
+                return s;
+        return NULL;
+}
+
+/* ---- Listing ---- */
+
+struct row {
+        Drmq__Proto__Schedule m;
+        void *headers; /* mem_free() */
+};
+
+static ProtobufCBinaryData bytes_of(const uint8_t *p, size_t n) {
+        return (ProtobufCBinaryData){ .data = (uint8_t *) p, .len = n };
+}
+
+static int describe_message(const struct schedule *x, struct row *row) {
+        Drmq__Proto__ScheduleHeader *headers;
+        struct schedule_message m;
+        char *name;
+
+        (void) schedule_message_decode(x->message, x->message_bytes, &m);
+        row->m.has_key = m.key != NULL;
+        row->m.key = bytes_of(m.key, m.key_size);
+        row->m.has_value = m.value != NULL;
+        row->m.value = bytes_of(m.value, m.value_size);
+        if (m.n_headers == 0)
+                return 0;
+
+        /* The headers, the pointers to them, and their names. */
+        headers = row->headers = mem_alloc0(m.n_headers * (sizeof(*headers) + sizeof(void *) + 1) +
+                                            x->message_bytes);
+        if (!headers)
+                return -ENOMEM;
+        row->m.header = (void *) (headers + m.n_headers);
+        row->m.n_header = m.n_headers;
+        name = (char *) (row->m.header + m.n_headers);
+        for (size_t i = 0; i < m.n_headers; i++) {
+                row->m.header[i] = headers + i;
+                drmq__proto__schedule_header__init(headers + i);
+                headers[i].name = memcpy(name, m.headers[i].key, m.headers[i].key_size);
+                headers[i].has_value = m.headers[i].value != NULL;
+                headers[i].value = bytes_of(m.headers[i].value, m.headers[i].value_size);
+                name += m.headers[i].key_size + 1;
+        }
+        return 0;
+}
+
+static int describe_definition(struct request *r,
+                               const struct schedule *x,
+                               const struct topic_partition *tp,
+                               struct row *row) {
+        Drmq__Proto__Schedule *m = &row->m;
+
+        m->topic = tp->topic->name;
+        m->partition = tp->number;
+        m->has_partition = true;
+        m->partition_id = tp->id;
+        m->shard = tp->shard;
+        m->cron = x->cron;
+        m->zone = x->zone;
+        m->every_ms = (uint64_t) x->every_ms;
+        m->priority = x->priority;
+        m->owner = x->owner;
+        m->created_ms = x->created_ms;
+        m->is_message_hidden = !schedule_is_owned_by(x, &r->conn->principal) &&
+                               !conn_may(r->conn, RIGHT_READ, RESOURCE_TOPIC, tp->topic->name);
+        return m->is_message_hidden ? 0 : describe_message(x, row);
+}
+
+static void describe_status(struct broker *b,
+                            struct shard *s,
+                            const struct schedule *x,
+                            Drmq__Proto__Schedule *m) {
+        const struct schedule_status status = schedule_status_of(s->state, x);
+        struct schedule_timing timing;
+
+        if (!x->is_paused) {
+                const enum schedule_problem problem =
+                        schedule_check(b, s, x, &status, shard_now_ms(s), &timing)
+                                ?: scheduler_failure(s->scheduler, x->id);
+
+                m->problem = (char *) schedule_problem_text(problem);
+                m->is_suspended = problem == SCHEDULE_NOT_PERMITTED;
+                m->next_ms = status.next_ms < SCHEDULE_NEVER_MS ? status.next_ms : 0;
+        }
+        m->last_ms = status.last_ms;
+        m->last_offset = status.last_offset;
+        m->n_fired = status.n_fired;
+        m->n_missed = status.n_missed;
+        m->missed_ms = status.missed_ms;
+}
+
+/* Fills @a with at most @n_max rows. Return: 0; -ENOMEM. */
+static int fill_page(struct request *r,
+                     struct shard *s,
+                     const Drmq__Proto__SchedulesRequest *q,
+                     struct row *rows,
+                     size_t n_max,
+                     Drmq__Proto__SchedulesResponse *a) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct map_node *n =
+                map_find_ge(&metadata->schedules.by_name, q->name[0] ? q->name : q->after);
+        size_t n_bytes = 0;
+
+        for (; n; n = map_next(n)) {
+                const struct schedule *x = CONTAINER_OF(n, struct schedule, by_name);
+                const struct topic_partition *tp = state_topic_partition(metadata, x->partition_id);
+                struct row *row = rows + a->n_schedule;
+
+                if (q->name[0] && !streq(x->name, q->name))
+                        break;
+                if (streq(x->name, q->after) || (q->shard != 0 && tp->shard != q->shard) ||
+                    !conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_TOPIC, tp->topic->name))
+                        continue;
+                if (a->n_schedule == n_max || n_bytes >= PAGE_BYTES) {
+                        a->after = row[-1].m.name;
+                        break;
+                }
+
+                drmq__proto__schedule__init(&row->m);
+                a->schedule[a->n_schedule++] = &row->m;
+                row->m.name = x->name;
+                row->m.id = x->id;
+                row->m.is_paused = x->is_paused;
+                if (q->shard != 0)
+                        describe_status(r->broker, s, x, &row->m);
+                else if (describe_definition(r, x, tp, row) < 0)
+                        return -ENOMEM;
+                n_bytes += drmq__proto__schedule__get_packed_size(&row->m);
+        }
+        return 0;
+}
+
+void handle_schedules(struct request *r) {
+        Drmq__Proto__SchedulesResponse a = DRMQ__PROTO__SCHEDULES_RESPONSE__INIT;
+        _cleanup_(message_freep) Drmq__Proto__SchedulesRequest *q = NULL;
+        _cleanup_(mem_freep) struct row *rows = NULL;
+        struct shard *s;
+        size_t n_max;
+
+        if (!request_unpack(r, &drmq__proto__schedules_request__descriptor, (void **) &q))
+                return;
+        s = route(r, q->shard, handle_schedules);
+        if (!s)
+                return;
+
+        n_max = q->name[0] ? 1 : PAGE_ROWS;
+        rows = new0(struct row, n_max);
+        a.schedule = new (Drmq__Proto__Schedule *, n_max);
+        if (!rows || !a.schedule || fill_page(r, s, q, rows, n_max, &a) < 0)
+                fail_no_memory(r);
+        else
+                request_answer(r, &a, NULL, 0, NULL, 0);
+        for (size_t i = 0; i < a.n_schedule; i++)
+                mem_free(rows[i].headers);
+        mem_free(a.schedule);
+}
+
+/* ---- Changes. Whether one takes effect is decided when it is applied. ---- */
+
+struct change {
+        struct waiter waiter;
+        struct request *request;
+        Drmq__Proto__ScheduleChangeRequest *q; /* message_free() */
+        size_t message_bytes;
+};
+
+static bool is_add(const Drmq__Proto__ScheduleChangeRequest *q) {
+        return q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD;
+}
+
+/* Responds with what the applied state says about the change. */
+static void
+respond(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, size_t message_bytes) {
+        Drmq__Proto__ScheduleChangeResponse a = DRMQ__PROTO__SCHEDULE_CHANGE_RESPONSE__INIT;
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct schedule *x = schedule_find(metadata, q->schedule->name);
+
+        if (state_has_done(metadata, q->call) || (x && x->id == q->call))
+                a.next_ms = x && x->first_ms < SCHEDULE_NEVER_MS ? x->first_ms : 0;
+        else if (!is_add(q))
+                a.is_gone = true;
+        else if (x)
+                a.is_taken = true;
+        else if (schedules_have_room(metadata, message_bytes)) {
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_TOPIC,
+                             "Topic %s does not exist. Create it with: drmqctl topics create %s",
+                             q->schedule->topic,
+                             q->schedule->topic);
+                return;
+        } else {
+                request_fail(r,
+                             DRMQ_ERROR_TOO_MANY,
+                             "The cluster has reached its limit of %u schedules, or of %zu MiB for "
+                             "their messages",
+                             SCHEDULES_MAX,
+                             SCHEDULES_BYTES_MAX >> 20);
+                return;
+        }
+        request_answer(r, &a, NULL, 0, NULL, 0);
+}
+
+static void on_applied(struct waiter *w, int error) {
+        _cleanup_(mem_freep) struct change *c = CONTAINER_OF(w, struct change, waiter);
+        const enum drmq_error code = drmq_error_from_errno(error);
+
+        if (error < 0)
+                request_fail_of(c->request,
+                                SHARD_METADATA,
+                                code,
+                                "The change was not committed: %s",
+                                drmq_error_text(code));
+        else
+                respond(c->request, c->q, c->message_bytes);
+        message_free(c->q);
+}
+
+/* Takes *@q. */
+static void propose(struct request *r,
+                    Drmq__Proto__ScheduleChangeRequest **q,
+                    struct byte_writer *w,
+                    size_t message_bytes) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
+        _cleanup_(mem_freep) struct change *c = new0(struct change, 1);
+        struct shard *s = broker_metadata(r->broker);
+
+        if (!p || !c || proposal_take_body(p, w) < 0) {
+                fail_no_memory(r);
+                return;
+        }
+        *c = (struct change){ .request = r, .q = TAKE_PTR(*q), .message_bytes = message_bytes };
+        shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &TAKE_PTR(c)->waiter, on_applied);
+}
+
+/* Returns what is wrong with the fields that are cheap to check, or NULL. */
+static const char *check_fields(const Drmq__Proto__Schedule *m) {
+        if (!topic_name_is_valid(m->name))
+                return "The schedule name is not valid: " TOPIC_NAME_RULE;
+        if (!topic_name_is_valid(m->topic))
+                return "The topic name is not valid: " TOPIC_NAME_RULE;
+        if ((m->cron[0] != '\0') == (m->every_ms != 0))
+                return "A schedule needs either a cron expression or an interval (every), but not both";
+        if (m->every_ms != 0 && (m->every_ms < (uint64_t) SCHEDULE_EVERY_MS_MIN ||
+                                 m->every_ms > (uint64_t) SCHEDULE_EVERY_MS_MAX))
+                return "The interval (every) must be from 1 second to 10 years";
+        if (m->every_ms != 0 && m->zone[0])
+                return "A zone applies only to a cron expression, not to an interval";
+        if (m->zone[0] && !zone_name_is_valid(m->zone))
+                return "The zone is not valid: use a name such as Europe/Berlin or UTC";
+        if (m->priority > SCHEDULE_PRIORITY_MAX)
+                return "The priority must be from 0 to 3";
+        if (m->n_header > SCHEDULE_HEADERS_MAX)
+                return "A schedule's message may have at most 32 headers";
+        for (size_t i = 0; i < m->n_header; i++)
+                if (strncmp(m->header[i]->name, SCHEDULE_HEADER, strlen(SCHEDULE_HEADER)) == 0)
+                        return "Names of headers that begin with " SCHEDULE_HEADER " are reserved";
+        return NULL;
+}
+
+static const uint8_t *optional(bool is_present, ProtobufCBinaryData d, size_t *ret_n) {
+        *ret_n = is_present ? d.len : 0;
+        return !is_present ? NULL : d.len > 0 ? d.data : (const uint8_t *) "";
+}
+
+/* This and the next functions return false if they have ended the request. */
+static bool pack_message(struct request *r, const Drmq__Proto__Schedule *m, struct byte_writer *w) {
+        struct schedule_message message = { .n_headers = m->n_header };
+
+        message.key = optional(m->has_key, m->key, &message.key_size);
+        message.value = optional(m->has_value, m->value, &message.value_size);
+        for (size_t i = 0; i < m->n_header; i++) {
+                struct record_header *h = message.headers + i;
+
+                h->key = (const uint8_t *) m->header[i]->name;
+                h->key_size = strlen(m->header[i]->name);
+                h->value = optional(m->header[i]->has_value, m->header[i]->value, &h->value_size);
+        }
+        if (schedule_message_size(&message) > SCHEDULE_MESSAGE_BYTES_MAX) {
+                request_fail(r,
+                             DRMQ_ERROR_TOO_LARGE,
+                             "The key, value and headers of a schedule may have 64 KiB in total");
+                return false;
+        }
+        schedule_message_encode(&message, w);
+        if (w->failed)
+                fail_no_memory(r);
+        return !w->failed;
+}
+
+static bool
+find_first(struct request *r, const struct schedule *x, int64_t now_ms, int64_t *ret_ms) {
+        struct schedule_timing timing;
+        char error[CRON_ERROR_MAX];
+        int k;
+
+        if (x->every_ms == 0 && !cron_parse(x->cron, &timing.cron, error)) {
+                request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "In the cron expression, %s", error);
+                return false;
+        }
+        k = schedule_timing_init(r->broker, x, &timing);
+        if (k == -ENOMEM)
+                fail_no_memory(r);
+        else if (k < 0)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "The zone \"%s\" is not known: use a name such as Europe/Berlin, with "
+                             "its capital letters. The nodes need the package tzdata",
+                             x->zone);
+        else
+                *ret_ms = schedule_next_ms(&timing, now_ms);
+        return k >= 0;
+}
+
+static bool find_partition(struct request *r,
+                           const struct topic *t,
+                           const Drmq__Proto__Schedule *m,
+                           struct schedule *x) {
+        const uint32_t number =
+                m->has_partition ? m->partition
+                                 : partitioner_pick(PARTITIONER_MURMUR2,
+                                                    m->has_key ? (void *) m->key.data : m->name,
+                                                    m->has_key ? m->key.len : strlen(m->name),
+                                                    t->n_partitions);
+        enum schedule_problem problem;
+
+        if (number >= t->n_partitions) {
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_PARTITION,
+                             "Topic %s has no partition %" PRIu32,
+                             t->name,
+                             number);
+                return false;
+        }
+        x->partition_id = t->partitions[number]->id;
+        problem = schedule_check_message(r->broker, x);
+        if (problem != SCHEDULE_OK)
+                request_fail(r,
+                             schedule_problem_error(problem),
+                             "The schedule could never fire: %s",
+                             schedule_problem_text(problem));
+        return problem == SCHEDULE_OK;
+}
+
+static int64_t now_ms_of(const struct request *r) {
+        return MIN(MAX(shard_now_ms(broker_metadata(r->broker)), INT64_C(0)),
+                   CALENDAR_SECONDS_MAX * 1000);
+}
+
+static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
+        _cleanup_(byte_writer_done) struct byte_writer message = {}, w = {};
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const Drmq__Proto__Schedule *m = (*q)->schedule;
+        const struct topic *t = state_topic(metadata, m->topic);
+        const char *problem = check_fields(m);
+        const int64_t now_ms = now_ms_of(r);
+        struct schedule x = {
+                .id = (*q)->call,
+                .name = m->name,
+                .cron = m->cron,
+                .zone = m->zone,
+                .every_ms = (int64_t) m->every_ms,
+                .created_ms = now_ms,
+                .priority = (uint8_t) m->priority,
+                .epoch = 1,
+                .started_ms = now_ms,
+        };
+
+        if (problem) {
+                request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "%s", problem);
+                return;
+        }
+        if (!find_first(r, &x, now_ms, &x.first_ms) || !pack_message(r, m, &message))
+                return;
+        x.message = message.data;
+        x.message_bytes = message.size;
+        if (!t || schedule_find(metadata, m->name) ||
+            !schedules_have_room(metadata, message.size)) {
+                respond(r, *q, message.size);
+                return;
+        }
+        if (!find_partition(r, t, m, &x))
+                return;
+        schedule_set_owner(&x, &r->conn->principal);
+        schedule_write_add(&w, x.id, &x);
+        propose(r, q, &w, message.size);
+}
+
+static void
+alter(struct request *r, Drmq__Proto__ScheduleChangeRequest **q, const struct schedule *x) {
+        const enum schedule_op op = (enum schedule_op)(*q)->action;
+        const struct topic *t =
+                state_topic_partition(broker_metadata_state(r->broker), x->partition_id)->topic;
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        const int64_t now_ms = now_ms_of(r);
+        int64_t first_ms = 0;
+
+        if (!schedule_is_owned_by(x, &r->conn->principal) &&
+            !conn_may(r->conn, RIGHT_MANAGE, RESOURCE_TOPIC, t->name)) {
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "Schedule %s belongs to %s, and user %s may not manage topic \"%s\"",
+                             x->name,
+                             x->owner,
+                             r->conn->principal.name,
+                             t->name);
+                return;
+        }
+        if (op == SCHEDULE_OP_RESUME && !find_first(r, x, now_ms, &first_ms))
+                return;
+        schedule_write_change(&w, op, (*q)->call, x->id, now_ms, first_ms);
+        propose(r, q, &w, /* message_bytes= */ 0);
+}
+
+static_assert((int) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_PAUSE == (int) SCHEDULE_OP_PAUSE &&
+                      (int) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RESUME ==
+                              (int) SCHEDULE_OP_RESUME &&
+                      (int) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_REMOVE ==
+                              (int) SCHEDULE_OP_REMOVE,
+              "alter() converts one into the other");
+
+void handle_schedule_change(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__ScheduleChangeRequest *q = NULL;
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct schedule *x;
+        struct shard *s;
+        bool is_run;
+
+        if (!request_unpack(r, &drmq__proto__schedule_change_request__descriptor, (void **) &q))
+                return;
+        if (!q->schedule || q->call == 0 || (unsigned) q->action > SCHEDULE_OP_REMOVE) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The schedule request is malformed");
+                return;
+        }
+        if (request_await_metadata(r, handle_schedule_change) ||
+            !share_groups_are_known(r, "Schedules", handle_schedule_change))
+                return;
+
+        /* Permission was checked for the partition that the request names. */
+        x = schedule_find_id(metadata, q->schedule->id);
+        if (x &&
+            (x->partition_id != q->schedule->partition_id || !streq(x->name, q->schedule->name)))
+                x = NULL;
+        is_run = x && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN;
+        if (state_has_done(metadata, q->call) || (!x && !is_add(q))) {
+                respond(r, q, /* message_bytes= */ 0);
+                return;
+        }
+
+        s = route(r,
+                  is_run ? broker_shard_number(r->broker, x->partition_id) : SHARD_METADATA,
+                  handle_schedule_change);
+        if (s && is_add(q))
+                add(r, &q);
+        else if (s && is_run)
+                scheduler_run(s->scheduler, r, x, q->call);
+        else if (s)
+                alter(r, &q, x);
+}

@@ -1,0 +1,146 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmqctl schedules. tests/unit/broker/test-schedules.c has outages, clock jumps and a full disk.
+
+load ../../lib/drmq
+load ../../lib/access
+
+setup_file() {
+        start_drmqd
+        TCP=$(cat "$(drmqd_dir)/address")
+        export TCP
+}
+teardown_file() { stop_drmqd; }
+
+setup() {
+        topic=t$BATS_TEST_NUMBER
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+# has NAME JQ-CONDITION
+has() { drmqctl schedules list "$1" --json | jq -e "$2" >/dev/null; }
+has_metric() { drmqctl metrics | grep -qx "$1"; }
+
+@test "a schedule's priority counts in a group" {
+        drmq-send "$topic" plain
+        drmqctl schedules add urgent "$topic" --every 1h --value urgent --priority 3
+        drmqctl schedules run urgent
+        drmqctl schedules remove urgent
+        [ "$(timeout 30 drmq-recv "$topic" -g g -n 1)" = urgent ]
+}
+
+@test "a schedule appends its message, and can be paused, run, resumed and removed" {
+        drmqctl schedules add ping "$topic" --every 1s --key k --value v --header a=b --priority 2
+        timeout 30 drmq-recv "$topic" -n 1 --json >first
+        jq -e '.key == "k" and .value == "v" and .priority == 2 and .headers.a == "b" and .headers["drmq-schedule"] == "ping" and
+                .timestamp >= (.headers["drmq-schedule-time"] | tonumber)' first
+
+        drmqctl schedules pause ping
+        n=$(drmq-recv "$topic" -e | wc -l)
+        has ping ".state == \"paused\" and .next == null and .fired == $n and .every_usec == 1000000 and .value == \"v\""
+        [ "$(drmqctl schedules run ping)" = $'0\t'"$n" ]
+        [ "$(drmqctl schedules list | cut -f 1-4)" = $'ping\t'"$topic"$'\tevery 1s\tpaused' ]
+        drmqctl schedules list --table | grep '^SCHEDULE  *TOPIC  *WHEN  *STATE'
+
+        drmqctl schedules resume ping
+        wait_until has ping ".fired > $n"
+        drmqctl schedules remove ping
+        for verb in list pause resume run remove; do
+                run_timeout drmqctl schedules "$verb" ping
+                expect 1
+                says 'no schedule named ping'
+        done
+}
+
+@test "an expression has a zone, a name is unique, and deleting the topic removes its schedules" {
+        next=$(drmqctl schedules add nightly "$topic" --cron '0 3 * * *' --zone Europe/Berlin --json | jq -r .next)
+        [ "$(TZ=Europe/Berlin date -d "$next" +%T)" = 03:00:00 ]
+        run_timeout drmqctl schedules add nightly other --every 1h
+        expect 1
+        says 'already exists'
+        drmqctl topics delete "$topic" --yes
+        [ -z "$(drmqctl schedules list)" ]
+}
+
+@test "an error names the field, and creates no topic" {
+        while IFS='|' read -r pattern name option value; do
+                run_timeout drmqctl schedules add "$name" "$topic" --cron @daily "$option" "$value"
+                expect 2
+                says "$pattern"
+        done <<'END'
+hour field "25"|s|--cron|0 25 * * *
+zone "Europe/Berlim" is not known|s|--zone|Europe/Berlim
+zone is not valid|s|--zone|../../../etc/passwd
+schedule name is not valid|a b|--value|v
+either --cron or --every|s|--every|1h
+--priority|s|--priority|4
+reserved|s|--header|drmq-schedule-time=1
+END
+        run -1 drmqctl topics describe "$topic"
+}
+
+@test "a message that the topic rejects blocks the schedule, and status, health and metrics say so" {
+        drmqctl topics create "$topic-compact" --cleanup compact
+        run_timeout drmqctl schedules add big "$topic-compact" --every 1s
+        says 'has no key'
+
+        drmqctl schedules add big "$topic" --every 1s --value "$(printf '%2000s' x)"
+        drmqctl topics alter "$topic" --max-message-bytes 1K
+        has big '.state == "blocked" and (.problem | test("size limit"))'
+        run -1 drmqctl schedules run big
+        run -1 drmqctl status
+        [[ $output == *"degraded: 1 schedule cannot fire"* ]]
+        wait_until has_metric 'drmq_schedules{state="blocked"} 1'
+        [ "$(curl -s "http://$TCP/health")" = "ok, but 1 schedule cannot fire" ]
+
+        n=$(drmqctl schedules list big --json | jq .fired)
+        drmqctl topics alter "$topic" --max-message-bytes default
+        wait_until has big ".state == \"active\" and .fired > $n"
+        drmqctl schedules remove big
+}
+
+@test "a schedule needs the right to write, and is suspended if its owner loses it" {
+        for user in ann bob eve; do add_user "$user"; done
+        drmqctl acl allow ann write --topic "$topic"
+        drmqctl acl allow bob write --topic "$topic"
+        denied eve 'may not write' drmqctl schedules add mine "$topic" --every 1h
+        as ann drmqctl schedules add mine "$topic" --every 1h --value secret
+
+        [ -z "$(as eve drmqctl schedules list)" ]
+        [ "$(as bob drmqctl schedules list --json | jq -c '[.owner, .value]')" = '["ann",null]' ]
+        denied bob 'belongs to ann' drmqctl schedules remove mine
+        as ann drmqctl schedules pause mine
+        as ann drmqctl schedules resume mine
+
+        drmqctl acl revoke ann write --topic "$topic"
+        has mine '.state == "suspended"'
+        drmqctl acl allow ann write --topic "$topic"
+        has mine '.state == "active"'
+        drmqctl users remove ann --yes
+        add_user ann
+        drmqctl acl allow ann write --topic "$topic"
+        has mine '.state == "suspended"'
+        drmqctl schedules remove mine
+}
+
+@test "schedules, their owners and their progress survive a restore and a salvage" {
+        add_user carl
+        drmqctl acl allow carl write --topic "$topic"
+        as carl drmqctl schedules add yearly "$topic" --cron @yearly --zone Asia/Tokyo --value v
+        drmqctl schedules add often "$topic" --every 1s
+        wait_until has often '.fired > 0'
+        drmqctl schedules pause often
+        drmqctl schedules list --json >before
+
+        mkdir "$(drmqd_dir restored)" "$(drmqd_dir salvaged)"
+        drmq-snapshot create --to backup.tar.zst
+        drmq-snapshot restore backup.tar.zst --data-dir "$(drmqd_dir restored)/data"
+        drmqctl log salvage "$(drmqd_dir)/data" --to "$(drmqd_dir salvaged)/data"
+        for copy in restored salvaged; do
+                start_drmqd_as "$copy"
+                run drmqctl -b "unix:$(drmqd_dir "$copy")/socket" schedules list --json
+                stop_drmqd "$copy"
+                diff before - <<<"$output"
+        done
+}
