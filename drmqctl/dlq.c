@@ -209,14 +209,14 @@ static const struct output_column letter_columns[] = {
         { "VALUE", "value", OUTPUT_TEXT },
         { NULL, "key_base64", OUTPUT_TEXT },
         { NULL, "value_base64", OUTPUT_TEXT },
+        { "ERROR", "error", OUTPUT_TEXT },
+        { NULL, "error_base64", OUTPUT_TEXT },
         { "EXIT", "exit_status", OUTPUT_NUMBER },
         { "STDERR", "stderr", OUTPUT_TEXT },
         { NULL, "stderr_base64", OUTPUT_TEXT },
-        { "ERROR", "error", OUTPUT_TEXT },
-        { NULL, "error_base64", OUTPUT_TEXT },
 };
 
-/* The index of EXIT. Scripts read VALUE as the last column, so a pipe gets none from here on. */
+/* The index of ERROR. Scripts read VALUE as the last column, so a pipe gets none from here on. */
 #define PIPED_COLUMNS 12u
 
 struct show {
@@ -378,10 +378,11 @@ static int show_letter(const drmq_message *m, void *userdata) {
         put_number(o, m, DEAD_HEADER_DELIVERIES);
         put_number(o, m, DEAD_HEADER_FAILURES);
         if (!put_bytes(o, key, n_key) || !put_bytes(o, value, n_value) ||
-            !put_base64(o, key, n_key) || !put_base64(o, value, n_value))
+            !put_base64(o, key, n_key) || !put_base64(o, value, n_value) ||
+            !put_header(s, m, DEAD_HEADER_REASON))
                 return log_oom();
         put_number(o, m, DEAD_HEADER_EXIT_STATUS);
-        if (!put_header(s, m, DEAD_HEADER_STDERR) || !put_header(s, m, DEAD_HEADER_REASON))
+        if (!put_header(s, m, DEAD_HEADER_STDERR))
                 return log_oom();
         return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
 }

@@ -521,6 +521,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 { "Limited by", "limited_by", OUTPUT_TEXT },
                 { "Priority", "priority", OUTPUT_NUMBER },
                 { "Blocked by", "blocking_offset", OUTPUT_NUMBER, "Blocking offset" },
+                { "Last error", "last_error", OUTPUT_TEXT },
         };
         struct drmq_message_order order = {};
         char text[MESSAGE_ORDER_TEXT_MAX];
@@ -590,6 +591,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 output_number(o, order.blocking_offset);
         else
                 output_none(o);
+        output_text(o, order.last_error[0] ? order.last_error : NULL);
         return view_show(v, o);
 }
 

@@ -1348,7 +1348,7 @@ int drmq_group_why(drmq_client *c,
                    uint32_t partition,
                    uint64_t offset,
                    struct drmq_group_why *ret);
-/* What priorities and the group's limit per key mean for one message. */
+/* What priorities and the group's limit per key mean for one message, and its last failure. */
 struct drmq_message_order {
         unsigned priority;
         uint64_t n_higher; /* undelivered messages of the partition that go first */
@@ -1356,6 +1356,8 @@ struct drmq_message_order {
         /* That message may have another key, whose backlog holds up all later messages. */
         bool is_blocked_by_backlog;
         uint64_t blocking_offset;
+        /* Why its last attempt failed, as one line of UTF-8. Empty if the caller may not read the topic. */
+        char last_error[DRMQ_FAILURE_TEXT_MAX + 32];
 };
 /* Like drmq_group_why(). @ret_order may be NULL. */
 int drmq_group_why_with_order(drmq_client *c,

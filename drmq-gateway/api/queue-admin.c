@@ -104,6 +104,9 @@ static int put_letter(const drmq_message *m, void *userdata) {
         writer_put_string(w, p->n++ > 0 ? ",{" : "{");
         message_put_fields(w, m);
         put_header_text(w, ",\"reason\":", m, DEAD_HEADER_WHY);
+        put_header_text(w, ",\"error\":", m, DEAD_HEADER_REASON);
+        put_header_number(w, ",\"exit_status\":", m, DEAD_HEADER_EXIT_STATUS);
+        put_header_text(w, ",\"stderr\":", m, DEAD_HEADER_STDERR);
         put_header_number(w, ",\"attempts\":", m, DEAD_HEADER_FAILURES);
         put_header_number(w, ",\"deliveries\":", m, DEAD_HEADER_DELIVERIES);
         put_header_number(w, ",\"dead_at\":", m, DEAD_HEADER_TIME);
@@ -311,7 +314,9 @@ static int explain_message(struct http_request *q, drmq_client *c) {
         return http_reply_json(
                 q,
                 200,
-                json_pack("{ss? ss ss sI sI ss ss? sI so so so ss? so}",
+                json_pack("{ss? ss? ss ss sI sI ss ss? sI so so so ss? so}",
+                          "last_error",
+                          order.last_error[0] ? order.last_error : NULL,
                           "limited_by",
                           limit[0] ? limit : NULL,
                           "group",

@@ -6,6 +6,7 @@
  */
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "api/api.h"
@@ -1110,7 +1111,7 @@ static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {
 
         if (r < 0)
                 return r;
-        if (w->order)
+        if (w->order) {
                 *w->order = (struct drmq_message_order){
                         .priority = m->priority,
                         .n_higher = m->n_higher,
@@ -1118,6 +1119,9 @@ static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {
                         .is_blocked_by_backlog = m->is_blocked_by_backlog,
                         .blocking_offset = m->blocking_offset,
                 };
+                (void) snprintf(
+                        w->order->last_error, sizeof(w->order->last_error), "%s", m->last_error);
+        }
         *w->why = (struct drmq_group_why){
                 .state = client_keep_string(w->client, m->state),
                 .n_deliveries = m->delivery,

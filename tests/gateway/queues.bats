@@ -225,23 +225,6 @@ take() {
         problem 404
 }
 
-@test "leases survive their gateway and their leader" {
-        create 1
-        drmq-send "$topic" acked lapsed
-        take 2
-        acked=$(lease 0) lapsed=$(lease 1)
-        stop_gateway one KILL
-        cluster_kill "$(cluster_leader "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')")" KILL
-
-        via two
-        post extend "{\"lease\":$lapsed,\"lease_ms\":3000}"
-        replies 200
-        post receive '{"max_messages":2,"wait_ms":30000}'
-        replies 200 '[.messages[] | .value, .delivery] == ["lapsed", 2]'
-        post ack "{\"lease\":$acked}"
-        replies 200
-}
-
 @test "ids and priorities: a repetition through another gateway is a duplicate" {
         local produce=/topics/$topic/produce
 
@@ -269,25 +252,24 @@ take() {
         replies 400 '.detail | contains("priority")'
 }
 
-@test "the reason of a nack is on every replica, and in the dead letter" {
+@test "the reason of a nack survives a change of leader, and is in the dead letter" {
         local shard node
 
         create 1
         shard=$(drmqctl topics describe "$topic" --json | jq '.partitions[0].shard')
-        text_bytes() { drmqctl -b "$(cluster_address "$1")" metrics | sed -n "s/^drmq_failure_texts_bytes{shard=\"$shard\"} //p"; }
-        has_texts() { [ "$(text_bytes "$1")" -ge 1152 ]; }
         drmq-send "$topic" a
         take 1 '"max_attempts":2'
         post nack "{\"lease\":$(lease),\"delay_ms\":0,\"reason\":\"$(printf %02000d 0)\"}"
         replies 200
-        for node in 1 2 3; do
-                wait_until has_texts "$node"
-        done
+        node=$(cluster_follower "$shard")
+        drmqctl transfer-leader "$shard" --to "$node"
+        http GET "$queue/partitions/0/messages/0"
+        replies 200 '.last_error == "0" * 1024'
         take 1
         post nack "{\"lease\":$(lease),\"reason\":\"no such user\"}"
         wait_until dead_letters_are 1
         [ "$(drmqctl dlq show "$group" "$topic" --json | jq -r .error)" = "no such user" ]
-        grep -q 'no such user' "$reply"
+        replies 200 '.dead_letters[0] | .error == "no such user" and .exit_status == null'
 }
 
 @test "stored settings set the lease, the attempts and the concurrency of HTTP workers" {
@@ -335,4 +317,22 @@ take() {
         post ack "{\"lease\":$first}"
         post receive '{"max_messages":9,"wait_ms":30000}'
         replies 200 '[.messages[].value] == ["a2"]'
+}
+
+# This test kills a gateway and a node, so it must be the last.
+@test "leases survive their gateway and their leader" {
+        create 1
+        drmq-send "$topic" acked lapsed
+        take 2
+        acked=$(lease 0) lapsed=$(lease 1)
+        stop_gateway one KILL
+        cluster_kill "$(cluster_leader "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')")" KILL
+
+        via two
+        post extend "{\"lease\":$lapsed,\"lease_ms\":3000}"
+        replies 200
+        post receive '{"max_messages":2,"wait_ms":30000}'
+        replies 200 '[.messages[] | .value, .delivery] == ["lapsed", 2]'
+        post ack "{\"lease\":$acked}"
+        replies 200
 }

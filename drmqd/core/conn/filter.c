@@ -83,6 +83,14 @@ bool filter_shows_group(struct conn *c, const char *group, uint64_t partition_id
         return v.grants.rights & RIGHT_DESCRIBE || sees_group_on(&v, group, partition_id);
 }
 
+bool filter_shows_content(struct conn *c, uint64_t partition_id) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(c->broker), partition_id);
+        const struct grants grants = conn_grants(c);
+
+        return tp && grants_rights(&grants, RESOURCE_TOPIC, tp->topic->name) & RIGHT_READ;
+}
+
 static bool mark_topic(const struct view *v, Drmq__Proto__Topic *t) {
         const unsigned rights = grants_rights(&v->grants, RESOURCE_TOPIC, t->name);
 

@@ -660,7 +660,7 @@ static void report_states(struct report *r) {
         PER_SHARD(r,
                   "drmq_failure_texts_bytes",
                   GAUGE,
-                  "Size of the error texts of failed messages. The limit is 16 MiB.",
+                  "Size of the error texts of failed messages, at most 16 MiB.",
                   s->state->groups.failures.n_bytes);
         PER_SHARD(r,
                   "drmq_failure_texts_evicted_total",

@@ -615,6 +615,7 @@ static void explain_order(struct group *g, uint64_t offset, Drmq__Proto__GroupWh
 void handle_group_why(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupWhyRequest *q = NULL;
         Drmq__Proto__GroupWhyResponse answer = DRMQ__PROTO__GROUP_WHY_RESPONSE__INIT;
+        char last_error[FAILURE_SUMMARY_SIZE];
         struct group *g;
         struct shard *s;
 
@@ -632,5 +633,7 @@ void handle_group_why(struct request *r) {
         explain(s, g, q->offset, io_now(r->broker->io), &answer);
         answer.throttle = (char *) throttle_names[group_throttle_of(g, shard_timer_ms(s))];
         explain_order(g, q->offset, &answer);
+        if (r->conn && filter_shows_content(r->conn, q->partition_id))
+                answer.last_error = failures_text(g, q->offset, last_error);
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }

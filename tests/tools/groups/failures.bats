@@ -2,9 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Why an attempt has failed, and the time limit of a command.
-# shellcheck disable=SC2016,SC2154 # commands expand their own variables; workers.bash sets $dir and $worker
+# shellcheck disable=SC2016,SC2034,SC2154 # commands expand their own variables; the loaded files share others
 
 load ../../lib/drmq
+load ../../lib/access
 load ../../lib/workers
 topic=t$BATS_TEST_NUMBER
 
@@ -17,6 +18,11 @@ teardown() {
         [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
 }
 
+own_daemon() {
+        start_drmqd_as "$topic" "$@"
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+}
+last_error() { "$@" drmqctl groups why g "$topic" 0 --json | jq -r .last_error; }
 has_letters() { [ "$(drmqctl dlq list g "$topic" --json 2>/dev/null | jq .messages)" = "$1" ]; }
 
 @test "the time limit ends a command and its children, and counts a failed attempt" {
@@ -26,7 +32,7 @@ topic = $topic
 group = g
 tries = 1
 time_limit = 1s
-command = [ "\$(cat)" = quick ] || { trap 'exit 0' TERM; echo working >&2; env --ignore-signal=TERM sleep 600 & echo \$! >child; wait; }
+command = [ "\$(cat)" = quick ] || { trap 'exit 0' TERM; echo working >&2; env --ignore-signal=TERM tail -f /dev/null & echo \$! >child; wait; }
 END
         run_timeout drmq-recv --config worker.conf -n 2
         says '^working$'
@@ -40,7 +46,7 @@ END
 @test "an ordered worker retries a command that exceeds the time limit" {
         drmq-send "$topic" a
         run_timeout drmq-recv "$topic" -g g --ordered -n 1 --time-limit 1s --backoff 1ms \
-                --exec '[ "$DRMQ_DELIVERY" -gt 1 ] || sleep 600; cat'
+                --exec '[ "$DRMQ_DELIVERY" -gt 1 ] || tail -f /dev/null; cat'
         expect 0
         prints a
         says 'delivery 1: the command exceeded the time limit'
@@ -51,7 +57,7 @@ END
 
         for signal in KILL STOP; do
                 drmq-send "$topic" "$signal"
-                start_worker "$topic" --tries 1 --lease 1s --exec 'touch "$dir/$(cat)"; sleep 600'
+                start_worker "$topic" --tries 1 --lease 1s --exec 'touch "$dir/$(cat)"; tail -f /dev/null'
                 wait_until test -e "$signal"
                 kill "-$signal" "$worker"
                 wait_until has_letters "${#workers[@]}"
@@ -62,12 +68,41 @@ END
 }
 
 @test "below feature level 8, a dead letter still has the exit status, and nothing new is logged" {
-        start_drmqd_as "$topic" --set cluster.feature_level=7
-        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+        own_daemon --set cluster.feature_level=7
         drmq-send "$topic" a
-        run_timeout drmq-recv "$topic" -g g -e --tries 2 --backoff 1ms --exec 'echo "try $DRMQ_DELIVERY" >&2; exit 3'
+        run_timeout drmq-recv "$topic" -g g -n 2 --tries 2 --backoff 1ms --exec 'echo "try $DRMQ_DELIVERY" >&2; exit 3'
         wait_until has_letters 1
         [ "$(dead exit_status) $(dead stderr)" = "3 try 2" ]
         run_timeout drmqctl log dump "$(drmqd_dir "$topic")/data" --shard 1
         [[ $output == *"delivery 2"* && $output != *"error texts"* ]]
+}
+
+@test "an error text survives a crash and a backup, and goes with its message" {
+        own_daemon
+        has_text_bytes() { drmqctl metrics | grep -Fxq "drmq_failure_texts_bytes{shard=\"1\"} $1"; }
+        drmq-send "$topic" a
+        run_timeout drmq-recv "$topic" -g g -n 1 --backoff 5min --exec 'echo why >&2; exit 3'
+        stop_drmqd "$topic" KILL
+        start_drmqd_as "$topic"
+        [ "$(last_error)" = "exit status 3: why" ]
+
+        drmq-snapshot create --to backup
+        stop_drmqd "$topic"
+        rm -r "$(drmqd_dir "$topic")/data"
+        drmq-snapshot restore backup --data-dir "$(drmqd_dir "$topic")/data"
+        start_drmqd_as "$topic"
+        [ "$(last_error)" = "exit status 3: why" ]
+        has_text_bytes 132
+        drmqctl topics purge "$topic" --yes
+        wait_until has_text_bytes 0
+}
+
+@test "only a reader of the topic sees an error text" {
+        TCP=$(cat "$(drmqd_dir)/address")
+        drmq-send "$topic" a
+        run_timeout drmq-recv "$topic" -g g -n 1 --backoff 5min --exec 'printf "sec\033[2Jret" >&2; exit 3'
+        add_user watcher --monitor
+        [ "$(last_error as watcher)" = null ]
+        drmqctl acl allow watcher read --topic "$topic"
+        [ "$(last_error as watcher)" = "exit status 3: sec [2Jret" ]
 }

@@ -2,9 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Priorities and de-duplication ids in drmq-send, on a node with two data shards.
-# shellcheck disable=SC2016 # the commands of --exec expand their own variables
+# shellcheck disable=SC2016,SC2034,SC2154 # commands expand their own variables; the loaded files share others
 
 load ../../lib/drmq
+load ../../lib/access
 topic=t$BATS_TEST_NUMBER
 
 setup_file() {
@@ -121,4 +122,18 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         run_timeout drmqctl config set limits.dedup_ids 10
         says 'feature level 8'
         [ -z "$(drmq-recv "$topic" -e)" ]
+}
+
+@test "an id needs the right to write, and belongs to its user" {
+        own_daemon
+        TCP=$(cat "$(drmqd_dir "$topic")/address")
+        drmq-send "$topic" --id a first
+        add_user ann
+        drmqctl acl allow ann read --topic "$topic"
+        denied ann "$topic" drmq-send "$topic" --id a second
+        drmqctl acl allow ann write --topic "$topic"
+        as ann drmq-send "$topic" --id a second
+        as ann drmq-send "$topic" --id a third
+        as ann drmqctl dedup --json | jq -e '.ids == 2'
+        [ "$(drmq-recv "$topic" -e | xargs)" = "first second" ]
 }
