@@ -172,8 +172,12 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m, uin
 
 /* Leases up to @n_max messages to the member whose turn it is. Returns as group_serve(). */
 static int group_serve_turn(struct groups *gs, struct group *g, uint64_t n_max) {
-        const int r = group_serve(gs, g, list_first(&g->turns, struct member, in_turns), n_max);
+        struct member *m = list_first(&g->turns, struct member, in_turns);
+        int r;
 
+        assert(m);
+
+        r = group_serve(gs, g, m, n_max);
         if (r == 0)
                 list_append(&g->partition->hungry_groups, &g->hungry);
         return r;

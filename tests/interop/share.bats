@@ -32,6 +32,19 @@ gets_each_message_once() { # COMMAND...
         gets_each_message_once "${python_consumer[@]}"
 }
 
+@test "the Java share consumer accepts priorities and a limit per key" {
+        drmqctl topics create jobs --partitions 1
+        drmqctl groups alter workers --per-key 1
+        seq 2000 | jq -c '{value: tostring, key: "k\(. % 97)", priority: (. / 50 | floor % 4)}' >input
+        drmq-send jobs --json --compress zstd <input
+        start consumer "${java_consumer[@]}" explicit
+        eventually has_received 2000
+        stop consumer
+        sort -n consumer.out | diff - <(seq -f '%g 1' 2000)
+        [ "$(head -n 1 consumer.out)" != "1 1" ]
+        is_finished
+}
+
 releases_and_rejects() { # COMMAND...
         drmqctl topics create jobs
         drmq-recv jobs -g workers --tries 3 --backoff 100ms -e

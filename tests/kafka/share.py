@@ -105,7 +105,8 @@ def priorities():
 
 def per_key():
     make_queue("keyed", settings="--per-key 1 --backoff 10ms:10ms")
-    Connection().call(produce_request("keyed", {0: batch([b"x" * 100] * 4, codec="gzip", keys=[b"a", b"a", b"b", b"a"])}))
+    records = batch([b"x" * 100] * 4, codec="gzip", keys=[b"a", b"a", b"b", b"a"])
+    Connection().call(produce_request("keyed", {0: records}))
     m = Member("keyed")
 
     def offsets(acks=None, **values):

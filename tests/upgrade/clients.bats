@@ -131,3 +131,18 @@ status_of() {
         [ "$status" -ne 0 ]
         [ "$(drmq-recv rejected --single -g inorder -e)" = bad ]
 }
+
+@test "a released worker accepts deliveries that are out of offset order" {
+        use_node new
+        drmqctl topics create urgent --partitions 1
+        seq 3000 | jq -c '{value: tostring, key: "k\(. * . % 101)", priority: (. / 50 | floor % 4)}' >input
+        drmq-send urgent --json <input
+        drmqctl groups alter keyed --per-key 1
+
+        old timeout 60 drmq-recv urgent -g plain -n 3000 >received
+        [ "$(head -n 1 received)" = 150 ]
+        sort -n received | cmp - <(seq 3000)
+        old timeout 60 drmq-recv urgent -g keyed -n 3000 | sort -n | cmp - <(seq 3000)
+        [ -z "$(drmq-recv urgent -g plain --peek -e)$(drmq-recv urgent -g keyed --peek -e)" ]
+        drmqctl topics delete urgent --yes
+}

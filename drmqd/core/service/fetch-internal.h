@@ -73,6 +73,10 @@ static inline struct conn *fetch_conn(const struct fetch *f) {
 
 /* ---- Of members of groups ---- */
 
+struct group_want;
+
+/* Returns the number of a member's unsent leases if the group has priorities or a limit per key, otherwise 0. */
+size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want, uint64_t member);
 /* Whether a slice that was read goes into the answer; of who reads by offsets all do. */
 bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *slice);
 /* Nobody can read what comes next: its delivery has failed, and it is in nobody's way. Where that lasts

@@ -338,6 +338,18 @@ static void item_heed_early(struct fetch_item *item, const struct group *g) {
                 item->last = MIN(item->last, offsets_next(early, item->offset) - 1);
 }
 
+size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want, uint64_t member) {
+        const struct member *m;
+        const struct group *g;
+        struct shard *s;
+
+        if (broker_route(b, le64_get(want->partition_id), &s) != DRMQ_ERROR_NONE)
+                return 0;
+        g = groups_find_id(&s->state->groups, le64_get(want->group_id));
+        m = g && group_moves_ahead(g) ? group_find_member(g, member) : NULL;
+        return m ? m->unsent.n_nodes : 0;
+}
+
 bool fetch_member_item_check(struct fetch *f,
                              struct fetch_item *item,
                              struct shard **ret_shard,

@@ -55,6 +55,8 @@
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
+/* Priorities and a limit per key cut leases into short runs. This many can be sent at once, if they are waiting. */
+#define MEMBER_SHORT_RUNS_MAX 512u
 /* Unsent bytes of other responses that a member's fetch need not wait for. */
 #define MEMBER_AHEAD_BYTES 4096u
 /* Who was sent to other replicas and is back so soon has found nothing there. */
@@ -1058,6 +1060,10 @@ void handle_group_fetch(struct request *r) {
         }
 
         n_runs = MAX((size_t) 1, MIN((size_t) MEMBER_RUNS_MAX, MEMBER_ITEMS_MAX / n));
+        for (size_t i = 0; i < n && n_runs < MEMBER_SHORT_RUNS_MAX / n; i++)
+                n_runs =
+                        MIN(MAX(n_runs, fetch_member_n_short_runs(r->broker, wants + i, q->member)),
+                            MEMBER_SHORT_RUNS_MAX / n);
         f = fetch_new(r, n * n_runs, q->max_bytes);
         if (!f)
                 return;

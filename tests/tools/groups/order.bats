@@ -57,8 +57,8 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
         drmq-send "$topic" --priority 1 first
 
         [ "$(receive -n 2 --take 1)" = "first last" ]
-        drmqctl log dump "$(drmqd_dir)/data" --shard 1 >dump
-        [ "$(grep -c expired dump)" -lt 1000 ]
+        drmqctl log dump "$(drmqd_dir)/data" --shard 1 >entries
+        [ "$(grep -c expired entries)" -lt 1000 ]
 }
 
 @test "with --per-key 1, parallel commands keep each key in order, through retries and compression" {
@@ -73,6 +73,16 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
                 echo "$key $n" >>processed
                 rmdir "running-$key"'
         [ ! -e overlap ]
+        sort -s -k 1,1 processed | cmp - <(jq -r .value input | sort -s -k 1,1)
+}
+
+@test "scattered keys and priorities are each delivered once, and in order" {
+        seq 30000 | jq -c '(. * . % 4999) as $k | {key: "k\($k)", value: "\($k) \(.)"}' >input
+        drmq-send "$topic" --json <input
+        seq 300 | jq -c '{key: "urgent\(. % 3)", value: "u\(. % 3) \(.)", priority: (1 + . % 3)}' | tee -a input |
+                drmq-send "$topic" --json
+
+        timeout 120 drmq-recv "$topic" -g "$group" --per-key 1 -e >processed
         sort -s -k 1,1 processed | cmp - <(jq -r .value input | sort -s -k 1,1)
 }
 
