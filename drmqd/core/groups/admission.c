@@ -2,9 +2,13 @@
 /* The invariants are those of admission.h. */
 #include "drmqd/core/groups/admission.h"
 
+#include <stdio.h>
+
 #include "base/alloc.h"
+#include "base/parse.h"
 #include "batch/envelope.h"
 #include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -46,6 +50,8 @@ struct admission {
         struct io_job job;
         struct flight *reading; /* NULL if no job runs */
         uint32_t n_resets;
+        char group[TOPIC_NAME_MAX +
+                   1]; /* a dead letter that is retried for it has its key in an envelope */
         struct span spans[PRIORITY_LEVELS * SPANS_PER_LEVEL_MAX];
         size_t n_spans;
         struct list flights;
@@ -134,13 +140,15 @@ static int span_hash_batch(struct span *s, const struct batch_view *v) {
 }
 
 /* Returns 0, -ENOMEM, or -EBADMSG if the first message cannot be read. */
-static int span_read(struct span *s) {
+static int span_read(struct span *s, const char *group) {
         const struct log_read_slice *slices;
         size_t n;
         int r;
 
         s->hashes = new0(uint64_t, s->end - s->first);
         r = s->hashes ? log_read_run(s->read, /* may_block= */ true) : -ENOMEM;
+        if (r > 0)
+                r = envelopes_open(s->read, group);
         if (r <= 0)
                 return r == -ENOMEM ? r : -EBADMSG;
 
@@ -168,7 +176,7 @@ static int job_run(struct io_job *job) {
         for (struct span *s = a->spans; s < a->spans + a->n_spans && n_bytes < JOB_BYTES_MAX; s++) {
                 if (s->level == stopped_level)
                         continue; /* I1 */
-                s->error = span_read(s);
+                s->error = span_read(s, a->group);
                 n_bytes += log_read_bytes(s->read);
                 if (s->read_end < s->end)
                         stopped_level = s->level;
@@ -297,6 +305,7 @@ static int start_job(struct admission *a, const struct group *g) {
         list_append(&a->flights, &a->reading->link);
         a->n_flights++;
         a->n_resets = g->n_resets;
+        (void) snprintf(a->group, sizeof(a->group), "%s", g->name);
         io_submit(a->broker->io, IO_LANE_READ, &a->job);
         return 0;
 }

@@ -101,6 +101,17 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
         [ "$(receive -n 2)" = "a3 a4" ]
 }
 
+@test "a dead letter that is retried keeps its priority and waits for its key" {
+        drmq-send "$topic" --key a --priority 2 a1
+        receive --per-key 1 -n 1 --exec 'exit 100'
+        wait_until has_letters 1
+        send_keyed a2
+        [ "$(receive --no-commit --lease 1h -n 1)" = a2 ]
+
+        drmqctl dlq retry "$group" "$topic"
+        wait_until why_is 2 '"\(.priority) \(.blocking_offset)"' '2 1'
+}
+
 @test "a limit that is turned on counts the leases that exist" {
         send_keyed a1 a2 b1
         [ "$(receive --no-commit --lease 1h -n 1)" = a1 ]

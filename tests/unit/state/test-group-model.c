@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Lease assignment against a model that keeps an array of messages. Seeded histories combine priorities, limits
- * per key, rates and concurrency with delays, retries, dead letters, resets, deletion and checkpoints. After
+ * per key, rates and concurrency with delays, retries, cancelling, dead letters, resets, deletion and checkpoints. After
  * each entry, the new leases must be exactly the messages that the model ranks first.
  */
 #include "state/state.h"
@@ -122,6 +122,7 @@ enum stage {
 struct message {
         unsigned level, key;
         int64_t due_ms;
+        bool is_cancelled;
 };
 
 /* A message as one group sees it. */
@@ -247,6 +248,9 @@ static void check_group(struct model *m, struct model_group *g) {
         struct ranking r;
         size_t n;
 
+        for (uint64_t i = 0; i < m->end; i++)
+                if (m->messages[i].is_cancelled && g->jobs[i].stage == JOB_OPEN)
+                        g->jobs[i].stage = JOB_DONE;
         rank(m, g, &r);
         ASSERT_GE(actual->n_leased, r.n_leased);
         n = (size_t) (actual->n_leased - r.n_leased);
@@ -302,7 +306,9 @@ static void step_produce(struct model *m) {
         const int64_t due_ms = pick(m, 5) == 0 ? m->log.time_ms + pick(m, 300) : 0;
 
         for (uint32_t i = 0; i < n; i++, m->end++) {
-                m->messages[m->end] = (struct message){ level, pick(m, m->n_keys), due_ms };
+                m->messages[m->end] = (struct message){ .level = level,
+                                                        .key = pick(m, m->n_keys),
+                                                        .due_ms = due_ms };
                 for (unsigned k = 0; k < N_GROUPS; k++)
                         m->groups[k].jobs[m->end].due_ms = due_ms;
         }
@@ -395,6 +401,35 @@ static void step_expire(struct model *m, struct model_group *g) {
                 if (!g->jobs[i].was_leased && !is_before_its_time(m, g->jobs + i))
                         g->jobs[i].stage = JOB_DONE;
         group_write_expire_ready(&m->log.body, real(m, g), first, last, pick(m, 2) == 0);
+        commit(m);
+}
+
+static void step_cancel(struct model *m, struct model_group *g) {
+        const uint64_t offset = find_job(m, g, pick(m, 2) == 0 ? JOB_OPEN : JOB_LEASED);
+
+        if (offset == m->end)
+                return;
+        m->messages[offset].is_cancelled = true;
+        jobs_write(&m->log.body, GROUP_OP_CANCEL, PARTITION, offset);
+        commit(m);
+}
+
+/* Makes the first job that is not due, due for one group. */
+static void step_run(struct model *m, struct model_group *g) {
+        uint64_t offset = 0;
+
+        while (offset < m->end &&
+               (g->jobs[offset].stage != JOB_OPEN || g->jobs[offset].due_ms <= m->log.time_ms))
+                offset++;
+        if (offset == m->end)
+                return;
+
+        /* It leaves the delay index, and the other groups wait for it as for a lease that was deferred. */
+        for (unsigned i = 0; i < N_GROUPS; i++)
+                if (m->groups + i != g && m->messages[offset].due_ms > m->log.time_ms)
+                        m->groups[i].jobs[offset].was_leased = true;
+        m->messages[offset].due_ms = g->jobs[offset].due_ms = 0;
+        jobs_write(&m->log.body, GROUP_OP_RUN, real(m, g)->id, offset);
         commit(m);
 }
 
@@ -510,6 +545,10 @@ static void step(struct model *m) {
 
         if (what < 24)
                 step_produce(m);
+        else if (what < 28)
+                step_cancel(m, g);
+        else if (what < 32)
+                step_run(m, g);
         else if (what < 84)
                 step_settle(m, g, OUTCOME_ACK);
         else if (what < 109)
