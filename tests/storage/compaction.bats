@@ -39,6 +39,21 @@ holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
         [ "$(contents "${@:2}")" = "$1" ]
 }
 
+@test "priorities and a limit per key hold for a compacted topic" {
+        cluster_start 1
+        drmqctl topics create jobs --cleanup compact
+        updates 3000 | drmq-send jobs -K : -z zstd --batch 16K
+        printf '%s\n' urgent:old urgent:new | drmq-send jobs -K : --priority 2
+        drmqctl clean --wait
+        expected=$(echo '3001 urgent:new' && updates 3000 | latest)
+
+        [ "$(timeout 60 drmq-recv jobs -g plain -e -f '%o %k:%v\n')" = "$expected" ]
+        [ "$(timeout 60 drmq-recv jobs -g keyed --per-key 1 -e -f '%o %k:%v\n')" = "$expected" ]
+        timeout 60 drmq-recv jobs -g failing -n 1 --exec 'exit 100'
+        wait_until drmqctl topics describe dlq.failing.jobs
+        timeout 60 drmq-recv dlq.failing.jobs -n 1 --json | jq -e '.headers["drmq-dead-priority"] == "2"'
+}
+
 @test "every codec is compacted, and all readers pass over the gaps" {
         cluster_start 1
         codecs=(none gzip snappy lz4 zstd)

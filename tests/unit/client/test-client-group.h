@@ -73,6 +73,7 @@ static struct {
         unsigned n_messages_max; /* in one answer; 0: no bound */
         const char *why_paused;  /* NULL: they are not */
         bool adds_excerpts;      /* each batch follows an excerpt of its own end */
+        uint64_t urgent_offset;  /* the batch that begins here has a priority; 0: none has */
 } world;
 
 static inline struct node_group *group_find(uint64_t partition_id) {
@@ -204,6 +205,7 @@ group_collect(struct node_group *g, struct group_member *m, struct group_answer 
                         .base_offset = le64_of(b->base_offset),
                         .term = le64_of(1),
                         .batch_bytes = le32_of((uint32_t) b->size),
+                        .priority = b->base_offset > 0 && b->base_offset == world.urgent_offset,
                 };
                 a->body[a->n_rows].buf = buf_new(b->size);
                 memcpy(a->body[a->n_rows].buf->data, b->data, b->size);

@@ -273,6 +273,28 @@ TEST(who_is_slow_takes_little) {
         run_end(&t);
 }
 
+TEST(an_urgent_message_overtakes_prefetched_ones_and_limits_the_window) {
+        struct node_partition *p;
+        struct run t;
+
+        run_begin(&t, 4, NULL);
+        p = &t.topic->partitions[0];
+        world.urgent_offset = 5;
+        (void) group_fill(p, 5, CODEC_NONE);
+        (void) group_fill(p, 1, CODEC_NONE);
+        for (unsigned i = 0; i < 30; i++)
+                (void) group_fill(p, 1000, CODEC_NONE);
+        ASSERT_EQ(run_subscribe(&t, "t", CONSUMER_FROM_BEGINNING, 0), 1);
+        while (sharer_take(t.sharer, 1) == 0)
+                scene_run(&t.scene, USEC_PER_MSEC);
+        ASSERT_EQ(sharer_message(t.sharer, 0)->record.offset, 5);
+
+        run_take(&t, 500, SETTLE_ACK, 100 * USEC_PER_MSEC);
+        ASSERT_EQ(t.n, 30005);
+        ASSERT_EQ(group_find(p->id)->members[0].window, SHARER_URGENT_WINDOW_MAX);
+        run_end(&t);
+}
+
 TEST(what_is_given_back_comes_again) {
         struct run t;
 
