@@ -10,6 +10,8 @@
  * I3: entries that have left the Raft log are read from the store, whenever the reader finds them gone.
  * I4: what a shard has deleted is neither printed nor reported as corrupt. Its state is therefore kept
  *     ahead of the reader.
+ * I5: a partition is held at its last stable offset, while the others of its shard go on. When that offset
+ *     has moved, the shard is read again from there, and batches that were handled before are passed over.
  */
 
 #include "drmq-recv/directory.h"
@@ -52,6 +54,9 @@ struct source {
         char *bad_path;       /* damage since the last good batch; NULL: none */
         uint64_t bad_pos;
         bool is_in_state; /* its shard has known it; if it no longer does, the topic was deleted */
+        uint64_t handled_offset; /* I5: the batches below it */
+        uint64_t held_index;     /* I5: the entry to read again from; 0: it is not held */
+        bool lacks_outcomes;     /* and that has been reported */
 };
 
 /* A shard that is read. */
@@ -154,6 +159,71 @@ static uint64_t next_live(const struct log *l, struct source *s, uint64_t offset
 static bool has_expired(const struct directory *d, const struct log *l, int64_t expires_at_ms) {
         return expires_at_ms > 0 &&
                expires_at_ms <= MAX(io_wall_ms(d->io), l->state->policies.expiry_horizon_ms);
+}
+
+/* ---- Transactions (I5) ---- */
+
+static bool must_hold(const struct log *l, const struct source *s, const struct batch_view *v) {
+        const struct partition *p = state_partition(l->state, s->id);
+        const uint64_t offset = (uint64_t) v->base_offset;
+
+        if (!p || l->n_state_lost > 0)
+                return l->n_state_lost == 0 && batch_is_transactional(v);
+        if (transaction_oldest_range(&p->transactions) &&
+            (uint64_t) batch_next_offset(v) > partition_stable_offset(p))
+                return true;
+        /* Below the tombstone horizon, only the store is free of aborted batches. */
+        return batch_is_transactional(v) &&
+               (offset >= p->next_offset ||
+                (l->stored_index == 0 && offset < p->policy.horizons.tombstone_offset));
+}
+
+static void release_held(struct directory *d, struct log *l) {
+        MAP_FOREACH(&d->sources, n) {
+                struct source *s = CONTAINER_OF(n, struct source, by_id);
+                const struct partition *p = s->held_index > 0 && s->shard == l->number
+                                                    ? state_partition(l->state, s->id)
+                                                    : NULL;
+
+                if (!p || partition_stable_offset(p) <= s->handled_offset)
+                        continue;
+                l->stored_index = MIN(l->stored_index ?: UINT64_MAX, s->held_index);
+                s->held_index = 0;
+        }
+}
+
+static bool
+is_hidden(struct directory *d, const struct log *l, struct source *s, const struct batch_view *v) {
+        if (l->n_state_lost == 0 || !batch_is_transactional(v))
+                return transaction_batch_is_aborted(l->state, s->id, v);
+
+        if (!s->lacks_outcomes) {
+                s->lacks_outcomes = true;
+                d->n_damaged++;
+                progress_clear(&d->progress);
+                log_error("%s/%" PRIu32
+                          ": transactional messages are skipped, because shard %" PRIu64
+                          " is corrupt and they may have been aborted; see drmqctl log salvage",
+                          s->topic,
+                          s->number,
+                          l->number);
+        }
+        return true;
+}
+
+static void report_held(struct directory *d) {
+        MAP_FOREACH(&d->sources, n) {
+                const struct source *s = CONTAINER_OF(n, struct source, by_id);
+
+                if (s->held_index == 0)
+                        continue;
+                progress_clear(&d->progress);
+                log_notice("%s/%" PRIu32 " was read up to offset %" PRIu64
+                           ", where a transaction is open",
+                           s->topic,
+                           s->number,
+                           s->handled_offset);
+        }
 }
 
 /* ---- Damage ---- */
@@ -347,7 +417,8 @@ static int take_slice(struct directory *d,
         struct source *s = find_source(d, l, slice->partition_id);
         struct batch_view v;
 
-        if (!s || slice->base_offset + 1 == 0)
+        if (!s || slice->base_offset + 1 == 0 || s->held_index > 0 ||
+            slice->base_offset < s->handled_offset)
                 return 1;
         tell_gap(d, l, s, slice->base_offset);
 
@@ -359,8 +430,14 @@ static int take_slice(struct directory *d,
         }
 
         s->bad_path = mem_free(s->bad_path);
-        s->next_offset = (uint64_t) batch_next_offset(&v);
-        if (s->next_offset <= s->from_offset || v.n_records == 0 || batch_is_control(&v))
+        if (must_hold(l, s, &v)) {
+                s->held_index = e->index;
+                s->next_offset = s->handled_offset = slice->base_offset;
+                return 1;
+        }
+        s->next_offset = s->handled_offset = (uint64_t) batch_next_offset(&v);
+        if (s->next_offset <= s->from_offset || v.n_records == 0 || batch_is_control(&v) ||
+            is_hidden(d, l, s, &v))
                 return 1;
         if (s->from_time && e->append_time_ms < d->config->from_value)
                 return 1;
@@ -564,6 +641,7 @@ static int drain(struct directory *d, struct log *l) {
         r = has_sources(d, l) ? update_state(d, l) : 0;
         if (r < 0)
                 return r;
+        release_held(d, l);
 
         for (;;) {
                 uint64_t limit = d->config->exit_at_end   ? l->limit_index
@@ -791,6 +869,7 @@ static int begin_at_offset(struct directory *d, struct log *l, uint64_t *index) 
                 struct source *s = CONTAINER_OF(n, struct source, by_id);
                 const struct partition *p = state_partition(l->state, s->id);
                 uint64_t next = p ? p->next_offset : 0, value = (uint64_t) d->config->from_value;
+                const uint64_t end = p ? MIN(partition_stable_offset(p), partition_data_end(p)) : 0;
                 uint64_t at;
 
                 if (s->shard != l->number)
@@ -807,12 +886,36 @@ static int begin_at_offset(struct directory *d, struct log *l, uint64_t *index) 
                         return EXIT_FAILED;
                 }
                 s->from_offset = d->config->from == DRMQ_FROM_OFFSET ? value
-                                 : value < next                      ? next - value
+                                 : value < end                       ? end - value
                                                                      : 0;
                 r = offline_log_find_offset(l->log, s->id, s->from_offset, &at);
                 if (r < 0)
                         return log_oom();
                 *index = MIN(*index, at);
+        }
+        return 0;
+}
+
+/* The end of a partition is its last stable offset, so that no transaction is seen in part. */
+static int begin_at_end(struct directory *d, struct log *l, uint64_t *index) {
+        const int r = has_sources(d, l) ? update_state(d, l) : 0;
+
+        if (r < 0 || !l->state || l->state->transactions.n_open_writers == 0)
+                return r;
+        MAP_FOREACH(&d->sources, n) {
+                struct source *s = CONTAINER_OF(n, struct source, by_id);
+                const struct partition *p =
+                        s->shard == l->number ? state_partition(l->state, s->id) : NULL;
+                uint64_t at;
+
+                if (!p)
+                        continue;
+                s->from_offset = partition_stable_offset(p);
+                if (s->from_offset == p->next_offset)
+                        continue;
+                if (offline_log_find_offset(l->log, s->id, s->from_offset, &at) < 0)
+                        return log_oom();
+                *index = MIN(*index, at <= offline_log_first_index(l->log) ? 1 : at);
         }
         return 0;
 }
@@ -825,6 +928,7 @@ static int begin(struct directory *d, struct log *l) {
         case DRMQ_FROM_END:
                 index = 1 + (d->config->uncommitted ? offline_log_last_index(l->log)
                                                     : offline_log_commit_index(l->log));
+                r = begin_at_end(d, l, &index);
                 break;
         case DRMQ_FROM_TIME:
                 r = offline_log_find_time(l->log, d->config->from_value, &index);
@@ -1009,6 +1113,8 @@ static int run(struct directory *d) {
         r = read_all(d);
         if (r == 0)
                 tell_open_damage(d);
+        if (r == 0 && d->n < d->config->output->n_max)
+                report_held(d);
         if (r >= 0) {
                 int k = writer_flush(&d->output);
 

@@ -33,7 +33,7 @@ _drmq_snapshot() {
         esac
 
         if [[ $cur == -* ]]; then
-                _drmq_offer --to= --dir= --name= --level= --keep= --data-dir= --progress --json --table \
+                _drmq_offer --to= --dir= --name= --level= --keep= --data-dir= --accept-split --progress --json --table \
                         -b --brokers= \
                         --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version

@@ -14,6 +14,7 @@ _arguments -C -s -S \
         '--level=[create, rotate\: zstd compression level, 1 (default) to 19]:n: ' \
         '--keep=[rotate\: the number of backups to keep (default 7)]:n: ' \
         '--data-dir=[restore\: the data directory to create]:dir:_files -/' \
+        '--accept-split[restore\: accept transactions that may be incomplete]' \
         '--progress[create, rotate, restore, verify\: show progress]' \
         '--json[print JSON, one object per line]' \
         '--table[print headers and units, even in a pipe]' \

@@ -19,6 +19,7 @@ enum {
         ARG_DATA_DIR,
         ARG_LEVEL,
         ARG_KEEP,
+        ARG_ACCEPT_SPLIT,
         ARG_PROGRESS,
         ARG_TIMEOUT,
 };
@@ -37,6 +38,11 @@ static const struct option_spec options[] = {
           true },
         { ARG_KEEP, "keep", "N", "rotate: the number of backups to keep (default 7)", true },
         { ARG_DATA_DIR, "data-dir", "DIR", "restore: the data directory to create", true },
+        { ARG_ACCEPT_SPLIT,
+          "accept-split",
+          NULL,
+          "restore: accept transactions that may be incomplete",
+          true },
         { ARG_PROGRESS, "progress", NULL, "create, rotate, restore, verify: show progress", true },
         { ARG_JSON, "json", NULL, "print JSON, one object per line", false },
         { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", false },
@@ -50,7 +56,7 @@ static const struct option_spec options[] = {
 static const int create_options[] = { ARG_TO, ARG_DIR, ARG_NAME, ARG_LEVEL, ARG_PROGRESS, 0 };
 static const int rotate_options[] = { ARG_KEEP, ARG_LEVEL, ARG_PROGRESS, 0 };
 static const int verify_options[] = { ARG_PROGRESS, 0 };
-static const int restore_options[] = { ARG_DATA_DIR, ARG_PROGRESS, 0 };
+static const int restore_options[] = { ARG_DATA_DIR, ARG_ACCEPT_SPLIT, ARG_PROGRESS, 0 };
 
 static const struct verb verbs[] = {
         { "create",
@@ -142,6 +148,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         switch (id) {
         case ARG_TO:
                 arg_tool.to = value;
+                return 0;
+        case ARG_ACCEPT_SPLIT:
+                arg_tool.accepts_split = true;
                 return 0;
         case ARG_DIR:
                 arg_tool.dir = value;

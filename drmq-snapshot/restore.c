@@ -31,6 +31,7 @@
 #include "log/recovery.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
+#include "offline/transactions.h"
 #include "state/shortfall.h"
 
 /* Files stay open until all are written, and are synced then: what reaches the disk meanwhile does so
@@ -72,6 +73,7 @@ struct restore {
         size_t n_unsynced, n_unsynced_allocated;
         size_t n_unsynced_max;
         uint64_t n_anew; /* partitions of which the archive has nothing */
+        struct transaction_sums transactions;
 };
 
 static void restore_done(struct restore *d) {
@@ -283,6 +285,10 @@ static int write_origin(struct restore *d, const struct manifest *m) {
         return r;
 }
 
+static void warn(const char *text) {
+        log_warning("%s", text);
+}
+
 /* I1: all that is left once the archive is known to be good. */
 static int finish(struct restore *d, const struct manifest *m, struct node_identity *ret) {
         _cleanup_(mem_freep) char *incoming = mem_asprintf("%s/incoming", d->partial);
@@ -317,6 +323,8 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
         if (r >= 0)
                 r = datadir_make_node(d->io, d->partial, &identity, shards, d->n_shards);
         mem_free(shards);
+        if (r >= 0)
+                r = offline_transactions_end(d->io, d->partial, warn, &d->transactions);
         if (r < 0)
                 return r;
 
@@ -474,6 +482,11 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                         n_files > 1 ? " or the other archives' nodes"
                                     : ", where the snapshot was taken");
         r = show(d, m, &id, t->form);
+        if (r >= 0 && d->transactions.n_split > 0 && !t->accepts_split) {
+                log_error(
+                        "The restored data may have only part of some transactions; restore another backup, or use it as it is (--accept-split restores it with exit status 0)");
+                return EXIT_PARTLY;
+        }
         return r >= 0 && (d->missing.n > 0 || d->n_anew > 0) ? EXIT_PARTLY : r;
 }
 

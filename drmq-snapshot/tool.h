@@ -17,6 +17,7 @@ struct tool {
         int level;            /* --level; 0: the default */
         uint64_t n_keep;      /* --keep */
         bool progress;        /* --progress */
+        bool accepts_split;   /* --accept-split */
 };
 
 /* The verbs (cli/verbs.h): @userdata is the struct tool. Return: a status of cli/exit-code.h, or a

@@ -420,6 +420,15 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         case ADMIN_ORDERED:
                 describe_ordered(b, line, n_line);
                 break;
+        case ADMIN_TRANSACTION_SLOT:
+                x = byte_reader_uleb(b);
+                y = byte_reader_uleb(b);
+                (void) snprintf(line,
+                                n_line,
+                                "transactional ids of slot %" PRIu64 " are on shard %" PRIu64,
+                                x,
+                                y);
+                break;
         case ADMIN_POLICY:
                 describe_policy(t, line, n_line);
                 break;
@@ -497,6 +506,7 @@ static void describe_settle(struct byte_reader *b, char *line, size_t n_line) {
                 [OUTCOME_BURY] = "dead-lettered",
                 [OUTCOME_LOSE] = "cannot be read",
                 [OUTCOME_LAPSE] = "held until the deadline",
+                [OUTCOME_SKIP] = "skipped: aborted or a marker",
         };
         const unsigned outcome = byte_reader_u8(b);
         const uint64_t group_id = byte_reader_uleb(b);
@@ -540,7 +550,7 @@ static void describe_change(struct entry_text *t, char *line, size_t n_line) {
                         to);
 }
 
-static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
+static void describe_pass(struct byte_reader *b, bool is_skip, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t first = byte_reader_uleb(b), n_more = byte_reader_uleb(b);
         const uint64_t due_ms = byte_reader_uleb(b);
@@ -552,7 +562,9 @@ static void describe_pass(struct byte_reader *b, char *line, size_t n_line) {
                         "group %" PRIu64 ": %s skipped: %s",
                         group_id,
                         range_text(range, first, first + n_more),
-                        due_ms > 0 ? "not due yet" : "expired");
+                        is_skip      ? "aborted or a marker"
+                        : due_ms > 0 ? "not due yet"
+                                     : "expired");
 }
 
 static void describe_ready(struct byte_reader *b, bool is_admit, char *line, size_t n_line) {
@@ -752,7 +764,11 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
                 describe_hold(b, line, n_line);
                 break;
         case GROUP_OP_PASS:
-                describe_pass(b, line, n_line);
+        case GROUP_OP_SKIP:
+                describe_pass(b, op == GROUP_OP_SKIP, line, n_line);
+                break;
+        case GROUP_OP_TRANSACTION:
+                describe_transaction(t, line, n_line);
                 break;
         case GROUP_OP_METADATA:
                 describe_metadata(b, line, n_line);

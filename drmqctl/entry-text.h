@@ -29,3 +29,6 @@ int entry_text_init_outcomes(struct entry_text *t,
 void entry_text_done(struct entry_text *t);
 /* Return: whether there was one more. What cannot be read is said so, and is the last. */
 bool entry_text_next(struct entry_text *t, char *line, size_t n_line);
+
+/* entry-text-transactions.c: the rest of a GROUP_OP_TRANSACTION. */
+void describe_transaction(struct entry_text *t, char *line, size_t n_line);

@@ -13,6 +13,7 @@
 #include "base/format.h"
 #include "base/logging.h"
 #include "batch/batch.h"
+#include "batch/filler.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
@@ -23,6 +24,7 @@
 #include "log/segment.h"
 #include "offline/accept-loss.h"
 #include "offline/offline.h"
+#include "offline/recover.h"
 #include "offline/salvage.h"
 #include "offline/store-walk.h"
 #include "offline/verify.h"
@@ -91,6 +93,22 @@ unsigned log_warn_of_packs(const char *path) {
         return n;
 }
 
+static void warn(const char *text) {
+        log_warning("%s", text);
+}
+
+int log_end_transactions(struct io *io, const char *path) {
+        struct transaction_sums sums;
+        const int r = offline_transactions_end(io, path, warn, &sums);
+
+        if (r == -EREMOTE)
+                log_warning(
+                        "The cluster uses transactions. One that had messages among the lost entries may be only partly present, even if it commits later");
+        else if (r < 0)
+                return log_error_errno(r, "Cannot end the transactions in %s: %m", path);
+        return EXIT_DONE;
+}
+
 void log_warn_of_review(enum review review, bool had_other_nodes) {
         if (review != REVIEW_NONE)
                 log_warning("%s. " REVIEW_ADVICE, review_describe(review));
@@ -110,6 +128,9 @@ struct dump {
         uint64_t shard;
         uint64_t n_damaged;
         bool has_checked_store; /* of this shard */
+        struct state
+                *state; /* of shard state_shard, for the outcomes of transactions; may be NULL */
+        uint64_t state_shard;
 };
 
 static const char *const kind_names[_ENTRY_KIND_MAX] = {
@@ -128,6 +149,29 @@ static void put_text(struct dump *d, const char *s) {
 static void put_member(struct dump *d, const char *name, uint64_t v) {
         writer_put_string(&d->output, name);
         writer_put_uint(&d->output, v);
+}
+
+static const char *
+transaction_label(struct dump *d, uint64_t partition_id, const struct batch_view *v) {
+        const struct partition *p;
+        const struct open_range *open;
+
+        if (batch_is_control(v))
+                return marker_is_commit(v->data, v->size) ? "commit-marker" : "abort-marker";
+        if (d->state_shard != d->shard) {
+                d->state_shard = d->shard;
+                d->state = state_free(d->state);
+                (void) recover_load_state(d->io, d->path, d->shard, &d->state);
+        }
+        p = d->state ? state_partition(d->state, partition_id) : NULL;
+        if (!p || (uint64_t) v->base_offset >= p->next_offset ||
+            (uint64_t) batch_last_offset(v) <
+                    MAX(p->first_offset, p->policy.horizons.tombstone_offset))
+                return "transactional";
+        open = transaction_find_range(d->state, partition_id, v->producer_id);
+        if (open && (uint64_t) v->base_offset >= open->first)
+                return "open";
+        return transaction_batch_is_aborted(d->state, partition_id, v) ? "aborted" : "committed";
 }
 
 static void dump_slice(struct dump *d, const struct entry_slice *slice, bool is_first) {
@@ -150,10 +194,17 @@ static void dump_slice(struct dump *d, const struct entry_slice *slice, bool is_
                                    ",\"last_offset\":",
                                    slice->base_offset + (uint64_t) v.last_offset_delta);
                 if (is_good)
-                        put_member(d, ",\"messages\":", (uint64_t) v.n_records);
+                        put_member(d,
+                                   ",\"messages\":",
+                                   batch_is_control(&v) ? 0 : (uint64_t) v.n_records);
                 put_member(d, ",\"bytes\":", slice->batch_bytes);
                 writer_put_string(&d->output, ",\"codec\":");
                 put_text(d, codec ?: is_good ? "unknown" : "damaged");
+                if (is_good && batch_is_transactional(&v)) {
+                        writer_put_string(&d->output, ",\"transaction\":");
+                        put_text(d, transaction_label(d, slice->partition_id, &v));
+                        put_member(d, ",\"producer_id\":", (uint64_t) v.producer_id);
+                }
                 writer_put_byte(&d->output, '}');
                 return;
         }
@@ -169,6 +220,10 @@ static void dump_slice(struct dump *d, const struct entry_slice *slice, bool is_
         put_member(d, "-", slice->base_offset + (uint64_t) v.last_offset_delta);
         if (v.n_records == 0)
                 writer_put_string(&d->output, " empty");
+        if (batch_is_transactional(&v)) {
+                writer_put_byte(&d->output, ' ');
+                writer_put_string(&d->output, transaction_label(d, slice->partition_id, &v));
+        }
         put_member(d, " ", slice->batch_bytes);
         writer_put_string(&d->output, " bytes");
         if (batch_codec(&v) != CODEC_NONE) {
@@ -535,6 +590,7 @@ int log_dump(char **args, size_t n_args, void *userdata) {
                 r = EXIT_FAILED;
         }
 
+        state_free(d.state);
         offline_node_free(d.node);
         io_posix_free(d.io);
         writer_done(&d.output);
@@ -728,6 +784,7 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
         static const struct salvage_events events = {
                 .on_progress = on_salvage_progress,
                 .on_lost = on_lost,
+                .on_warning = warn,
         };
         const struct view *view = userdata;
         struct salvage_view v = {};
@@ -798,7 +855,13 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                                   sums.n_nameless);
                         r = EXIT_PARTLY;
                 }
-                if (sums.review >= REVIEW_ANONYMOUS)
+                if (sums.n_undecided > 0)
+                        log_error(
+                                "%" PRIu64
+                                " transactional message(s) are hidden, because the record of whether they were committed is lost",
+                                sums.n_undecided);
+                if (sums.review >= REVIEW_ANONYMOUS ||
+                    sums.n_undecided + sums.transactions.n_split > 0)
                         r = EXIT_PARTLY;
         }
 
@@ -922,7 +985,7 @@ int log_accept_loss(char **args, size_t n_args, void *userdata) {
                         r, "Cannot write to %s: %m; it is safe to run the command again", args[0]);
         else {
                 log_notice("The loss is accepted; %s can store messages again", args[0]);
-                r = EXIT_DONE;
+                r = log_end_transactions(io, args[0]);
         }
 
 finish:

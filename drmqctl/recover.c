@@ -308,7 +308,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                            recover_identity(rec)->node_id,
                            recover_n_accepted(rec) > 0 ? "" : ", and nothing was changed");
                 log_warn_of_review(recover_review(rec), /* had_other_nodes= */ false);
-                r = EXIT_DONE;
+                r = recover_n_accepted(rec) > 0 ? log_end_transactions(io, v->data_dir) : EXIT_DONE;
                 goto finish;
         }
         if (!v->accept_loss) {
@@ -342,7 +342,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                         log_warning(
                                 "%zu topic(s) require more than one replica, so the cluster is degraded until enough nodes have joined it",
                                 recover_n_replicated_topics(rec));
-                r = EXIT_DONE;
+                r = log_end_transactions(io, v->data_dir);
         }
 
 finish:

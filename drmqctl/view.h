@@ -113,4 +113,7 @@ int log_accept_loss(char **args, size_t n_args, void *userdata);
 unsigned log_warn_of_packs(const char *path);
 /* Warns if a repair cannot be sure of the users, permissions and settings. */
 void log_warn_of_review(enum review review, bool had_other_nodes);
+/* Ends the transactions of a directory that has lost entries. Returns EXIT_DONE or an error, logged. */
+struct io;
+int log_end_transactions(struct io *io, const char *path);
 int node_recover(char **args, size_t n_args, void *userdata);

@@ -66,6 +66,10 @@ void marker_make(uint8_t p[static FILLER_RECORD_BYTES],
                 crc32c(0, p + BATCH_CHECKED_FROM, FILLER_RECORD_BYTES - BATCH_CHECKED_FROM));
 }
 
+bool marker_is_commit(const uint8_t *p, size_t n) {
+        return n > MARKER_TYPE_AT && p[MARKER_TYPE_AT] == 1;
+}
+
 void filler_make_skipped(uint8_t p[static FILLER_RECORD_BYTES], int64_t first, int64_t last) {
         make_with_record(p,
                          first - 1,

@@ -23,6 +23,8 @@ void marker_make(uint8_t p[static FILLER_RECORD_BYTES],
                  int16_t epoch,
                  bool is_commit,
                  int64_t time_ms);
+/* @p: a control batch of @n bytes. */
+bool marker_is_commit(const uint8_t *p, size_t n);
 /* Makes a control batch with a commit marker at @offset. It ends no transaction. */
 void filler_make_marker(uint8_t p[static FILLER_RECORD_BYTES], int64_t offset);
 /* Makes a batch that ends at @last, and whose only record is just before @first, where a client that has

@@ -375,6 +375,18 @@ static int mark_for_review(struct work *w) {
                            });
 }
 
+/* Only a checkpoint says which batches of the store were aborted. Without it they would become visible. */
+static int check_outcomes(const struct accept_loss *a, const struct work *w) {
+        _cleanup_(store_unrefp) struct store *store = NULL;
+        int r;
+
+        if (w->shard.number == 0 || !transaction_ids_are_used(a->works[0].state) ||
+            (!a->is_last && has_others(a, w)))
+                return 0;
+        r = store_open_rescuing(a->io, w->dir, w->shard.number, &store);
+        return r >= 0 && w->state->index < store->last_index ? -ENOTRECOVERABLE : r;
+}
+
 /* What a start would find, and what follows from it. */
 static int examine(struct accept_loss *a, struct work *w) {
         struct recovery_report report;
@@ -387,6 +399,9 @@ static int examine(struct accept_loss *a, struct work *w) {
         if (r < 0)
                 return r;
         checkpoint_index = w->state->index;
+        r = check_outcomes(a, w);
+        if (r < 0)
+                return r;
         w->term = MAX(w->term, w->state->term);
 
         r = replay(a->io, w);
@@ -508,6 +523,10 @@ int accept_loss_new(struct io *io,
                 if (r >= 0 && numbers[i] == 0) /* ascending: the first */
                         r = note_topics(a, w->state);
                 if (r < 0) {
+                        if (reterr_what && r == -ENOTRECOVERABLE)
+                                *reterr_what = mem_asprintf(
+                                        "%s has lost the record of its aborted transactions; use 'drmqctl log salvage'",
+                                        w->dir);
                         if (reterr_what && !*reterr_what && w->dir)
                                 *reterr_what = mem_asprintf("%s: %s", w->dir, strerrordesc_np(-r));
                         return r;

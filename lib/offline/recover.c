@@ -63,6 +63,12 @@ static int load_state(struct io *io, const char *dir, uint64_t number, struct st
         return 0;
 }
 
+int recover_load_state(struct io *io, const char *path, uint64_t number, struct state **ret) {
+        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(path, number);
+
+        return dir ? load_state(io, dir, number, ret) : -ENOMEM;
+}
+
 static struct recover_shard *add_shard(struct recover *r, uint64_t number) {
         size_t at = r->n_shards;
 

@@ -79,6 +79,10 @@ int recover_run(struct recover *r, struct node_identity *ret);
  * term above @others_term. Return: 0; as recover_run(). */
 int recover_run_shard(struct recover *r, uint64_t number, uint64_t others_term);
 
+/* Loads the state at the end of a shard's log. Return: 0; -EBADMSG entries are missing; -ENOMEM, …. */
+struct state;
+int recover_load_state(struct io *io, const char *path, uint64_t number, struct state **ret);
+
 /**
  * recover_make_own() - the same of a folder whose shards are there and that is not a node's yet
  * @shards: ascending

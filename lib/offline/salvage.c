@@ -40,6 +40,8 @@ struct salvage {
         struct salvage_sums sums;
         struct datadir *dir;
         bool has_lost_metadata; /* entries of shard 0 are, or may be, missing */
+        struct unapplied unapplied[DATADIR_SHARDS_MAX]; /* in the order of the data shards */
+        size_t at; /* the data shard that is being loaded or copied */
 };
 
 /* A log under way. */
@@ -417,7 +419,11 @@ load_state(struct salvage *s, uint64_t number, const struct state *topics, struc
                 if (r < 0)
                         return r;
                 c.next_index = e.index + 1;
+                const uint64_t gap = state->index + 1;
+
                 r = state_apply(state, &e);
+                if (number > 0 && unapplied_add(s->unapplied + s->at, gap, e.index + (r < 0)) < 0)
+                        return -ENOMEM;
                 if (r < 0 && r != -EBADMSG) /* it may rest on one that is lost */
                         return r;
                 s->has_lost_metadata |= number == 0 && r < 0;
@@ -718,11 +724,13 @@ static int salvage_entry(struct salvage *s,
                          struct writer_log *l,
                          struct entry *e,
                          const struct state *messages) {
+        _cleanup_(mem_freep) uint8_t *copies = NULL;
+        size_t n_copied = 0;
         unsigned n = 0;
         int r;
 
         for (unsigned i = 0; i < e->n_slices; i++) {
-                const struct entry_slice *slice = e->slices + i;
+                struct entry_slice *slice = e->slices + i;
                 const struct partition *p = state_partition(l->state, slice->partition_id);
                 uint64_t next = p ? p->next_offset : 0;
                 struct batch_view v;
@@ -751,7 +759,14 @@ static int salvage_entry(struct salvage *s,
                                 return r;
                 }
                 s->sums.n_batches++;
-                s->sums.n_messages += (uint64_t) v.n_records;
+                const enum batch_outcome outcome = offline_batch_outcome(
+                        messages, s->unapplied + s->at, e->index, slice->partition_id, &v);
+
+                if (outcome == BATCH_VISIBLE && batch_is_transactional(&v) &&
+                    offline_batch_commit(e, i, &copies, &n_copied) < 0)
+                        return -ENOMEM;
+                s->sums.n_undecided += outcome == BATCH_UNKNOWN ? (uint64_t) v.n_records : 0;
+                s->sums.n_messages += outcome == BATCH_VISIBLE ? (uint64_t) v.n_records : 0;
                 s->sums.n_bytes += slice->batch_bytes;
                 e->slices[n++] = *slice;
         }
@@ -1246,6 +1261,7 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
                         r = load_metadata(s, &topics);
                 else {
                         numbers[n] = info->shards[i];
+                        s->at = n;
                         r = load_state(s, info->shards[i], topics, &messages[n]);
                         n += r >= 0;
                 }
@@ -1255,12 +1271,18 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
                 r = state_new(&topics);
         }
         if (r >= 0)
+                r = offline_transactions_end_states(
+                        topics, numbers, messages, n, s->events->on_warning, &s->sums.transactions);
+        if (r >= 0)
                 r = salvage_topics(s, topics, numbers, messages, n);
         for (size_t i = 0; i < n; i++) {
+                s->at = i;
                 if (r >= 0)
                         r = salvage_messages(s, numbers[i], messages[i]);
                 state_free(messages[i]);
         }
+        for (size_t i = 0; i < DATADIR_SHARDS_MAX; i++)
+                mem_free(s->unapplied[i].ranges);
         return r;
 }
 

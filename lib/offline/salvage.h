@@ -14,6 +14,9 @@
  * The batches of packs go back into the new log, and topic settings are kept. What the shard's state says is
  * deleted stays deleted. If the manifest is lost, packs are found by their trailers.
  *
+ * Transactions are ended (transactions.h). Committed batches become ordinary ones. The others keep their
+ * attribute, which hides them in a log that has no transactions.
+ *
  * Users, rules, tokens and cluster settings are kept. If some may be missing, the copy is marked for review
  * (state/review.h).
  *
@@ -22,6 +25,7 @@
 
 #include "io/io.h"
 #include "offline/staging.h"
+#include "offline/transactions.h"
 #include "state/review.h"
 
 struct salvage_sums {
@@ -36,6 +40,8 @@ struct salvage_sums {
         uint64_t n_nameless;     /* partitions whose topic is not known */
         uint64_t n_anew;         /* partitions that the node had no replica of: they are empty */
         bool has_lost_compacted; /* some of the lost offsets are in a compacted topic */
+        struct transaction_sums transactions;
+        uint64_t n_undecided; /* messages that are hidden because their outcome is lost */
         uint64_t n_users;
         bool had_other_nodes;
         enum review review;
@@ -46,6 +52,8 @@ struct salvage_events {
         bool (*on_progress)(void *userdata, uint64_t n_bytes);
         /* Offsets @first..@last of a partition are not there. May be NULL. */
         void (*on_lost)(void *userdata, uint64_t partition_id, uint64_t first, uint64_t last);
+        /* As in transactions.h. May be NULL. */
+        void (*on_warning)(const char *text);
 };
 
 /**

@@ -320,7 +320,7 @@ static int check_slices(struct shard_verify *s, const struct entry *e, uint64_t 
                 if (f->id == PARTITION_OUTCOMES)
                         continue;
                 s->v->sums.n_batches++;
-                s->v->sums.n_messages += (uint64_t) b.n_records;
+                s->v->sums.n_messages += batch_is_control(&b) ? 0 : (uint64_t) b.n_records;
         }
 
         return is_good;

@@ -777,7 +777,8 @@ static int group_bury(struct group *g, const struct group_settle *q, enum group_
         r = waiting_cut(g, w, q->first, q->last);
         if (r >= 0)
                 r = group_finish(g, q->first, q->last);
-        *(q->outcome == OUTCOME_BURY ? &g->n_dead : &g->n_lost) += n_held;
+        if (q->outcome != OUTCOME_SKIP)
+                *(q->outcome == OUTCOME_BURY ? &g->n_dead : &g->n_lost) += n_held;
         *ret = GROUP_DONE;
         return r;
 }
@@ -791,7 +792,8 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
                 *ret = GROUP_STALE;
                 return 0;
         }
-        if (q.outcome == OUTCOME_BURY || q.outcome == OUTCOME_LOSE)
+        if (q.outcome == OUTCOME_BURY || q.outcome == OUTCOME_LOSE ||
+            (q.outcome == OUTCOME_SKIP && q.delivery == 0)) /* no lease has delivery 0 */
                 return group_bury(g, &q, ret);
 
         /* What is settled may take the front with it: of what lies before that, nothing is known. */

@@ -172,7 +172,7 @@ int transactions_on_batch(struct state *s, struct partition *p, const struct bat
         struct transaction_writer *w;
         struct open_range *x;
 
-        if (!batch_is_transactional(v) && !batch_is_control(v)) {
+        if (!batch_is_transactional(v)) {
                 p->transactions.n_trailing = 0;
                 return 0;
         }
@@ -361,6 +361,7 @@ static struct transaction_writer *writer_new(struct state *s, struct producer_ep
         if (!w)
                 return NULL;
         w->producer = producer;
+        w->slot = TRANSACTION_SLOTS;
         list_init(&w->link);
         list_init(&w->ranges);
         list_init(&w->offsets);
@@ -471,6 +472,7 @@ int transaction_apply_open(struct state *s, struct byte_reader *b) {
         /* By I2, an earlier transaction is still open only if its END was lost. */
         r = writer_end(s, w, /* is_commit= */ false);
         w->producer = producer;
+        w->slot = transaction_slot(id);
         w->timeout_ms = (uint32_t) timeout_ms;
         writer_set(s, w, number, TAKE_PTR(id));
         return r;
@@ -554,6 +556,7 @@ static void encode_writer(const struct transaction_writer *x, struct byte_writer
         producer_epoch_write(w, x->producer);
         byte_writer_uleb(w, x->number);
         byte_writer_le64(w, (uint64_t) x->time_ms);
+        byte_writer_u8(w, (uint8_t) x->slot);
         byte_writer_string(w, x->id ?: "");
         if (!x->id)
                 return;
@@ -622,19 +625,21 @@ static int decode_writer(struct state *s, struct byte_reader *b) {
         const struct producer_epoch producer = producer_epoch_read(b);
         const uint64_t number = byte_reader_uleb(b);
         const int64_t time_ms = (int64_t) byte_reader_le64(b);
+        const uint8_t slot = byte_reader_u8(b);
         _cleanup_(mem_freep) char *id = byte_reader_string(b, TRANSACTION_ID_MAX);
         struct transaction_writer *w;
         int r = 0;
 
         if (b->failed)
                 return byte_reader_result(b);
-        if (transaction_find_writer(s, producer.id))
+        if (slot > TRANSACTION_SLOTS || transaction_find_writer(s, producer.id))
                 return -EBADMSG;
         w = writer_new(s, producer);
         if (!w)
                 return -ENOMEM;
         writer_set(s, w, number, id[0] ? TAKE_PTR(id) : NULL);
         w->time_ms = time_ms;
+        w->slot = slot;
         if (!w->id)
                 return 0;
 

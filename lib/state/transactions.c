@@ -54,6 +54,7 @@ static void transaction_free(struct transactions *ts, struct transaction *t) {
         deactivate(ts, t);
         map_remove(&ts->ids, &t->by_id);
         list_remove(&t->by_use);
+        mem_free(t->commits);
         mem_free(t->id);
         mem_free(t);
 }
@@ -118,6 +119,18 @@ static int read_members(struct transactions *ts, struct transaction *t, struct b
                 ts->n_members++;
         }
         return byte_reader_result(b);
+}
+
+static int note_commit(struct transaction *t, struct transaction_commit c) {
+        size_t i = 0;
+
+        while (i < t->n_commits && t->commits[i].shard != c.shard)
+                i++;
+        if (!grow(t->commits, t->n_commits_allocated, i + 1))
+                return -ENOMEM;
+        t->commits[i] = c;
+        t->n_commits = MAX(t->n_commits, i + 1);
+        return 0;
 }
 
 /* ---- Operations ---- */
@@ -234,6 +247,12 @@ static int apply_status(struct state *s, struct byte_reader *b, struct transacti
                 (void) map_insert(&ts->ids, t->id, &t->by_id, NULL); /* looked up above */
         }
 
+        for (size_t i = 0; status.phase == TRANSACTION_COMMITTING && i < t->n_members; i++)
+                if (note_commit(t,
+                                (struct transaction_commit){ t->members[i].shard,
+                                                             status.writing.id,
+                                                             status.number }) < 0)
+                        return -ENOMEM;
         if (!transaction_is_active(status.phase))
                 deactivate(ts, t);
         else if (list_is_empty(&t->active)) {
@@ -313,13 +332,19 @@ void transaction_ids_encode(const struct state *s, struct byte_writer *w) {
                 byte_writer_le64(w, (uint64_t) t->begun_ms);
                 byte_writer_le64(w, (uint64_t) t->used_ms);
                 write_members(w, t->members, t->n_members);
+                byte_writer_uleb(w, t->n_commits);
+                for (size_t i = 0; i < t->n_commits; i++) {
+                        byte_writer_uleb(w, t->commits[i].shard);
+                        byte_writer_le64(w, (uint64_t) t->commits[i].producer_id);
+                        byte_writer_uleb(w, t->commits[i].number);
+                }
         }
 }
 
 static int decode_id(struct state *s, struct byte_reader *b) {
         const size_t n_before = s->transactions.ids.n_nodes;
         struct transaction *t;
-        const int r = apply_status(s, b, &t);
+        int r = apply_status(s, b, &t);
 
         if (r < 0)
                 return r;
@@ -327,7 +352,15 @@ static int decode_id(struct state *s, struct byte_reader *b) {
                 return -EBADMSG;
         t->begun_ms = (int64_t) byte_reader_le64(b);
         t->used_ms = (int64_t) byte_reader_le64(b);
-        return read_members(&s->transactions, t, b);
+        r = read_members(&s->transactions, t, b);
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--) {
+                struct transaction_commit c = { .shard = byte_reader_uleb(b) };
+
+                c.producer_id = (int64_t) byte_reader_le64(b);
+                c.number = byte_reader_uleb(b);
+                r = b->failed || c.shard > SHARD_NUMBER_MAX ? -EBADMSG : note_commit(t, c);
+        }
+        return r;
 }
 
 int transaction_ids_decode(struct state *s, struct byte_reader *b) {

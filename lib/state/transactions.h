@@ -103,6 +103,13 @@ struct transaction_member {
         uint64_t partition_id; /* 0: the shard has committed offsets */
 };
 
+/* The last transaction of an id that was committed with a participant. A restore compares it with that shard. */
+struct transaction_commit {
+        uint64_t shard;
+        int64_t producer_id;
+        uint64_t number;
+};
+
 struct transaction {
         struct map_node by_id;
         struct list by_use; /* transactions.ids_by_use */
@@ -112,6 +119,8 @@ struct transaction {
         int64_t begun_ms, used_ms;          /* append times */
         struct transaction_member *members; /* sorted; only while it is active */
         size_t n_members, n_members_allocated;
+        struct transaction_commit *commits; /* one for each shard */
+        size_t n_commits, n_commits_allocated;
         /* The leader's notes, which are in no checkpoint. */
         uint64_t ticket;      /* of the last proposal that changes it */
         uint64_t conn_serial; /* of the newest connection that has used it */
@@ -133,6 +142,7 @@ struct transaction_writer {
         struct producer_epoch producer;
         uint64_t number; /* of its last transaction here */
         char *id;        /* NULL: that transaction has ended */
+        unsigned slot;   /* of the id; TRANSACTION_SLOTS if it has never opened one here */
         uint32_t timeout_ms;
         int64_t time_ms;     /* append time of the OPEN or END */
         struct list ranges;  /* struct open_range */

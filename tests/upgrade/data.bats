@@ -105,3 +105,19 @@ teardown() {
         if [ "$status" -eq 0 ]; then prints "$(seq 2000)"; else rejects_format; fi
         opens_with_current
 }
+
+@test "the release's offline tools reject transactions instead of showing aborted messages" {
+        for state in killed stopped; do
+                mkdir $state
+                tar -C $state --strip-components=1 -xzf "$BATS_TEST_DIRNAME/../golden/transactions/$state.tar.gz"
+                drmq-snapshot create --dir $state --to $state.tar.zst
+                for command in "drmq-recv t -e --dir $state" "drmqctl log salvage $state --to copy" \
+                        "drmq-snapshot restore $state.tar.zst --data-dir copy"; do
+                        echo "$command"
+                        # shellcheck disable=SC2086 # a list of words
+                        old run_timeout $command
+                        rejects_format
+                done
+        done
+        [ ! -e copy ]
+}

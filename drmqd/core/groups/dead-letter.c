@@ -368,8 +368,8 @@ static void give_up_on_done(struct group_ask *ask, int error, const uint8_t *res
 }
 
 /* Until that is applied it is not read again: it may have been put back, and would have a letter, too. */
-static void give_up(struct dead_letters *d) {
-        const struct group_settle q = outcome(d, OUTCOME_LOSE);
+static void give_up(struct dead_letters *d, enum group_outcome what) {
+        const struct group_settle q = outcome(d, what);
 
         forget_batch(d);
         coordinator_ask(d->coordinator, &d->ask, give_up_on_done);
@@ -383,6 +383,15 @@ static void on_read(struct dead_letters *d, int r) {
         uint64_t target = g ? find_target(d, g) : 0;
         bool is_lost;
 
+        /* A lease can run out before anybody has read its offsets. */
+        if (g && r >= 0 && batch_is_transactional(&d->view) &&
+            (batch_is_control(&d->view) ||
+             transaction_batch_is_aborted(d->shard->state, g->partition->id, &d->view))) {
+                d->last_offset = MIN(group_waiting(g, d->offset)->last,
+                                     (uint64_t) batch_last_offset(&d->view));
+                give_up(d, OUTCOME_SKIP);
+                return;
+        }
         if (target == 0)
                 r = -EAGAIN;
         else if (r >= 0)
@@ -390,7 +399,7 @@ static void on_read(struct dead_letters *d, int r) {
         is_lost = r == -EBADMSG &&
                   broker_unreadable(d->broker, g->partition->id, d->read) == DRMQ_ERROR_DAMAGED;
         if (is_lost || r == -ENODATA) {
-                give_up(d); /* I2 */
+                give_up(d, OUTCOME_LOSE); /* I2 */
                 return;
         }
         if (r >= 0)

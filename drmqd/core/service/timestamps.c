@@ -201,7 +201,7 @@ static int search_batch(struct timestamp_search *t, const struct batch_view *v) 
 static bool has_transactional(const struct log_read_slice *slices, size_t n) {
         for (size_t i = 0; i < n; i++)
                 if (be16_get(((const struct batch_header *) slices[i].batch.data)->attributes) &
-                    BATCH_TRANSACTIONAL)
+                    (BATCH_TRANSACTIONAL | BATCH_CONTROL))
                         return true;
         return false;
 }

@@ -91,10 +91,15 @@ static void on_assigned(struct waiter *w, int error) {
         _cleanup_(mem_freep) struct assignment *a = CONTAINER_OF(w, struct assignment, waiter);
         struct broker *b = a->request->broker;
 
-        if (error < 0)
+        if (error < 0) {
                 transaction_fail_write(a->request, broker_find_shard(b, SHARD_METADATA), error);
-        else /* an earlier assignment may have won */
-                respond(a->request, broker_metadata_state(b)->transactions.homes[a->slot]);
+                return;
+        }
+        /* The offline tools of releases without transactions pass over entries that they do not know, and
+         * would show aborted messages. They reject a directory whose checkpoint has the slots. */
+        (void) shard_checkpoint(broker_find_shard(b, SHARD_METADATA));
+        /* An earlier assignment may have won. */
+        respond(a->request, broker_metadata_state(b)->transactions.homes[a->slot]);
 }
 
 void slots_assign(struct request *r, const char *id) {

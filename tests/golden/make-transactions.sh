@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# tests/golden/make-transactions.sh NAME BIN: like make.sh, for transactions. It needs python3-confluent-kafka.
+# Topic t has a partition on each of two shards. Both end with an open transaction, which has a pending offset
+# and is followed by a plain message in partition 0.
+#
+#     early.tar.gz       the directory "data" after the first transaction
+#     killed.tar.gz      with the other transactions only in the log
+#     stopped.tar.gz     with all of them in checkpoints
+set -euo pipefail
+
+name=${1:?usage: make-transactions.sh NAME BIN}
+bin=$(realpath "${2:?usage: make-transactions.sh NAME BIN}")
+out=$(realpath "$(dirname "$0")")/$name
+mkdir "$out"
+work=$(mktemp -d)
+export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
+mkfifo "$work/pause"
+trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
+
+start() {
+        drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
+                >"$work/log" 2>&1 &
+        pid=$!
+        timeout 60 bash -c "until drmqctl leader; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1
+}
+
+save() { # SIGNAL NAME
+        kill "-$1" "$pid"
+        wait "$pid" || [ "$1" = KILL ]
+        tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/$2.tar.gz"
+}
+
+transact() { # VALUE...
+        /usr/bin/python3 - "$(sed -n 's/.*Listening on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$work/log")" "$@" <<'END'
+import os
+import sys
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+config = {"bootstrap.servers": sys.argv[1]}
+group = Consumer({**config, "group.id": "copier"}).consumer_group_metadata()
+p = Producer({**config, "transactional.id": "bank", "transaction.timeout.ms": 20000})
+p.init_transactions(60)
+for number, value in enumerate(sys.argv[2:], 1):
+    p.begin_transaction()
+    for partition in 0, 1:
+        p.produce("t", value, partition=partition)
+    p.send_offsets_to_transaction([TopicPartition("t", 0, number)], group, 60)
+    assert p.flush(60) == 0
+    if value != "open":
+        (p.abort_transaction if value == "aborted" else p.commit_transaction)(60)
+os._exit(0)
+END
+}
+
+start
+drmqctl shards add
+drmqctl topics create t --partitions 2
+transact first
+save TERM early
+
+start
+transact second aborted open
+drmq-send t --partition 0 plain
+save KILL killed
+start
+save TERM stopped
