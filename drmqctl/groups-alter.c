@@ -134,3 +134,16 @@ int group_describe_unused(const struct view *v, const char *group) {
         output_list(o, TAKE_PTR(rows));
         return view_show(v, o);
 }
+
+void group_note_kept_settings(const struct view *v, const char *group) {
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS] = {};
+        bool has_any = false;
+
+        (void) drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
+        for (size_t i = 0; i < ELEMENTSOF(settings); i++)
+                has_any = has_any || settings[i].value > 0;
+        if (has_any)
+                log_info("Group %s keeps its settings; see drmqctl groups describe %s",
+                         group,
+                         group);
+}

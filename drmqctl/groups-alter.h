@@ -30,3 +30,5 @@ int group_setting_rows(const struct view *v,
                        struct output **ret);
 /* Shows a group that a listing has just not found, if it has settings. Return: 0; negative errno, logged. */
 int group_describe_unused(const struct view *v, const char *group);
+/* Tells the user if a deleted group still has settings. */
+void group_note_kept_settings(const struct view *v, const char *group);

@@ -750,6 +750,8 @@ int groups_delete(char **args, size_t n_args, void *userdata) {
         r = drmq_group_delete(v->client, args[0], topic);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot delete group %s", args[0]);
+        if (!topic)
+                group_note_kept_settings(v, args[0]);
         return EXIT_DONE;
 }
 

@@ -33,6 +33,10 @@ take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
 
         drmqctl groups alter "$group" --tries default
         [ "$(field '[.tries, .lease_usec]')" = '[5,90000000]' ]
+        run -0 drmqctl groups delete "$group" --yes
+        [[ $output == *'keeps its settings'* ]]
+        drmq-recv "$topic" -g "$group" -n 1
+        [ "$(field .lease_usec)" = 90000000 ]
 }
 
 @test "a concurrency holds for all partitions and topics, and for a worker without the option" {
