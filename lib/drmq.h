@@ -1713,7 +1713,7 @@ drmq_operation *drmq_operation_free(drmq_operation *op);
 
 #define DRMQ_IDEMPOTENCY_KEY_MAX 255u
 /* Sends @n messages to one topic. If any client has already sent them to that topic with this key, nothing is
- * appended and the result is the same. drmq_dedup_windows() reports how long keys are kept.
+ * appended and the result is the same. Keys are kept for limits.dedup_age (24 hours).
  * Result: 0; -EEXIST the key was used for other messages; as drmq_producer_send_sync(). */
 int drmq_send_once(drmq_client *c,
                    const char *idempotency_key,
