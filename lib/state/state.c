@@ -22,6 +22,7 @@
 #include "base/parse.h"
 #include "state/position-metadata.h"
 #include "state/balancing.h"
+#include "state/producers.h"
 #include "state/sections.h"
 #include "state/timer-clock.h"
 
@@ -264,6 +265,22 @@ static void state_expire_producers(struct state *s) {
                         return;
                 producer_free(s, p);
         }
+}
+
+static const struct producer *producer_in(const struct map_node *n, uint64_t partition_id) {
+        const struct producer *p = n ? CONTAINER_OF(n, struct producer, by_key) : NULL;
+
+        return p && p->partition_id == partition_id ? p : NULL;
+}
+
+const struct producer *state_first_producer(const struct state *s, uint64_t partition_id) {
+        const struct partition_key key = { .partition_id = partition_id, .producer_id = INT64_MIN };
+
+        return producer_in(map_find_ge(&s->producers, &key), partition_id);
+}
+
+const struct producer *state_next_producer(const struct producer *p) {
+        return producer_in(map_next(&p->by_key), p->partition_id);
 }
 
 enum producer_verdict producer_judge(const struct producer_window *w,

@@ -106,9 +106,9 @@ def offsets(topic):
     assert error.code() == KafkaError.UNKNOWN_MEMBER_ID and error.txn_requires_abort(), error
 
 
-def failover(topic, n_partitions, pid):
+def failover(topic, n_partitions, name, pid):
     """Kills a node in the middle of a transaction, which then commits."""
-    p, c, partitions = producer(topic), consumer(topic), range(int(n_partitions))
+    p, c, partitions = producer(name), consumer(topic), range(int(n_partitions))
     begin(p, topic, "before", partitions)
     p.send_offsets_to_transaction([TopicPartition(topic, i, 1) for i in partitions], c.consumer_group_metadata(),
                                   TIMEOUT)

@@ -8,7 +8,7 @@ import urllib.parse
 import confluent_kafka
 
 import library
-from kinds import CODECS, to_json
+from kinds import CODECS, Message, to_json
 
 WAYS_IN = {}
 TIMED = {"expiring", "expired", "due", "delayed"}
@@ -54,16 +54,35 @@ def libdrmq(node, topic, m):
         call("flush")
 
 
-@way_in(cannot=TIMED)
-def kafka(node, topic, m):
-    errors = []
+def kafka_producer(node, topic, m, **config):
     producer = confluent_kafka.Producer({"bootstrap.servers": node.address, "compression.codec": m.codec,
-                                         "message.max.bytes": 16 << 20, "linger.ms": 0})
+                                         "message.max.bytes": 16 << 20, "linger.ms": 0, **config})
     producer.list_topics(topic, 30)
+    return producer
+
+
+def kafka_send(producer, topic, m):
+    errors = []
     producer.produce(topic, m.value, m.key, headers=list(m.headers), timestamp=m.timestamp or 0,
                      on_delivery=lambda error, _: errors.append(error))
     producer.flush(60)
     assert errors == [None], errors
+
+
+@way_in(cannot=TIMED)
+def kafka(node, topic, m):
+    kafka_send(kafka_producer(node, topic, m), topic, m)
+
+
+@way_in(cannot=TIMED)
+def kafka_transaction(node, topic, m):
+    """An aborted message comes first. No way out may show it, or the markers."""
+    producer = kafka_producer(node, topic, m, **{"transactional.id": topic})
+    producer.init_transactions(60)
+    for message, end in (Message(m.key, b"aborted"), producer.abort_transaction), (m, producer.commit_transaction):
+        producer.begin_transaction()
+        kafka_send(producer, topic, message)
+        end(60)
 
 
 @way_in(cannot=COMPRESSED)

@@ -26,7 +26,18 @@ ANY, NUMBER = ".*", r"\d+"
 ALTER = "AlterConfigs|IncrementalAlterConfigs"
 
 ACCEPTED = {
-    "Transactions": [missing("ApiVersions", "all", r"ApiKeys\[(2[4-8]|61|65|66)\]|Features\[transaction\.version\]")],
+    "Transactions": [
+        value("ApiVersions", "all", r"ApiKeys\[(22|24)\]\.MaxVersion|Features\[transaction\.version\]\.\w+",
+              NUMBER, NUMBER),
+        missing("Fetch", "aborted, level 1", r"Records\[4\]|AbortedTransactions\[4\]"),
+        missing("Fetch", "marker in an old version", r"Records\[3\]"),
+    ],
+    "Producers of a partition": [
+        value("DescribeProducers", ANY, "CoordinatorEpoch", 0, -1),
+        value("DescribeProducers", "ended", "ProducerEpoch|LastSequence", "2|-1", "1|0"),
+        value("DescribeTransactions", "after a marker", r"TransactionState|ProducerEpoch|Topics\[t\]", ANY, ANY),
+        error("WriteTxnMarkers", "commit", 0, 42),
+    ],
     "Other APIs": [
         missing("ApiVersions", "all", r"ApiKeys\[(23|34|3[89]|4[015]|57|64|8[013-9]|9[34])\]"),
         value("ApiVersions", "all", r"ApiKeys\[(1|2|18|35)\]\.MaxVersion", NUMBER, NUMBER),
@@ -51,6 +62,7 @@ ACCEPTED = {
         error("CreateAcls", "pattern type MATCH|operation ANY", -1, 42),
         error(ALTER, "unknown operation", -1, 40),
         error("Produce", "unknown codec", -1, 76),
+        error("Produce", "no transactional id", 53, 87),
         value("ShareGroupDescribe", "no group", "Epoch", 0, 1),
         value("Produce", "too (old|new), codec .|gap|new epoch, not from 0|old epoch|negative sequence|control batch|"
               "old duplicate|count (0|too low|too high)|wrong last offset|first offset not 0|no key in a .*",
@@ -136,6 +148,7 @@ ACCEPTED = {
     ],
     "Share groups": [
         config("share.auto.offset.reset", "latest", "earliest"),
+        config("share.isolation.level", "read_uncommitted", "read_committed"),
         error("ShareGroupHeartbeat", "no group", 69, 0),
         value("ShareGroupHeartbeat", "stable", r"\.Assignment", None, "present"),
         value("ShareGroupDescribe", "stable", "ClientHost", r"'/127\.0\.0\.1'", "''"),

@@ -43,6 +43,24 @@ logs_in() { # USER BITS PASSWORD
                 -X "sasl.password=$3" >/dev/null 2>&1
 }
 
+# Leaves a transaction open in partition 0 of a topic.
+open_transaction() { # ID TOPIC
+        /usr/bin/python3 - "$TCP" "$@" <<-'EOF'
+	import os, sys, confluent_kafka
+	p = confluent_kafka.Producer({"bootstrap.servers": sys.argv[1], "transactional.id": sys.argv[2]})
+	p.init_transactions(60)
+	p.begin_transaction()
+	p.produce(sys.argv[3], "open", partition=0)
+	os._exit(p.flush(60))
+	EOF
+}
+
+kafka_transactions() {
+        timeout 120 java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
+                -cp "${KAFKA_JARS:-$BATS_TEST_DIRNAME/../../build/kafka}/*" org.apache.kafka.tools.TransactionsCommand \
+                --bootstrap-server "$TCP" "$@"
+}
+
 @test "an ACL never grants more than it says, and deleting one takes the right away" {
         start_node
         add_user ann
@@ -134,4 +152,43 @@ logs_in() { # USER BITS PASSWORD
         drmqctl -b "$TCP" config set cluster.catch_up_bytes_per_second 1G
         cluster_until 60 ask ListPartitionReassignments 0 '{}' '.Topics == []'
         ask ElectLeaders 2 "$election" '.ReplicaElectionResults[0].PartitionResult[0].ErrorCode | IN(0, 84)'
+}
+
+@test "kafka-transactions lists and aborts transactions whose coordinators are on different nodes" {
+        cluster_start 3
+        cluster_until 30 drmqctl shards add --replicas 3
+        drmqctl topics create orders --partitions 1
+        cluster_wait_healthy
+        for shard in 1 2; do drmqctl transfer-leader "$shard" --to "$shard"; done
+        TCP=$(cluster_address 3)
+        for id in a b; do open_transaction "$id" orders; done
+        drmq-send orders last
+
+        [ "$(kafka_transactions list | awk '$4 == "Ongoing" { print $1, $2 }' | sort | xargs)" = "a 1 b 2" ]
+        for offset in 0 1; do kafka_transactions abort --topic orders --partition 0 --start-offset "$offset"; done
+        [ "$(drmq-recv orders -n 1 --idle 30s)" = last ]
+}
+
+@test "transactions are rejected with the reason while the cluster is held at feature level 7" {
+        start_node --set cluster.feature_level=7
+        ask ApiVersions 3 '{}' 'all(.FinalizedFeatures[]; .Name != "transaction.version")'
+        ask FindCoordinator 3 '{"KeyType":1,"Key":"x"}' '.ErrorCode == 53 and (.ErrorMessage | test("every node"))'
+}
+
+@test "a share group cannot be set to read uncommitted messages" {
+        start_node
+        ask IncrementalAlterConfigs 1 '{"Resources":[{"ResourceType":32,"ResourceName":"g",
+                "Configs":[{"Name":"share.isolation.level","Value":"read_uncommitted"}]}]}' \
+                '.Responses[0] | .ErrorCode == 40 and (.ErrorMessage | test("never delivers"))'
+}
+
+@test "a transaction with too many partitions is rejected, and the log names the limit" {
+        start_node
+        for topic in a b; do drmqctl topics create "$topic" --partitions 5001; done
+        ask FindCoordinator 3 '{"KeyType":1,"Key":"x"}' '.ErrorCode == 0'
+        ask InitProducerId 4 '{"TransactionalId":"x","TransactionTimeoutMs":60000}' '.ErrorCode == 0'
+        ask AddPartitionsToTxn 3 "{\"V3AndBelowTransactionalId\":\"x\",\"V3AndBelowProducerId\":$(grep -Po '"ProducerId": \K\d+' response),
+                \"V3AndBelowTopics\":$(jq -nc '[{Name: ("a", "b"), Partitions: [range(5001)]}]')}" \
+                '[.. | .PartitionErrorCode? // empty] | unique == [44]'
+        grep -q 'Rejected AddPartitionsToTxn .*transactions.max_partitions' "$(drmqd_dir)/log"
 }

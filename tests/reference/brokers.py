@@ -117,11 +117,12 @@ class Kafka(Broker):
 
     def wait_until_ready(self):
         super().wait_until_ready()
-        for key_type, key in (0, "g"), (2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0"):  # this creates the internal topics
+        for key_type, key in (0, "g"), (1, "x"), (2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0"):  # creates the internal topics
             until(lambda: self.control.call("FindCoordinator", 6, KeyType=key_type, CoordinatorKeys=[key])
                   ["Coordinators"][0]["ErrorCode"] == 0)
         until(lambda: self.control.call("Heartbeat", 4, GroupId="g", MemberId="m")["ErrorCode"] == 25)
-        until(lambda: self.control.call("InitProducerId", 2, TransactionalId=None)["ErrorCode"] == 0)
+        until(lambda: self.control.call("InitProducerId", 2, TransactionalId="x", TransactionTimeoutMs=1000)
+              ["ErrorCode"] == 0)
 
     def wait_for_metadata(self):
         # A change is visible before all parts of the broker have acted on it, but they have when the next one is.

@@ -19,7 +19,7 @@ OPAQUE = {"ClusterId", "ProducerId", "SessionId", "Port", "AuthBytes", "ReplicaD
           "UsableBytes", "PartitionSize"}
 # The first of these that an element has names it in its list, whose order is then not compared.
 KEYS = ["ApiKey", "Name", "TopicName", "Topic", "ResourceName", "GroupId", "Key", "User", "Index", "PartitionIndex",
-        "Partition", "PartitionId", "TopicId", "MemberId", "Offset", "FirstOffset", "Mechanism"]
+        "Partition", "PartitionId", "TopicId", "MemberId", "Offset", "FirstOffset", "Mechanism", "TransactionalId"]
 
 
 def records(data):

@@ -97,6 +97,27 @@ void audit_failed_login(struct conn *c, const char *user, const char *mechanism,
                       suffix);
 }
 
+void audit_transaction_limit(struct conn *c,
+                             const char *operation,
+                             const char *id,
+                             const char *why) {
+        char name[256], suffix[SUFFIX_MAX];
+
+        if (take_turn(c->broker, &c->broker->auth->denials, suffix))
+                trace(c->broker->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_TRANSACTION_LIMIT,
+                      FIELDS(FIELD_USER(c->principal.name),
+                             FIELD_PEER(conn_address(c)),
+                             FIELD_OPERATION(operation)),
+                      "Rejected %s for transactional id \"%s\" from %s: %s%s",
+                      operation,
+                      printable(name, sizeof(name), id),
+                      conn_address(c),
+                      why,
+                      suffix);
+}
+
 void audit_commit_past_end(struct broker *b,
                            const char *group,
                            const struct topic_partition *tp,

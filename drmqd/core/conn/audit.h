@@ -15,6 +15,11 @@ void audit_change(struct conn *c, const char *operation, const char *what);
 void audit_denial(struct conn *c, const char *operation, const char *what);
 /* @user is the name that the client claimed. */
 void audit_failed_login(struct conn *c, const char *user, const char *mechanism, const char *why);
+/* A limit has rejected a request whose response cannot say why. It shares the rate limit of denials. */
+void audit_transaction_limit(struct conn *c,
+                             const char *operation,
+                             const char *id,
+                             const char *why);
 /* Has a rate limit too. It names no user, because another node may have forwarded the commit. */
 void audit_commit_past_end(struct broker *b,
                            const char *group,

@@ -157,7 +157,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
 
         /* Transactions */
         [FRAME_TRANSACTION] = {
-                .name = "transaction", .client = handle_transaction,
+                .name = "transaction", .client = handle_transaction, .is_forwarded = true,
                 .what = "use transactions", .role = ROLE_ADMIN },
         [FRAME_TRANSACTIONS] = {
                 .name = "transactions", .client = handle_transactions, .is_forwarded = true,

@@ -32,7 +32,7 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [3] =  { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* Metadata */
         [8] =  { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* OffsetCommit */
         [9] =  { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* OffsetFetch */
-        [10] = { FOR_USERS, 0, 0, 0 },                             /* FindCoordinator: the same for all groups */
+        [10] = { FOR_USERS, 0, 0, 0 },                             /* FindCoordinator: checks only transactional ids */
         [11] = { FOR_USERS, 0, RIGHT_READ, 0 },                    /* JoinGroup */
         [12] = { FOR_USERS, 0, RIGHT_READ, 0 },                    /* Heartbeat */
         [13] = { FOR_USERS, 0, RIGHT_READ, 0 },                    /* LeaveGroup */
@@ -48,6 +48,7 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [24] = { FOR_USERS, RIGHT_WRITE, 0, 0 },                   /* AddPartitionsToTxn */
         [25] = { FOR_USERS, 0, RIGHT_READ, 0 },                    /* AddOffsetsToTxn */
         [26] = { FOR_USERS, 0, 0, 0 },                             /* EndTxn */
+        [27] = { FOR_USERS, 0, 0, 0 },                             /* WriteTxnMarkers: checks the role */
         [28] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* TxnOffsetCommit */
         [29] = { FOR_USERS, 0, 0, 0 },                             /* DescribeAcls: checks the role */
         [30] = { FOR_USERS, 0, 0, 0 },                             /* CreateAcls: checks the role */
@@ -68,6 +69,9 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [51] = { FOR_USERS, 0, 0, 0 },                             /* AlterUserScramCredentials: checks the role */
         [55] = { FOR_USERS, 0, 0, 0 },                             /* DescribeQuorum: checks the role */
         [60] = { FOR_USERS, 0, 0, 0 },                             /* DescribeCluster */
+        [61] = { FOR_USERS, RIGHT_READ, 0, 0 },                    /* DescribeProducers */
+        [65] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* DescribeTransactions: topics are filtered */
+        [66] = { FOR_USERS, 0, 0, 0 },                             /* ListTransactions: filtered */
         [68] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ConsumerGroupHeartbeat */
         [69] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* ConsumerGroupDescribe */
         [74] = { FOR_USERS, RIGHT_DESCRIBE, 0, 0 },                /* ListConfigResources: filtered */
@@ -148,6 +152,10 @@ bool kafka_may_use_topic(const struct kafka_call *call, const char *name) {
         return conn_may(call->conn, needed_right(call, RESOURCE_TOPIC), RESOURCE_TOPIC, name);
 }
 
+bool kafka_may_use_transaction(const struct kafka_call *call, _unused_ const char *id) {
+        return conn_grants(call->conn).role == ROLE_ADMIN;
+}
+
 static bool is_denied(struct kafka_call *call, enum access_resource resource, const char *name) {
         const unsigned right = needed_right(call, resource);
         char text[PERMIT_TEXT_MAX];
@@ -181,6 +189,11 @@ enum kafka_error kafka_topics_denial(struct kafka_call *call, const char *const 
 enum kafka_error kafka_group_denial(struct kafka_call *call, const char *name) {
         return is_denied(call, RESOURCE_GROUP, name) ? KAFKA_GROUP_AUTHORIZATION_FAILED
                                                      : KAFKA_NONE;
+}
+
+enum kafka_error kafka_transaction_denial(struct kafka_call *call, _unused_ const char *id) {
+        return kafka_cluster_denial(call, ROLE_ADMIN) ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                                                      : KAFKA_NONE;
 }
 
 enum kafka_error kafka_cluster_denial(struct kafka_call *call, enum access_role role) {

@@ -116,6 +116,8 @@ static const struct kafka_api *const areas[] = {
         kafka_replica_apis,
         kafka_quorum_apis,
         kafka_transaction_apis,
+        kafka_transaction_admin_apis,
+        kafka_producer_apis,
         versions_apis,
 };
 

@@ -30,6 +30,8 @@ extern const struct kafka_api kafka_topic_partition_apis[];
 extern const struct kafka_api kafka_replica_apis[];
 extern const struct kafka_api kafka_quorum_apis[];
 extern const struct kafka_api kafka_transaction_apis[];
+extern const struct kafka_api kafka_transaction_admin_apis[];
+extern const struct kafka_api kafka_producer_apis[];
 
 /* Returns NULL if the API is not served. */
 const struct kafka_api *kafka_find_api(int16_t key);

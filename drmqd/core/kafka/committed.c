@@ -193,6 +193,8 @@ static enum kafka_error begin_transactional(struct kafka_call *call, struct comm
         c->transaction.epoch = q->producer_epoch;
         c->transaction.may_begin = call->header.version >= TXN_VERSION_BEGINS;
         c->job.transaction = &c->transaction;
+        if (kafka_transaction_denial(call, q->transactional_id))
+                return KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
         if (!transaction_id_is_valid(q->transactional_id))
                 return KAFKA_INVALID_REQUEST;
         return q->producer_id < 0 || q->producer_epoch < 0 ? KAFKA_INVALID_PRODUCER_ID_MAPPING

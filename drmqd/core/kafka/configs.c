@@ -116,6 +116,18 @@ static int describe_broker(struct kafka_call *call, struct resource *r) {
                   KAFKA_CONFIG_INT,
                   (int64_t) b->batch_bytes_max },
                 { "num.partitions", "topics.partitions", KAFKA_CONFIG_INT, b->default_partitions },
+                { "transaction.max.timeout.ms",
+                  "transactions.max_timeout",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) MIN(b->transaction_limits.timeout_usec_max / USEC_PER_MSEC,
+                                (usec_t) INT32_MAX) },
+                { "transaction.partition.verification.enable", NULL, KAFKA_CONFIG_BOOLEAN, true },
+                { "transaction.two.phase.commit.enable", NULL, KAFKA_CONFIG_BOOLEAN, false },
+                { "transactional.id.expiration.ms",
+                  "transactions.id_expiry",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) MIN(b->transaction_limits.id_expiry_usec / USEC_PER_MSEC,
+                                (usec_t) INT32_MAX) },
         };
 
         if (!id_text)

@@ -58,6 +58,12 @@ static uint64_t find_transaction_coordinator(struct kafka_call *call, struct fou
         const struct kafka_reply *reply = f->homes[transaction_slot(found->key)];
         uint64_t home = transaction_home(broker_metadata_state(call->broker), found->key);
 
+        found->error = kafka_transaction_denial(call, found->key);
+        if (found->error) {
+                found->message =
+                        "The user has no right on the transactional id. See drmqctl acl allow";
+                return 0;
+        }
         if (!transaction_id_is_valid(found->key)) {
                 found->error = KAFKA_INVALID_REQUEST;
                 found->message = "The transactional id is not valid: " TRANSACTION_ID_RULE;
@@ -124,6 +130,7 @@ static int find_homes(struct kafka_call *call) {
                 const struct kafka_reply **reply = f->homes + transaction_slot(q->keys[i]);
 
                 if (*reply || !transaction_id_is_valid(q->keys[i]) ||
+                    !kafka_may_use_transaction(call, q->keys[i]) ||
                     transaction_home(broker_metadata_state(call->broker), q->keys[i]) != 0)
                         continue;
                 native.id = (char *) q->keys[i];
@@ -145,7 +152,12 @@ static int handle_find(struct kafka_call *call) {
                 q->keys = &q->only_key;
                 q->n_keys = 1;
         }
-        return q->key_type == KEY_TYPE_TRANSACTION ? find_homes(call) : respond(call);
+        if (q->key_type != KEY_TYPE_TRANSACTION)
+                return respond(call);
+        for (size_t i = 0; i < q->n_keys; i++)
+                if (!kafka_may_use_transaction(call, q->keys[i]))
+                        return kafka_refresh_then(call, find_homes); /* the rule may be new */
+        return find_homes(call);
 }
 
 const struct kafka_api kafka_coordinator_apis[] = {

@@ -88,6 +88,14 @@ static void take_config(struct kafka_call *call,
         else if (!c->value)
                 kafka_item_fail(
                         call, item, KAFKA_INVALID_REQUEST, "The value of %s is null", t->key);
+        else if (k == CONFIG_SHARE_ISOLATION && !streq(c->value, t->fallback))
+                kafka_item_fail(
+                        call,
+                        item,
+                        KAFKA_INVALID_CONFIG,
+                        "%s must be %s: DRMQ never delivers uncommitted messages to a share group",
+                        t->key,
+                        t->fallback);
         else if (group_config_parse(k, c->value, &number))
                 values[k] = c->value;
         else if (t->max > 0)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/audit.h"
 #include "drmqd/core/kafka/transactions.h"
 #include "drmqd/core/node/route.h"
 
@@ -259,6 +260,11 @@ static int collect(struct kafka_call *call) {
                         continue;
                 p->error = position_error(p->reply->error);
                 p->is_fenced = job->transaction && p->reply->error == DRMQ_ERROR_FENCED;
+                if (job->transaction && p->row == 0 && p->reply->error == DRMQ_ERROR_TOO_MANY)
+                        audit_transaction_limit(call->conn,
+                                                call->api->wire.name,
+                                                job->transaction->id,
+                                                p->reply->error_text);
                 if (job->transaction && !p->is_fenced && p->error == KAFKA_UNAVAILABLE)
                         p->error = kafka_admission_error(call, p->reply->error) ?: p->error;
                 if (job->op == KAFKA_POSITION_READ && p->reply->message && take_offset(call, p) < 0)

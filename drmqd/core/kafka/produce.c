@@ -234,7 +234,8 @@ static int respond(struct kafka_call *call) {
                                 if (row && name_bad_records(call, p->reply, row++, result) < 0)
                                         return -ENOMEM;
                         }
-                        if (result->error != KAFKA_TOPIC_AUTHORIZATION_FAILED)
+                        if (result->error != KAFKA_TOPIC_AUTHORIZATION_FAILED &&
+                            result->error != KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
                                 note_result(call, result);
                         has_error = has_error || result->error != KAFKA_NONE;
                 }
@@ -269,6 +270,7 @@ static int submit(struct kafka_call *call) {
         const struct produce_request *q = call->body;
         struct produce *p = kafka_new(call, struct produce, 1);
         struct topic_result *topics = kafka_new(call, struct topic_result, q->n_topics);
+        enum kafka_error id_denial = KAFKA_NONE;
         struct produce_slice *rows;
         const uint8_t **batches;
         size_t n = 0;
@@ -282,18 +284,22 @@ static int submit(struct kafka_call *call) {
         if (!p || !topics || !rows || !batches)
                 return -ENOMEM;
         find_transaction(call, &p->transaction);
+        if (p->transaction.id)
+                id_denial = kafka_transaction_denial(call, p->transaction.id);
 
         n = 0;
         for (size_t i = 0; i < q->n_topics; i++) {
                 const struct topic_data *from = q->topics + i;
                 const struct topic *t = kafka_find_topic(call, from->name, &from->id);
-                const enum kafka_error denial = kafka_topic_denial(call, from->name, &from->id);
+                const enum kafka_error denial =
+                        id_denial ?: kafka_topic_denial(call, from->name, &from->id);
                 const uint32_t topic_hash = crc32c(
                         crc32c(0, &from->id, sizeof(from->id)), from->name, strlen(from->name));
                 const char *why =
-                        denial ? kafka_topic_denial_text(
-                                         call, call->header.version < 13 ? from->name : NULL)
-                               : NULL;
+                        denial && !id_denial
+                                ? kafka_topic_denial_text(
+                                          call, call->header.version < 13 ? from->name : NULL)
+                                : NULL;
 
                 topics[i] = (struct topic_result){
                         .name = from->name,
@@ -356,6 +362,9 @@ static int submit(struct kafka_call *call) {
 static int handle_produce(struct kafka_call *call) {
         const struct produce_request *q = call->body;
 
+        if (q->transactional_id && q->transactional_id[0] &&
+            !kafka_may_use_transaction(call, q->transactional_id))
+                return kafka_refresh_then(call, submit);
         for (size_t i = 0; i < q->n_topics; i++) {
                 const struct topic *t = kafka_find_topic(call, q->topics[i].name, &q->topics[i].id);
 

@@ -3,6 +3,7 @@
  * node, which rejects it unless it leads the id's home. */
 #include "drmqd/core/kafka/transactions.h"
 
+#include "drmqd/core/conn/audit.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/node/producer-ids.h"
 
@@ -93,6 +94,7 @@ struct transaction_message {
         struct added_topic *topics;
         size_t n_topics;
         enum kafka_error error;
+        kafka_step_t next;
 };
 
 static int respond_error(struct kafka_call *call, enum kafka_error error) {
@@ -111,6 +113,9 @@ static int respond(struct kafka_call *call) {
         const Drmq__Proto__TransactionResponse *native = reply->message;
         struct transaction_message *q = call->body;
 
+        /* These responses have no room for the reason. */
+        if (reply->error == DRMQ_ERROR_TOO_MANY || reply->error == DRMQ_ERROR_TRANSACTION_TIMEOUT)
+                audit_transaction_limit(call->conn, call->api->wire.name, q->id, reply->error_text);
         if (!native)
                 return respond_error(call, kafka_transaction_error(call, reply));
         q->producer_id = native->producer_id;
@@ -142,6 +147,23 @@ submit(struct kafka_call *call, Drmq__Proto__TransactionOp op, uint64_t *ids, si
         return kafka_then(call, respond, USEC_INFINITY);
 }
 
+static int check_id(struct kafka_call *call) {
+        const struct transaction_message *q = call->body;
+        const enum kafka_error denial = kafka_transaction_denial(call, q->id);
+
+        return denial ? respond_error(call, denial) : q->next(call);
+}
+
+/* Runs @next if the client may use the id. */
+static int begin(struct kafka_call *call, kafka_step_t next) {
+        struct transaction_message *q = call->body;
+
+        q->next = next;
+        /* The rule may be new. */
+        return kafka_may_use_transaction(call, q->id) ? next(call)
+                                                      : kafka_refresh_then(call, check_id);
+}
+
 /* ---- InitProducerId ---- */
 
 KAFKA_SCHEMA_OF(init_request,
@@ -157,6 +179,10 @@ KAFKA_SCHEMA_OF(init_response,
                 KAFKA_FIELD(producer_id),
                 KAFKA_FIELD(epoch))
 
+static int init(struct kafka_call *call) {
+        return submit(call, OP(INIT), /* ids= */ NULL, 0);
+}
+
 static int handle_init(struct kafka_call *call) {
         struct transaction_message *q = call->body;
 
@@ -164,7 +190,7 @@ static int handle_init(struct kafka_call *call) {
                 return respond_error(call, KAFKA_INVALID_REQUEST);
         /* Unlike Kafka, take an empty transactional id for none: some old clients cannot send null. */
         if (q->id && q->id[0])
-                return submit(call, OP(INIT), /* ids= */ NULL, 0);
+                return begin(call, init);
         q->producer_id = producer_id_issue(call->broker);
         q->epoch = 0;
         return kafka_respond(call, q);
@@ -204,13 +230,8 @@ static int add_partitions(struct kafka_call *call) {
                 const struct topic *topic = kafka_find_topic(call, t->name, /* id= */ NULL);
                 const enum kafka_error denial = kafka_topic_denial(call, t->name, /* id= */ NULL);
 
-                t->partitions = kafka_new(call, struct added_partition, t->n_indexes);
-                if (!t->partitions)
-                        return -ENOMEM;
-                for (; t->n_partitions < t->n_indexes; t->n_partitions++, n++) {
-                        struct added_partition *p = t->partitions + t->n_partitions;
-
-                        p->index = t->indexes[t->n_partitions];
+                for (struct added_partition *p = t->partitions; p < t->partitions + t->n_partitions;
+                     p++, n++) {
                         ids[n] = kafka_partition_id(topic, p->index);
                         if (denial || ids[n] == 0)
                                 p->error = denial ?: KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
@@ -221,7 +242,7 @@ static int add_partitions(struct kafka_call *call) {
                          : submit(call, OP(ADD), ids, n);
 }
 
-static int handle_add_partitions(struct kafka_call *call) {
+static int check_topics(struct kafka_call *call) {
         const struct transaction_message *q = call->body;
 
         for (const struct added_topic *t = q->topics; t < q->topics + q->n_topics; t++) {
@@ -235,6 +256,19 @@ static int handle_add_partitions(struct kafka_call *call) {
         return add_partitions(call);
 }
 
+static int handle_add_partitions(struct kafka_call *call) {
+        const struct transaction_message *q = call->body;
+
+        for (struct added_topic *t = q->topics; t < q->topics + q->n_topics; t++) {
+                t->partitions = kafka_new(call, struct added_partition, t->n_indexes);
+                if (!t->partitions)
+                        return -ENOMEM;
+                for (; t->n_partitions < t->n_indexes; t->n_partitions++)
+                        t->partitions[t->n_partitions].index = t->indexes[t->n_partitions];
+        }
+        return begin(call, check_topics);
+}
+
 /* ---- AddOffsetsToTxn ---- */
 
 KAFKA_SCHEMA_OF(offsets_request,
@@ -246,11 +280,15 @@ KAFKA_SCHEMA_OF(offsets_request,
 KAFKA_SCHEMA_OF(offsets_response, transaction_message, KAFKA_THROTTLE(), KAFKA_FIELD(error))
 
 /* It only begins the transaction. The shards of the offsets join when they receive them. */
-static int handle_add_offsets(struct kafka_call *call) {
+static int add_offsets(struct kafka_call *call) {
         const struct transaction_message *q = call->body;
         const enum kafka_error error = kafka_group_denial(call, q->group);
 
         return error ? respond_error(call, error) : submit(call, OP(ADD), /* ids= */ NULL, 0);
+}
+
+static int handle_add_offsets(struct kafka_call *call) {
+        return begin(call, add_offsets);
 }
 
 /* ---- EndTxn ---- */
@@ -268,10 +306,14 @@ KAFKA_SCHEMA_OF(end_response,
                 KAFKA_FIELD(producer_id, .since = END_VERSION_RAISES_EPOCH),
                 KAFKA_FIELD(epoch, .since = END_VERSION_RAISES_EPOCH))
 
-static int handle_end(struct kafka_call *call) {
+static int end(struct kafka_call *call) {
         const struct transaction_message *q = call->body;
 
         return submit(call, q->is_commit ? OP(COMMIT) : OP(ABORT), /* ids= */ NULL, 0);
+}
+
+static int handle_end(struct kafka_call *call) {
+        return begin(call, end);
 }
 
 const struct kafka_api kafka_transaction_apis[] = {

@@ -114,7 +114,8 @@ def compare_config_effects(s):
 
 
 def compare_broker_configs(s):
-    keys = ["auto.create.topics.enable", "num.partitions", "message.max.bytes", "offsets.retention.minutes"]
+    keys = ["auto.create.topics.enable", "num.partitions", "message.max.bytes", "offsets.retention.minutes",
+            "transaction.max.timeout.ms", "transactional.id.expiration.ms"]
     describe(s, "some", BROKER, "1", keys)
     for name in "", "2", "x":
         describe(s, f"broker {name!r}", BROKER, name, keys)

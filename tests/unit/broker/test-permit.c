@@ -63,7 +63,7 @@ static bool kafka_is_denied(struct broker_client *c, const struct operation *o) 
         const int error = kafka_client_call(c, (int16_t) o->key, o->version, o->message);
 
         /* Only a client that has not logged in is disconnected. */
-        return error == KAFKA_CLOSED ||
+        return error == KAFKA_CLOSED || error == KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED ||
                (o->on_topic && error == KAFKA_TOPIC_AUTHORIZATION_FAILED) ||
                (o->on_group && error == KAFKA_GROUP_AUTHORIZATION_FAILED) ||
                (o->role > ROLE_USER && error == KAFKA_CLUSTER_AUTHORIZATION_FAILED);
@@ -231,10 +231,14 @@ static const struct operation operations[] = {
         { &kafka, 20, ROLE_USER, M, 0, "b2 b0 u b0 i0 b0", .version = 6 }, /* DeleteTopics by id */
         { &kafka, 21, ROLE_USER, M, 0, "i1 s:t i1 i0 l0 i0", .version = 0 }, /* DeleteRecords */
         { &kafka, 22, ROLE_USER, 0, 0, "h-1 i0", .version = 0 }, /* InitProducerId */
-        { &kafka, 24, ROLE_USER, W, 0, "s:x l1 h0 i1 s:t i1 i0", .version = 0 }, /* AddPartitionsToTxn */
-        { &kafka, 25, ROLE_USER, 0, R, "s:x l1 h0 s:g", .version = 0 }, /* AddOffsetsToTxn */
-        { &kafka, 26, ROLE_USER, 0, 0, "s:x l1 h0 b1", .version = 0 }, /* EndTxn */
-        { &kafka, 28, ROLE_USER, R, R, "s:x s:g l1 h0 i1 s:t i1 i0 l0 s:", .version = 0 }, /* TxnOffsetCommit */
+        { &kafka, 24, ROLE_ADMIN, 0, 0, "s:x l1 h0 i1 s:t i1 i0", .version = 0 }, /* AddPartitionsToTxn */
+        { &kafka, 25, ROLE_ADMIN, 0, 0, "s:x l1 h0 s:g", .version = 0 }, /* AddOffsetsToTxn */
+        { &kafka, 26, ROLE_ADMIN, 0, 0, "s:x l1 h0 b1", .version = 0 }, /* EndTxn */
+        { &kafka, 27, ROLE_ADMIN, 0, 0, "b2 l1 h0 b0 b2 c:t b2 i0 b0 i0 b0 b0", .version = 1 }, /* WriteTxnMarkers */
+        { &kafka, 61, ROLE_USER, R, 0, "b2 c:t b2 i0 b0 b0", .version = 0 }, /* DescribeProducers */
+        { &kafka, 65, ROLE_ADMIN, 0, 0, "b2 c:x b0", .version = 0 }, /* DescribeTransactions */
+        { &kafka, 66, ROLE_USER, 0, 0, "b1 b1 b0", .version = 0 }, /* ListTransactions */
+        { &kafka, 28, ROLE_ADMIN, 0, 0, "s:x s:g l1 h0 i1 s:t i1 i0 l0 s:", .version = 0 }, /* TxnOffsetCommit */
         { &kafka, 32, ROLE_USER, D, 0, "i1 b2 s:t i-1", .version = 0 }, /* DescribeConfigs */
         { &kafka, 32, ROLE_MONITOR, 0, 0, "i1 b4 s: i-1", .version = 0 }, /* DescribeConfigs of a node */
         { &kafka, 33, ROLE_USER, M, 0, "i1 b2 s:t i0 b0", .version = 0 }, /* AlterConfigs */
