@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # The routes for single jobs, with a worker that uses HTTP.
+# shellcheck disable=SC2154 # http() sets $reply
 
 load gateway
 

@@ -124,6 +124,30 @@ status_of() {
         done
 }
 
+@test "released workers get advanced and retried jobs, and no others" {
+        has_letters() { [ "$(old drmqctl dlq list own single --json | jq .messages)" = "$1" ]; }
+
+        drmq-send single retried deleted redriven
+        old drmq-recv single -g own -n 3 --exec 'exit 100'
+        wait_until has_letters 3
+        drmq-send single cancelled
+        drmq-send single --delay 1h early
+        drmqctl jobs cancel single 3
+        drmqctl jobs run own single 4
+        drmqctl dlq retry own single 0
+        drmqctl dlq delete own single 1
+        has_letters 1
+        old drmqctl dlq redrive own single
+        [ "$(old drmq-recv single -g own -n 3 | sort | xargs)" = "early redriven retried" ]
+        [ "$(old drmq-recv single -g other -n 4 | xargs)" = "retried deleted redriven redriven" ]
+        [ "$(old drmq-recv single --from 5 -n 1)" = redriven ]
+
+        use_node old
+        run_timeout drmqctl jobs cancel numbers 0
+        expect 1
+        says 'upgrade drmqd'
+}
+
 @test "the released daemon has no dead letters for ordered groups, so a rejected message stays" {
         use_node old
         drmq-send rejected bad

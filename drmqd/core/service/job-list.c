@@ -77,7 +77,7 @@ static bool describe(struct job_call *call, struct group *g, struct job_item *it
         row->n_failures = l ? l->n_failures : w ? w->n_failures : 0;
         if (l)
                 row->member_name = l->member->name;
-        else if (q->state == DRMQ__PROTO__JOB_STATE__JOB_RETRYING)
+        else if (w && q->state == DRMQ__PROTO__JOB_STATE__JOB_RETRYING)
                 row->time_ms = now_ms + MAX(w->due_ms - shard_timer_ms(call->shard), INT64_C(0));
         else if (!job_has_mark(g, MARK_EARLY, item->offset))
                 row->time_ms = item->not_before_ms;

@@ -313,9 +313,9 @@ serves_store() { # NODE
 @test "a directory with cancelled, advanced and retried jobs is read, and salvaged" {
         mkdir "$(drmqd_dir jobs)" "$(drmqd_dir saved)"
         tar -C "$(drmqd_dir jobs)" -xzf "$golden/jobs/stopped.tar.gz"
-        drmqctl log dump "$(drmqd_dir jobs)/data" --shard 1 >dump
+        drmqctl log dump "$(drmqd_dir jobs)/data" --shard 1 >entries
         for text in '2 is cancelled' '3 is due now' '0 is no longer a dead letter' '5 is a retried dead letter'; do
-                grep -q "$text" dump
+                grep -q "$text" entries
         done
         drmqctl log salvage "$(drmqd_dir jobs)/data" --to "$(drmqd_dir saved)/data"
         for node in jobs saved; do

@@ -53,7 +53,8 @@ kill_all() { # N
         wait_until has_jobs retrying 1
         stop_workers
         drmq-send "$topic" slow
-        start_worker "$topic" --exec 'sleep 60'
+        mkfifo go
+        start_worker "$topic" --exec 'read -r _ <"$dir/go"'
         wait_until has_jobs running 1
         drmqctl groups pause g "$topic"
         drmq-send "$topic" --delay 1h later
@@ -71,7 +72,7 @@ kill_all() { # N
         run_timeout drmqctl jobs list g "$topic" --state ready
         [[ $output == $'0:4\tready'*000... && $output != *[$'\033\a\377']* && ${#output} -lt 120 ]]
         [ "$(field ready '"\(.value_bytes),\(.truncated),\(.value_base64 | length)"')" = 311,true,344 ]
-        kill -- "-$worker"
+        timeout 30 sh -c 'echo >go'
 }
 
 @test "pages cover all partitions, each job once" {
@@ -117,12 +118,13 @@ kill_all() { # N
 
 @test "a running job is reported, and is not retried" {
         drmq-send "$topic" a
-        start_worker "$topic" --backoff 1ms --exec 'echo run; until [ -e "$dir/go" ]; do sleep 0.02; done; exit 1'
+        mkfifo go
+        start_worker "$topic" --backoff 1ms --exec 'echo run; read -r _ <"$dir/go"; exit 1'
         wait_until has_lines out 1
         run_timeout drmqctl jobs cancel "$topic" 0
         expect 1
         [ "$(results)" = "0:0 g running" ]
-        touch go
+        timeout 30 sh -c 'echo >go'
         is_cancelled() { [ "$(state_of g 0)" = cancelled ]; }
         wait_until is_cancelled
         [ "$(cat out)/$(lag_of g)" = run/0 ]
@@ -212,6 +214,28 @@ kill_all() { # N
         is_compacted() { drmqctl clean --wait && [ "$(drmq-recv "$topic" -e -f '%k\n')" = k ]; }
         patience=30 wait_until is_compacted
         [ "$(drmq-recv "$topic" -e)/$(take g -e)" = "new/old new" ]
+}
+
+@test "acked cleanup and a backup keep cancelled, advanced and retried jobs" {
+        own_daemon
+        drmqctl topics create "$topic" --cleanup acked
+        drmq-send "$topic" retried dead
+        kill_all 2
+        is_empty() { drmqctl clean --wait && [ -z "$(drmq-recv "$topic" -e)" ]; }
+        wait_until is_empty
+        drmq-send "$topic" cancelled
+        drmq-send "$topic" --delay 1h early
+        drmqctl jobs cancel "$topic" 2
+        drmqctl jobs run g "$topic" 3
+        drmqctl dlq retry g "$topic" 0
+        drmqctl clean --wait
+        drmq-snapshot create --to backup
+        stop_drmqd "$topic"
+
+        rm -r "$(drmqd_dir "$topic")/data"
+        drmq-snapshot restore backup --data-dir "$(drmqd_dir "$topic")/data"
+        own_daemon
+        [ "$(field dead .value)/$(take g -e)" = "dead/early retried" ]
 }
 
 @test "concurrent retries and a redrive, through a failover, send each job once" {
