@@ -4,11 +4,8 @@
 
 #include "drmqctl/jobs.h"
 
-#include <inttypes.h>
-
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/plural.h"
 #include "base/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
@@ -262,10 +259,7 @@ static int change_finish(struct change *x, int r) {
                 log_warning("Cancelling affects only lease groups. Ordered groups, Kafka consumer "
                             "groups and standalone consumers still receive the message");
         if (x->n_failed > 0)
-                log_error("Could not %s the job in %" PRIu64 " %s; the output says why",
-                          x->verb,
-                          x->n_failed,
-                          plural(x->n_failed, "case", "cases"));
+                log_error("Could not %s every job; the output says why", x->verb);
         if (r > 0)
                 log_error("Interrupted; only the jobs in the output were changed");
 
