@@ -41,6 +41,7 @@ static int note_assignment(struct heartbeat *h, const struct drmq_ordered_member
         h->news.n_partitions = m->n_partitions;
         h->news.generation = m->generation;
         h->news.n_pending = m->n_pending;
+        h->wants_assignment = false;
         return 0;
 }
 
@@ -78,7 +79,7 @@ static int beat(struct heartbeat *h) {
                                      c->group);
         if (generation == 0)
                 h->acknowledged = m.generation;
-        r = m.generation != h->news.generation ? note_assignment(h, &m) : 0;
+        r = m.generation != h->news.generation || h->wants_assignment ? note_assignment(h, &m) : 0;
         if (r >= 0)
                 h->news.valid_usec = usec_add(sent_usec, m.session_usec);
         return r;
@@ -166,6 +167,13 @@ void heartbeat_acknowledge(struct heartbeat *h, uint64_t generation) {
                 h->is_due = true;
                 (void) pthread_cond_signal(&h->wakeup);
         }
+        (void) pthread_mutex_unlock(&h->lock);
+}
+
+void heartbeat_repeat_assignment(struct heartbeat *h) {
+        (void) pthread_mutex_lock(&h->lock);
+        h->wants_assignment = h->is_due = true;
+        (void) pthread_cond_signal(&h->wakeup);
         (void) pthread_mutex_unlock(&h->lock);
 }
 

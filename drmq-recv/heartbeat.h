@@ -43,7 +43,7 @@ struct heartbeat {
         pthread_cond_t wakeup;
         struct heartbeat_news news;
         uint64_t acknowledged; /* 0: not a member */
-        bool is_running, is_due, is_stopping;
+        bool is_running, is_due, is_stopping, wants_assignment;
 };
 
 /* Starts to join. @h must be zeroed. Return: 0; a negative errno, logged. */
@@ -54,5 +54,7 @@ void heartbeat_stop(struct heartbeat *h, bool leave);
 void heartbeat_take(struct heartbeat *h, struct heartbeat_news *ret);
 /* Declares that no partition is in use that the assignment of @generation omits. */
 void heartbeat_acknowledge(struct heartbeat *h, uint64_t generation);
+/* Has the assignment reported again, even if it is unchanged. */
+void heartbeat_repeat_assignment(struct heartbeat *h);
 /* After an expulsion: declares that no partition is in use. */
 void heartbeat_rejoin(struct heartbeat *h);

@@ -9,6 +9,8 @@
 #include "base/map.h"
 #include "cli/connect.h"
 
+#define PENDING_RETRY_USEC (100 * USEC_PER_MSEC)
+
 #define FOREACH_LANE(ls, l)                                                                        \
         for (struct lane * (l) = (ls)->all; (l) && (l) < (ls)->all + (ls)->n; (l)++)
 
@@ -159,39 +161,108 @@ static int revoke_others(struct lanes *ls, struct drmq_ordered_partition *ps, si
         return is_blocked ? -EAGAIN : n_new;
 }
 
+/* Moves the partitions whose offsets are settled to the front of @ps, and returns their number. */
+static size_t skip_pending(struct lanes *ls, struct drmq_ordered_partition *ps, size_t n) {
+        size_t n_settled = 0;
+
+        for (size_t i = 0; i < n; i++) {
+                const struct drmq_ordered_partition p = ps[i];
+
+                if (!p.is_pending) {
+                        ps[i] = ps[n_settled];
+                        ps[n_settled++] = p;
+                } else if (ls->assign_usec == 0 && i == n_settled)
+                        log_info(
+                                "Waiting for an open transaction that is committing the offset of %s/%" PRIu32,
+                                p.topic,
+                                p.partition);
+        }
+        ls->assign_usec = n_settled < n ? now_monotonic_usec() + PENDING_RETRY_USEC : 0;
+        return n_settled;
+}
+
 int lanes_assign(struct lanes *ls,
                  uint64_t generation,
                  struct drmq_ordered_partition *ps,
                  size_t n) {
         const int n_new = revoke_others(ls, ps, n);
+        size_t n_settled;
         int r;
 
         ls->generation = generation;
         if (n_new <= 0)
                 return n_new == -EAGAIN ? 1 : n_new;
-        r = drmq_ordered_offsets(ls->client, ls->group, ps, (size_t) n_new);
+        if (now_monotonic_usec() < ls->assign_usec)
+                return 1;
+        r = drmq_ordered_peek_offsets(ls->client, ls->group, ps, (size_t) n_new);
         if (r == -ENXIO) /* a topic was deleted, so a new assignment follows */
                 return 0;
         if (r < 0)
                 return connect_error(
                         ls->client, r, "Cannot get the offsets of group %s", ls->group);
-        if (!grow(ls->all, ls->n_allocated, ls->n + (size_t) n_new))
+        n_settled = skip_pending(ls, ps, (size_t) n_new);
+        if (n_settled == 0)
+                return 1;
+        if (!grow(ls->all, ls->n_allocated, ls->n + n_settled))
                 return log_oom();
-        for (int i = 0; i < n_new; i++)
+        for (size_t i = 0; i < n_settled; i++)
                 ls->all[ls->n++] = (struct lane){
                         .partition = ps[i],
                         .next = ps[i].offset,
                         .done = ps[i].offset,
                 };
         qsort(ls->all, ls->n, sizeof(struct lane), lane_compare);
-        return subscribe(ls);
+        r = subscribe(ls);
+        return r < 0 ? r : n_settled < (size_t) n_new;
 }
 
 /* The start is committed too, so that a topic that keeps unread messages knows of the group. */
 static bool lane_has_advanced(const struct lane *l) {
-        if (l->rejection) /* it may have committed a later offset already */
+        if (l->is_abandoned)
+                return false;
+        if (l->rejection &&
+            l->rejection->was_sent) /* it may have committed a later offset already */
                 return false;
         return l->done != l->partition.offset || (l->is_started && !l->partition.is_committed);
+}
+
+static int commit_offsets(struct lanes *ls, struct drmq_ordered_partition *ps, size_t n) {
+        int r;
+
+        r = drmq_ordered_commit(ls->client, ls->group, ls->member, ls->generation, ps, n);
+        /* One partition that is lost or deleted must not hold back the others. */
+        if (r == -ESTALE || r == -ENXIO) {
+                r = 0;
+                for (size_t i = 0; n > 1 && r >= 0 && i < n; i++) {
+                        r = drmq_ordered_commit(
+                                ls->client, ls->group, ls->member, ls->generation, ps + i, 1);
+                        if (r == -ESTALE || r == -ENXIO)
+                                r = 0;
+                }
+        }
+        return r;
+}
+
+/* If the transaction cannot commit, the lanes that it was to advance start again from the group's offsets. */
+static int commit_with_output(struct lanes *ls, struct drmq_ordered_partition *ps, size_t n) {
+        const int r = pipeline_commit(ls->pipeline, ls->member, ls->generation, ps, n);
+
+        if (r != -ESTALE)
+                return r;
+        if (ls->pipeline->n > 0)
+                log_warning(
+                        "Uncommitted output is discarded, and its input will be processed again: %s",
+                        drmq_client_error(ls->client));
+        pipeline_discard(ls->pipeline);
+        FOREACH_LANE(ls, l) {
+                if (!lane_has_advanced(l))
+                        continue;
+                l->is_abandoned = true; /* I2 */
+                lane_revoke(ls, l);
+        }
+        ls->n_discarded += ls->n_uncommitted;
+        ls->wants_assignment = true;
+        return 0;
 }
 
 /* Does not log errors of the library. */
@@ -214,19 +285,10 @@ static int commit(struct lanes *ls) {
                 ps[n] = l->partition;
                 ps[n++].offset = l->done;
         }
-        r = drmq_ordered_commit(ls->client, ls->group, ls->member, ls->generation, ps, n);
-        /* One partition that is lost or deleted must not hold back the others. */
-        if (r == -ESTALE || r == -ENXIO) {
-                r = 0;
-                for (size_t i = 0; n > 1 && r >= 0 && i < n; i++) {
-                        r = drmq_ordered_commit(
-                                ls->client, ls->group, ls->member, ls->generation, ps + i, 1);
-                        if (r == -ESTALE || r == -ENXIO)
-                                r = 0;
-                }
-        }
+        r = ls->pipeline ? commit_with_output(ls, ps, n) : commit_offsets(ls, ps, n);
         if (r < 0)
                 return r;
+        ls->n_uncommitted = 0;
         FOREACH_LANE(ls, l)
         if (lane_has_advanced(l)) {
                 l->partition.offset = l->done;
@@ -236,6 +298,11 @@ static int commit(struct lanes *ls) {
 }
 
 static int commit_error(const struct lanes *ls, int r) {
+        if (ls->pipeline)
+                return connect_error(ls->client,
+                                     r,
+                                     "Cannot commit the output to %s",
+                                     ls->pipeline->config->worker.to);
         return connect_error(ls->client, r, "Cannot commit the offsets of group %s", ls->group);
 }
 
@@ -251,11 +318,13 @@ int lanes_try_commit(struct lanes *ls, usec_t deadline_usec) {
 
         if (left_usec == 0)
                 return 0;
-        if (left_usec >= ls->timeout_usec)
+        if (left_usec >= ls->timeout_usec && !ls->pipeline)
                 return lanes_commit(ls);
-        (void) drmq_client_set_timeout(ls->client, left_usec);
+        (void) drmq_client_set_timeout(ls->client, MIN(left_usec, ls->timeout_usec));
         r = commit(ls);
         (void) drmq_client_set_timeout(ls->client, ls->timeout_usec);
+        if (r < 0 && ls->pipeline)
+                return pipeline_tolerate(ls->pipeline, r) < 0 ? commit_error(ls, r) : 0;
         return r >= 0 || r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN ? 0
                                                                            : commit_error(ls, r);
 }
@@ -272,11 +341,11 @@ int lanes_drop_revoked(struct lanes *ls) {
         if (r < 0)
                 return r;
 
-        ls->n_revoked -= n;
         n = 0;
         FOREACH_LANE(ls, l)
         if (!l->is_revoked || l->n_busy > 0)
                 ls->all[n++] = *l;
+        ls->n_revoked -= ls->n - n;
         ls->n = n;
         return subscribe(ls);
 }

@@ -6,16 +6,19 @@
  * them. Functions here return a negative errno after logging it.
  *
  *  I1  done <= next. Messages below done are finished, and only done is committed.
+ *  I2  With a pipeline, it holds the output of the messages from the committed offset up to done. A lane
+ *      whose output was discarded is never committed again.
  */
 
 #include "base/macro.h"
 #include "base/time.h"
+#include "drmq-recv/pipeline.h"
 #include "drmq.h"
 
 /* A message that its command has rejected, until its dead letter is written. */
 struct rejection {
         struct drmq_ordered_rejection details;
-        bool has_warned;
+        bool was_sent, has_warned;
         char text[];
 };
 
@@ -29,6 +32,7 @@ struct lane {
         bool is_started;             /* --from has been applied */
         bool is_revoked;             /* it goes once it is not busy */
         bool is_paused;              /* in the consumer */
+        bool is_abandoned;           /* I2; it is also revoked */
 };
 
 struct lanes {
@@ -36,20 +40,26 @@ struct lanes {
         const char *group, *member;
         enum drmq_from from; /* for partitions without a committed offset */
         int64_t from_value;
-        usec_t timeout_usec; /* of the client */
+        usec_t timeout_usec;       /* of the client */
+        struct pipeline *pipeline; /* NULL: there is no --to */
 
         uint64_t generation;
         drmq_consumer *consumer; /* NULL if there are no lanes */
         struct lane *all;        /* by topic and partition */
         size_t n, n_allocated, n_revoked;
-        usec_t resume_usec; /* no lane resumes earlier */
+        usec_t resume_usec;     /* no lane resumes earlier */
+        usec_t assign_usec;     /* when pending offsets are requested again; 0: none was pending */
+        uint64_t n_uncommitted; /* finished messages since the last commit */
+        uint64_t n_discarded;   /* finished messages of abandoned lanes; the caller resets it */
+        bool wants_assignment;  /* to replace abandoned lanes; the caller resets it */
 };
 
 void lanes_done(struct lanes *ls);
 
 struct lane *lanes_find(const struct lanes *ls, const char *topic, uint32_t partition);
 /* Adds the lanes of an assignment and revokes the others. The topics must outlive @ls. Returns 1 if it
- * has to be called again, because a revoked lane of the same name is still in the way. */
+ * has to be called again, because a revoked lane of the same name is still in the way, or because
+ * an open transaction is committing the offset of a partition. */
 int lanes_assign(struct lanes *ls,
                  uint64_t generation,
                  struct drmq_ordered_partition *ps,

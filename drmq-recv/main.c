@@ -517,13 +517,11 @@ static int check_peek_options(const struct options *o) {
 }
 
 static int check_ordered_options(const struct options *o) {
-        static const int others[] = { ARG_SINGLE, ARG_PEEK,      ARG_TO,        ARG_NO_COMMIT,
-                                      ARG_TAKE,   ARG_PARTITION, ARG_READ_FROM, ARG_RACK };
+        static const int others[] = { ARG_SINGLE,    ARG_PEEK,      ARG_NO_COMMIT, ARG_TAKE,
+                                      ARG_PARTITION, ARG_READ_FROM, ARG_RACK };
 
         if (!arg_group)
                 return options_error(o, "--ordered needs -g to name the group");
-        if (arg_share.worker.to)
-                return options_error(o, "--to cannot be used with --ordered");
         if (!arg_share.worker.command && (options_has(o, ARG_TRIES) || options_has(o, ARG_BACKOFF)))
                 return options_error(o, "With --ordered, --tries and --backoff need --exec");
         if (arg_from == DRMQ_FROM_OFFSET)
@@ -746,9 +744,44 @@ static int parse_argv(int argc, char **argv) {
         return r < 0 ? r : check_options(&o);
 }
 
+/* With -e: where the partitions ended before they were subscribed to. */
+static struct log_end {
+        const char *topic;
+        uint32_t partition;
+        uint64_t offset;
+} * log_ends;
+static size_t n_log_ends, n_log_ends_allocated;
+
 /* Who follows waits for a topic that is still to come; who reads to an end has misspelt it. */
 static bool waits_for_topics(void) {
         return !arg_exit_at_end && arg_config.n_max == UINT64_MAX;
+}
+
+static int note_log_ends(const char *topic, const struct drmq_topic_info *info) {
+        if (!grow(log_ends, n_log_ends_allocated, n_log_ends + info->n_partitions))
+                return log_oom();
+        for (size_t i = 0; i < info->n_partitions; i++)
+                log_ends[n_log_ends++] = (struct log_end){ topic,
+                                                           info->partitions[i].number,
+                                                           info->partitions[i].next_offset };
+        return 0;
+}
+
+/* Only an open transaction makes the end that -e stops at lower than the end of the log before it. */
+static void warn_of_open_transaction(drmq_consumer *k) {
+        for (const struct log_end *e = log_ends; e && e < log_ends + n_log_ends; e++) {
+                uint64_t position;
+
+                if (drmq_consumer_position(k, e->topic, e->partition, &position) < 0 ||
+                    position >= e->offset)
+                        continue;
+                log_warning("Stopped at offset %" PRIu64 " of %s/%" PRIu32
+                            ", because an open transaction holds back the later messages",
+                            position,
+                            e->topic,
+                            e->partition);
+                return;
+        }
 }
 
 /* What has to be known of a topic before it is subscribed. Return: 0; EXIT_USAGE or a negative
@@ -776,7 +809,7 @@ static int look_at(const char *topic) {
                         info->n_partitions);
                 return EXIT_USAGE;
         }
-        return 0;
+        return arg_exit_at_end ? note_log_ends(topic, info) : 0;
 }
 
 static int subscribe(drmq_consumer *k) {
@@ -909,6 +942,9 @@ static int run(void) {
                 r = EXIT_DONE;
         else if (r == 0)
                 r = receiver_run(client, k, &arg_config);
+        if ((r == EXIT_DONE || r == EXIT_NOTHING) && drmq_consumer_is_at_end(k))
+                warn_of_open_transaction(k);
+        log_ends = mem_free(log_ends);
         peek_free(peek);
         drmq_consumer_free(k);
         return r;

@@ -3,11 +3,12 @@
 /*
  * Hands the messages of the member's partitions to stdout or to commands.
  *
- *  I1  A message is finished when its text or its command's output is written.
+ *  I1  A message is finished when its text or its command's output is written, or is in the pipeline.
  *  I2  A partition has one command at a time, and no message is begun after one that failed.
  *  I3  A revocation is acknowledged when the partition's messages are finished and committed.
  *  I4  Nothing is begun, and commands are stopped, while the session may have ended.
- *  I5  A rejected message is finished when its dead letter is written.
+ *  I5  A rejected message is finished when its dead letter is written. That commits its offset, so it waits
+ *      until the pipeline is empty.
  */
 
 #include "drmq-recv/ordered.h"
@@ -44,6 +45,7 @@ struct ordered {
         struct heartbeat heartbeat;
         struct heartbeat_news news; /* its partitions are not in the lanes yet */
         struct lanes lanes;
+        struct pipeline pipeline; /* with --to */
         struct worker_config worker_config;
         struct worker *worker; /* NULL: prints */
         struct outlet output;
@@ -53,6 +55,7 @@ struct ordered {
         /* With -e: all partitions, with their ends at the start as offsets. */
         struct drmq_ordered_partition *ends;
         size_t n_ends, n_ends_allocated;
+        uint32_t n_partitions_max;   /* of one topic */
         uint64_t n, n_bytes, n_busy; /* finished; of begun ones; begun and not finished */
         usec_t commit_usec, committed_usec, next_check_usec, last_usec;
         usec_t reject_usec; /* when dead letters are written next; USEC_INFINITY: none waits */
@@ -101,7 +104,8 @@ static void on_outcome(void *userdata, const struct drmq_lease *lease, enum drmq
         if (outcome == DRMQ_OUTCOME_ACK) {
                 l->done = lease->offset + 1;
                 l->n_failures = 0;
-                o->n++;
+                o->n += !l->is_abandoned;
+                o->lanes.n_uncommitted += !l->is_abandoned;
         } else
                 l->next = l->done = lease->offset; /* I2 */
 
@@ -118,6 +122,22 @@ static void on_outcome(void *userdata, const struct drmq_lease *lease, enum drmq
         }
         if (o->worker)
                 lane_hold(&o->lanes, l, delay_usec > 0 ? now_monotonic_usec() + delay_usec : 0);
+}
+
+static struct lane *lane_of(const struct ordered *o, const struct drmq_lease *lease) {
+        return lanes_find(&o->lanes,
+                          o->config->topics.topics[lease->group_id],
+                          (uint32_t) lease->partition_id);
+}
+
+static int
+on_output(void *userdata, const struct drmq_lease *lease, const struct drmq_outgoing *m) {
+        struct ordered *o = userdata;
+        const int r = lane_of(o, lease)->is_abandoned ? 0 : pipeline_add(&o->pipeline, m);
+
+        if (r >= 0)
+                on_outcome(o, lease, DRMQ_OUTCOME_ACK); /* I1 */
+        return r;
 }
 
 static int begin_message(struct ordered *o, const drmq_message *m) {
@@ -156,7 +176,7 @@ static int begin_message(struct ordered *o, const drmq_message *m) {
 static size_t room(const struct ordered *o) {
         size_t n;
 
-        if (o->is_leaving || !o->is_valid || !o->lanes.consumer)
+        if (o->is_leaving || !o->is_valid || !o->lanes.consumer || pipeline_is_full(&o->pipeline))
                 return 0;
         if (o->worker)
                 n = MIN(worker_room(o->worker), (size_t) 1);
@@ -212,9 +232,7 @@ static int on_reject(void *userdata,
                      const char *text,
                      size_t n_text) {
         struct ordered *o = userdata;
-        struct lane *l = lanes_find(&o->lanes,
-                                    o->config->topics.topics[lease->group_id],
-                                    (uint32_t) lease->partition_id);
+        struct lane *l = lane_of(o, lease);
         struct rejection *j = mem_alloc0(sizeof(*j) + n_text);
 
         if (!j)
@@ -243,6 +261,12 @@ static void write_letter(struct ordered *o, struct lane *l, bool is_last) {
         char name[TOPIC_NAME_MAX + 64];
         int r;
 
+        if (l->is_abandoned) {
+                l->rejection = mem_free(l->rejection);
+                on_outcome(o, &lease, DRMQ_OUTCOME_RELEASE);
+                return;
+        }
+        l->rejection->was_sent = true;
         if (o->is_valid && !is_last) /* I4 */
                 usec = MIN(usec, usec_sub(o->news.valid_usec, now_monotonic_usec()) + 1);
         (void) drmq_client_set_timeout(o->client, usec);
@@ -298,6 +322,8 @@ static void write_letter(struct ordered *o, struct lane *l, bool is_last) {
 
 static void write_letters(struct ordered *o, bool is_last) {
         if (!is_last && now_monotonic_usec() < o->reject_usec)
+                return;
+        if (o->pipeline.n > 0) /* I5 */
                 return;
         o->reject_usec = USEC_INFINITY;
         for (size_t i = 0; i < o->lanes.n; i++)
@@ -376,6 +402,7 @@ static int look_at_topics(struct ordered *o) {
                         return log_error_errno(r, "Topic %s does not exist", c->topics[i]);
                 if (r < 0)
                         return connect_error(o->client, r, "Cannot receive from %s", c->topics[i]);
+                o->n_partitions_max = MAX(o->n_partitions_max, (uint32_t) t->n_partitions);
                 if (!grow(o->ends, o->n_ends_allocated, o->n_ends + t->n_partitions))
                         return log_oom();
                 for (size_t k = 0; k < t->n_partitions; k++)
@@ -397,7 +424,7 @@ static int is_at_end(struct ordered *o) {
 
         if (!now)
                 return log_oom();
-        r = drmq_ordered_offsets(o->client, o->config->group, now, o->n_ends);
+        r = drmq_ordered_peek_offsets(o->client, o->config->group, now, o->n_ends);
         if (r < 0)
                 return connect_error(o->client, r, "Cannot check for more messages");
         for (size_t i = 0; i < o->n_ends; i++)
@@ -408,24 +435,47 @@ static int is_at_end(struct ordered *o) {
 
 /* Whether the member's partitions have no message left. Silence can also mean a failed node. */
 static int is_caught_up(struct ordered *o) {
-        const struct drmq_topic_info *t = NULL;
+        const struct drmq_offset_info *ends = NULL; /* they stop at an open transaction */
+        size_t n = 0;
 
         for (size_t i = 0; i < o->lanes.n && !o->has_met_damage; i++) {
                 const struct lane *l = o->lanes.all + i;
                 const uint32_t number = l->partition.partition;
                 int r = 0;
 
-                if (!t || !streq(t->name, l->partition.topic))
-                        r = drmq_topic_describe(o->client, l->partition.topic, &t);
+                if (i == 0 || !streq(l[-1].partition.topic, l->partition.topic))
+                        r = drmq_topic_offsets(
+                                o->client, l->partition.topic, DRMQ_FROM_END, 0, &ends, &n);
                 if (r == -ENOENT)
                         return 0;
                 if (r < 0)
                         return connect_error(o->client, r, "Cannot check for more messages");
-                if (number < t->n_partitions && l->done < t->partitions[number].next_offset &&
+                if (number < n && l->done < ends[number].offset &&
                     (!l->is_paused || l->n_failures > 0))
                         return 0;
         }
         return 1;
+}
+
+static bool is_commit_due(const struct ordered *o, bool is_check_due) {
+        const bool is_busy = o->n_busy > 0 && o->reject_usec == USEC_INFINITY;
+
+        if (pipeline_is_due(&o->pipeline, is_busy))
+                return true;
+        return o->pipeline.failing_usec == 0 &&
+               (is_check_due ||
+                usec_sub(now_monotonic_usec(), o->committed_usec) >= o->commit_usec);
+}
+
+/* Messages whose output was discarded do not count, and their partitions are assigned again. */
+static void replace_abandoned(struct ordered *o) {
+        o->n -= o->lanes.n_discarded;
+        o->lanes.n_discarded = 0;
+        if (!o->lanes.wants_assignment)
+                return;
+        o->lanes.wants_assignment = false;
+        o->last_usec = now_monotonic_usec();
+        heartbeat_repeat_assignment(&o->heartbeat);
 }
 
 static int commit_and_check_end(struct ordered *o) {
@@ -437,11 +487,11 @@ static int commit_and_check_end(struct ordered *o) {
         usec_t spent_usec;
         int r = 0;
 
-        if (is_check_due || usec_sub(now, o->committed_usec) >= o->commit_usec) {
+        if (is_commit_due(o, is_check_due)) {
                 r = lanes_try_commit(&o->lanes, o->news.valid_usec); /* I4 */
                 o->committed_usec = now_monotonic_usec();
         }
-        if (r < 0 || !is_check_due)
+        if (r < 0 || !is_check_due || o->pipeline.n > 0 || o->lanes.wants_assignment)
                 return r;
         r = is_idle ? is_caught_up(o) : 0;
         if (r == 0 && o->config->exit_at_end)
@@ -522,13 +572,17 @@ static void step(struct ordered *o) {
         write_letters(o, /* is_last= */ false);
         check_session(o);
         is_ready = take(o);
-        if (o->n_busy > 0 || !o->is_valid)
+        if (o->n_busy > 0 || !o->is_valid || o->lanes.n_revoked > 0)
                 o->last_usec = now_monotonic_usec();
         write_output(o);
-        if (o->n >= o->config->n_max || (o->worker && worker_is_broken(o->worker)))
+        replace_abandoned(o);
+        if ((o->n >= o->config->n_max && o->pipeline.n == 0) ||
+            (o->worker && worker_is_broken(o->worker)))
                 o->is_leaving = true;
         if (!o->is_leaving)
                 fail(o, commit_and_check_end(o));
+        else if (o->error == 0 && pipeline_is_due(&o->pipeline, /* is_busy= */ false))
+                fail(o, lanes_try_commit(&o->lanes, o->news.valid_usec));
         progress_update(&o->progress,
                         &(struct progress_state){ .n = o->n, .n_bytes = o->n_bytes, .done = o->n });
         if (!is_finished(o))
@@ -539,8 +593,14 @@ static int begin(struct ordered *o, const struct heartbeat_config *heartbeat) {
         int r;
 
         r = look_at_topics(o);
+        if (r >= 0 && o->worker_config.to)
+                r = pipeline_init(&o->pipeline, o->client, o->config, o->n_partitions_max);
         if (r < 0)
                 return r;
+        if (o->worker_config.to) {
+                o->lanes.pipeline = &o->pipeline;
+                o->worker_config.on_output = on_output;
+        }
         o->polls = new0(struct pollfd, POLL_WORKER + WORKER_POLLS + o->worker_config.n_jobs);
         if (!o->polls)
                 return log_oom();
@@ -553,6 +613,20 @@ static int begin(struct ordered *o, const struct heartbeat_config *heartbeat) {
         if (r < 0)
                 return log_error_errno(r, "Cannot prepare to run commands: %m");
         return heartbeat_start(&o->heartbeat, heartbeat);
+}
+
+static void commit_last(struct ordered *o) {
+        interrupt_hold(true);
+        write_letters(o, /* is_last= */ true);
+        if (o->error < 0) /* it may be past messages that were never begun */
+                o->lanes.consumer = drmq_consumer_free(o->lanes.consumer);
+        if (o->pipeline.n > 0) { /* I5 */
+                fail(o, lanes_commit(&o->lanes));
+                write_letters(o, /* is_last= */ true);
+        }
+        if (o->pipeline.n == 0)
+                fail(o, lanes_commit(&o->lanes));
+        o->n -= o->lanes.n_discarded + (o->lanes.pipeline ? o->lanes.n_uncommitted : 0);
 }
 
 static int status(const struct ordered *o) {
@@ -598,7 +672,7 @@ int ordered_run(drmq_client *c,
         };
         int r;
 
-        stop_on_hangup();
+        interrupt_on_hangup();
         outlet_init(&o.output, STDOUT_FILENO);
         progress_init(&o.progress,
                       config->progress,
@@ -611,11 +685,7 @@ int ordered_run(drmq_client *c,
         if (o.heartbeat.is_running)
                 write_output(&o);
         if (!o.has_given_up)
-                write_letters(&o, /* is_last= */ true);
-        if (o.error < 0) /* it may be past messages that were never begun */
-                o.lanes.consumer = drmq_consumer_free(o.lanes.consumer);
-        if (!o.has_given_up)
-                fail(&o, lanes_commit(&o.lanes));
+                commit_last(&o);
         heartbeat_stop(&o.heartbeat, /* leave= */ !o.has_given_up && o.news.error == 0);
         interrupt_hold(false);
 
@@ -624,6 +694,7 @@ int ordered_run(drmq_client *c,
         r = status(&o);
         worker_free(o.worker);
         lanes_done(&o.lanes);
+        pipeline_done(&o.pipeline);
         outlet_done(&o.output);
         headers_done(&o.headers);
         mem_free(o.news.partitions);

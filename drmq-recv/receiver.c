@@ -72,7 +72,8 @@ static bool has_uncommitted(const struct receiver *rc) {
 static int commit(struct receiver *rc) {
         int r;
 
-        if (!has_uncommitted(rc))
+        /* Even without new messages, the consumer may have passed markers or aborted messages. */
+        if (!rc->config->group)
                 return 0;
 
         r = write_out(rc); /* I1 */
@@ -99,21 +100,22 @@ static usec_t idle_check_usec(const struct receiver *rc) {
 
 /* Return: 1 the topic has messages that have not arrived; 0; a negative errno. */
 static int is_behind(struct receiver *rc, const char *topic) {
-        const struct drmq_topic_info *info;
+        const struct drmq_offset_info *ends; /* they stop at an open transaction */
+        size_t n;
         int r;
 
-        r = drmq_topic_describe(rc->client, topic, &info);
+        r = drmq_topic_offsets(rc->client, topic, DRMQ_FROM_END, 0, &ends, &n);
         if (r == -ENOENT || r == -EIO) /* the cluster has responded */
                 return 0;
         if (r < 0)
                 return r;
         /* A corrupt range at the end of a partition never arrives. */
-        for (size_t i = 0; i < info->n_partitions && rc->n_damaged == 0; i++) {
-                const struct drmq_partition_info *p = &info->partitions[i];
+        for (size_t i = 0; i < n && rc->n_damaged == 0; i++) {
                 uint64_t position;
 
-                if (drmq_consumer_position(rc->consumer, topic, p->number, &position) >= 0 &&
-                    position < p->next_offset)
+                if (drmq_consumer_position(rc->consumer, topic, ends[i].partition, &position) >=
+                            0 &&
+                    position < ends[i].offset)
                         return 1;
         }
         return 0;
@@ -245,8 +247,7 @@ static int step(struct receiver *rc) {
 
         if (rc->output.error < 0)
                 return write_out(rc);
-        if (has_uncommitted(rc) &&
-            usec_sub(now_monotonic_usec(), rc->committed_usec) >= rc->config->commit_usec) {
+        if (usec_sub(now_monotonic_usec(), rc->committed_usec) >= rc->config->commit_usec) {
                 r = commit(rc);
                 if (r < 0)
                         return r;

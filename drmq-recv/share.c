@@ -472,14 +472,6 @@ static int status(const struct share *s, int r) {
         return s->n == 0 && s->config->fail_if_empty ? EXIT_NOTHING : EXIT_DONE;
 }
 
-void stop_on_hangup(void) {
-        struct sigaction action;
-
-        if (sigaction(SIGHUP, NULL, &action) == 0 && action.sa_handler != SIG_IGN &&
-            sigaction(SIGTERM, NULL, &action) == 0)
-                (void) sigaction(SIGHUP, &action, NULL);
-}
-
 int share_run(drmq_client *c, const struct share_config *config) {
         struct share s = { .config = config, .client = c };
         struct progress_state state;
@@ -488,7 +480,7 @@ int share_run(drmq_client *c, const struct share_config *config) {
         assert(c);
         assert(config);
 
-        stop_on_hangup();
+        interrupt_on_hangup();
         outlet_init(&s.output, STDOUT_FILENO);
         progress_init(&s.progress,
                       config->progress,

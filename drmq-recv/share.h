@@ -38,6 +38,3 @@ struct share_config {
  * Return: a status of cli/exit-code.h; what went wrong was logged.
  */
 int share_run(drmq_client *c, const struct share_config *config);
-
-/* Makes SIGHUP stop the member like SIGTERM, unless it is ignored, as under nohup(1). */
-void stop_on_hangup(void);

@@ -370,7 +370,10 @@ static int ack_with_output(struct worker *w, struct job *j) {
         };
         int r;
 
-        r = drmq_member_ack_with(w->member, &j->lease, &m, 1);
+        r = w->config->on_output ? w->config->on_output(w->config->userdata, &j->lease, &m)
+                                 : drmq_member_ack_with(w->member, &j->lease, &m, 1);
+        if (r == -ENOMEM)
+                return log_oom();
         if (r == -ESTALE) {
                 tell_failure(w, j, "finished after the lease expired, so its output was not sent");
                 return 0;

@@ -35,7 +35,7 @@ struct worker_config {
         uint32_t n_tries;       /* the limit of the group; 0 if unknown */
         usec_t time_limit_usec; /* of one command; 0: none */
         bool keeps_headers;     /* with to: the output gets the headers of its input */
-        /* Optional. Gets the outcomes instead of the member, which may then be NULL. Not with to. */
+        /* Optional. Gets the outcomes instead of the member, which may then be NULL. */
         void (*on_outcome)(void *userdata,
                            const struct drmq_lease *lease,
                            enum drmq_outcome outcome);
@@ -46,6 +46,11 @@ struct worker_config {
                          int exit_status,
                          const char *text,
                          size_t n_text);
+        /* With on_outcome and to: gets the output of a message, which is finished if this succeeds.
+         * Return: 0; -EMSGSIZE; -ENOMEM. */
+        int (*on_output)(void *userdata,
+                         const struct drmq_lease *lease,
+                         const struct drmq_outgoing *m);
         void *userdata;
 };
 

@@ -6,11 +6,11 @@ _drmq_send() {
         local cur prev args
 
         _drmq_begin "-D --delimiter -k --key -K --key-separator -H --header --partition --partitioner -z \
-                --compress --acks --linger --batch --rate --delay --at --ttl --priority --id -b --brokers --ca --cert --cert-key --user --password-file --token-file --timeout"
+                --compress --acks --linger --batch --rate --delay --at --ttl --priority --id -b --brokers --ca --cert --cert-key --user --password-file --token-file --timeout --transaction-timeout"
 
         case $prev in
         -D | --delimiter | -k | --key | -K | --key-separator | -H | --header | --partition | --linger | \
-                --batch | --rate | --delay | --at | --ttl | --priority | --id | --timeout)
+                --batch | --rate | --delay | --at | --ttl | --priority | --id | --timeout | --transaction-timeout)
                 return
                 ;;
         --partitioner)
@@ -42,7 +42,7 @@ _drmq_send() {
                 _drmq_offer -0 --null -D --delimiter= --file --json --ignore-topic --framed \
                         -k --key= -K --key-separator= \
                         -H --header= --partition= --partitioner= -z --compress= --acks= --linger= --batch= \
-                        --rate= --delay= --at= --ttl= --priority= --id= --tombstone --atomic --offsets --progress -b --brokers= \
+                        --rate= --delay= --at= --ttl= --priority= --id= --tombstone --atomic --transaction-timeout= --offsets --progress -b --brokers= \
                         --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= \
                         -h --help --version

@@ -26,7 +26,8 @@ _arguments -s -S \
         '--ttl=[do not deliver messages that are older than TIME]:time: ' \
         '--priority=[0 (default) to 3; lease groups get a higher priority first]:priority:(0 1 2 3)' \
         '--id=[store the message once, however often it is sent with this ID]:id: ' \
-        '--atomic[store all of the input or none of it (up to 16M)]' \
+        '--atomic[store all of the input or none of it]' \
+        '--transaction-timeout=[with --atomic: abort a transaction that takes longer than TIME (default 1m)]:time: ' \
         '--offsets[print the topic, partition and offset of each message once it is stored]' \
         '--progress[show rates and totals on stderr]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \

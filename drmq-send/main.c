@@ -37,6 +37,7 @@ enum {
         ARG_ID,
         ARG_TOMBSTONE,
         ARG_ATOMIC,
+        ARG_TRANSACTION_TIMEOUT,
         ARG_OFFSETS,
         ARG_PROGRESS,
         ARG_TIMEOUT,
@@ -108,7 +109,12 @@ static const struct option_spec options[] = {
           "ID",
           "store the message once, however often it is sent with this ID",
           false },
-        { ARG_ATOMIC, "atomic", NULL, "store all of the input or none of it (up to 16M)", false },
+        { ARG_ATOMIC, "atomic", NULL, "store all of the input or none of it", false },
+        { ARG_TRANSACTION_TIMEOUT,
+          "transaction-timeout",
+          "TIME",
+          "with --atomic: abort a transaction that takes longer than TIME (default 1m)",
+          false },
         { ARG_OFFSETS,
           "offsets",
           NULL,
@@ -153,11 +159,11 @@ static struct sender_config arg_config = { .linger_usec = USEC_INFINITY };
 static char **arg_messages;
 static size_t arg_n_messages;
 
-/* What the second signal interrupts. */
+/* The second signal interrupts it; with --atomic, the first does. */
 static drmq_client *client;
 
 static void on_signal(unsigned n) {
-        if (n > 1 && client)
+        if ((n > 1 || arg_config.is_atomic) && client)
                 drmq_client_interrupt(client);
 }
 
@@ -318,6 +324,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_ATOMIC:
                 arg_config.is_atomic = true;
                 return 0;
+        case ARG_TRANSACTION_TIMEOUT:
+                return options_duration(o, value, &arg_config.transaction_timeout_usec);
         case ARG_OFFSETS:
                 arg_config.has_offsets = true;
                 return 0;
@@ -382,6 +390,8 @@ static int check_options(const struct options *o) {
                         o, "--tombstone takes the key from -k or from the input, not from both");
         if (arg_config.id && arg_n_messages > 1)
                 return options_error(o, ONE_ID_ERROR);
+        if (options_has(o, ARG_TRANSACTION_TIMEOUT) && !arg_config.is_atomic)
+                return options_error(o, "--transaction-timeout needs --atomic");
         if (arg_ignore_topic && !arg_json)
                 return options_error(o, "--ignore-topic needs --json");
         if (arg_file && arg_n_messages == 0)
@@ -475,6 +485,8 @@ static int run(void) {
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;
 
+        if (arg_config.is_atomic)
+                interrupt_on_hangup(); /* an abandoned transaction would hold back readers */
         arg_config.total = total();
         r = sender_init(&s, client, &arg_config);
         if (r >= 0)

@@ -23,7 +23,7 @@
 /* The number of ids with different content that are named. */
 #define DIFFERENT_SHOWN_MAX 10u
 
-static void print_offsets(struct sender *s, const struct drmq_delivery *d) {
+void sender_print_offsets(struct sender *s, const struct drmq_delivery *d) {
         for (uint32_t i = 0; i < d->n_messages; i++) {
                 writer_put_string(&s->offsets, d->topic);
                 writer_put_byte(&s->offsets, '\t');
@@ -38,12 +38,18 @@ static void print_offsets(struct sender *s, const struct drmq_delivery *d) {
 static void on_delivery(void *userdata, const struct drmq_delivery *d) {
         struct sender *s = userdata;
 
-        if (d->error == 0) {
-                if (s->has_offsets)
-                        print_offsets(s, d);
-                return;
-        }
+        if (d->error == 0 && s->has_offsets && !s->atomic.is_transaction)
+                sender_print_offsets(s, d);
         if (s->error < 0)
+                return;
+        if (d->error == 0 && s->has_offsets && s->atomic.is_transaction) {
+                s->error = atomic_note(&s->atomic, d);
+                if (s->error < 0)
+                        s->error_text =
+                                mem_asprintf("Cannot keep the offsets in a temporary file: %s",
+                                             strerror(-s->error));
+        }
+        if (d->error == 0)
                 return;
         s->error = d->error;
         s->error_text = mem_asprintf("Topic %s: %s", d->topic, d->text ?: strerror(-d->error));
@@ -156,6 +162,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
         *s = (struct sender){
                 .client = c,
                 .is_atomic = config->is_atomic,
+                .atomic = { .timeout_usec = config->transaction_timeout_usec },
                 .has_offsets = config->has_offsets,
                 .rate = config->rate,
                 .times = config->times,
@@ -185,6 +192,7 @@ void sender_label(struct sender *s, unsigned priority, const char *id) {
 
 void sender_done(struct sender *s) {
         id_queue_done(&s->ids);
+        atomic_done(&s->atomic);
         s->producer = drmq_producer_free(s->producer);
         s->error_text = mem_free(s->error_text);
         writer_done(&s->offsets);
@@ -203,6 +211,16 @@ void sender_show(struct sender *s) {
                                 .done = s->n_consumed,
                                 .note = s->is_waiting ? "waiting for a leader" : NULL,
                         });
+}
+
+void sender_finish_progress(struct sender *s) {
+        struct drmq_producer_sums sums;
+
+        sender_sums(s, &sums);
+        progress_finish(&s->progress,
+                        &(struct progress_state){ .n = sums.n_acknowledged,
+                                                  .n_bytes = sums.n_bytes_acknowledged,
+                                                  .done = s->n_consumed });
 }
 
 /* Waits at most so long, and does what became due. Return: as interrupt_wait(). */
@@ -294,6 +312,7 @@ int sender_send_slowly(struct sender *s,
                        const struct drmq_outgoing *m,
                        const struct message_times *times) {
         struct drmq_outgoing timed = *m;
+        int r;
 
         /* In an atomic request, the messages of a partition must have the same times. */
         if (!s->is_atomic || s->now_ms == 0)
@@ -302,7 +321,8 @@ int sender_send_slowly(struct sender *s,
         if (s->id)
                 return send_with_id(s, &timed);
         take_id_results(s, /* may_wait= */ true);
-        return drmq_producer_send(s->producer, &timed);
+        r = drmq_producer_send(s->producer, &timed);
+        return r < 0 && s->is_atomic ? atomic_retry(s, &timed, r) : r;
 }
 
 /* The account: how many of what was taken are in the log. */
@@ -339,6 +359,12 @@ int sender_finish(struct sender *s, int r) {
 
         assert(s);
 
+        if (s->atomic.is_transaction)
+                return atomic_finish(s, r);
+        interrupt_hold(true); /* the first signal lets a request complete */
+        if (r >= 0 && s->is_atomic && interrupt_count() > 0)
+                r = log_error_errno(-ECANCELED, "Interrupted");
+
         /* All or nothing: what an input that failed left is dropped with the producer. */
         if (r < 0 && s->is_atomic) {
                 progress_clear(&s->progress);
@@ -349,10 +375,7 @@ int sender_finish(struct sender *s, int r) {
         take_id_results(s, /* may_wait= */ true);
         k = drmq_producer_flush(s->producer);
         sender_sums(s, &sums);
-        progress_finish(&s->progress,
-                        &(struct progress_state){ .n = sums.n_acknowledged,
-                                                  .n_bytes = sums.n_bytes_acknowledged,
-                                                  .done = s->n_consumed });
+        sender_finish_progress(s);
 
         if (s->n_duplicates > 0)
                 log_info("%" PRIu64 " %s not stored again",

@@ -8,6 +8,7 @@
 
 #include "cli/progress.h"
 #include "cli/writer.h"
+#include "drmq-send/atomic.h"
 #include "drmq.h"
 #include "input/id-queue.h"
 #include "input/times.h"
@@ -18,6 +19,7 @@ struct sender {
         drmq_client *client;     /* borrowed */
         drmq_producer *producer; /* owned */
         bool is_atomic;
+        struct atomic atomic;
         bool has_offsets;
         struct writer offsets;
         struct progress progress;
@@ -53,6 +55,7 @@ struct sender_config {
         unsigned priority;
         const char *id;
         bool is_atomic, has_offsets;
+        usec_t transaction_timeout_usec; /* 0: the library's default */
         enum progress_when progress;
         uint64_t total; /* progress_init() */
 };
@@ -69,7 +72,8 @@ int sender_pace(struct sender *s);
 /* Sets the priority and the id, which may be NULL, of the next message. */
 void sender_label(struct sender *s, unsigned priority, const char *id);
 
-/* The part of sender_send() for a message with a delay, a time to live or an id, or after one with an id. */
+/* The part of sender_send() for --atomic, for a message with a delay, a time to live or an id, and after one
+ * with an id. */
 int sender_send_slowly(struct sender *s,
                        const struct drmq_outgoing *m,
                        const struct message_times *times);
@@ -84,7 +88,7 @@ sender_send(struct sender *s, const struct drmq_outgoing *m, const struct messag
                 if (r < 0)
                         return r;
         }
-        if (message_times_are_set(times) || s->id || s->ids.n > 0)
+        if (message_times_are_set(times) || s->id || s->ids.n > 0 || s->is_atomic)
                 return sender_send_slowly(s, m, times);
         return drmq_producer_send(s->producer, m);
 }
@@ -104,6 +108,10 @@ int sender_wait(struct sender *s, int fd);
 
 /* Draws progress, where it is time. */
 void sender_show(struct sender *s);
+/* Draws it for the last time. */
+void sender_finish_progress(struct sender *s);
+
+void sender_print_offsets(struct sender *s, const struct drmq_delivery *d);
 
 /**
  * sender_finish() - send the rest, wait for all answers, and say what came of it

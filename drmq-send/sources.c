@@ -59,11 +59,10 @@ static int refused(struct sender *s, int r, const char *name) {
         if (r == -ECANCELED)
                 return interrupted(s);
         progress_clear(&s->progress);
-        if (r == -EMSGSIZE && s->is_atomic)
-                return log_error_errno(
-                        r,
-                        "%s: exceeds the 8M limit for a message or the 16M limit for all --atomic input",
-                        name);
+        if (s->atomic.obstacle)
+                return log_error_errno(r, "%s: %s", name, s->atomic.obstacle);
+        if (s->atomic.is_transaction && s->error < 0) /* an earlier message has failed */
+                return log_error_errno(s->error, "%s", s->error_text ?: strerror(-s->error));
         if (r == -EMSGSIZE)
                 return log_error_errno(r, "%s: exceeds the 8M limit for a message", name);
         if (r == -ENOMEM)

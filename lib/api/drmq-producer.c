@@ -564,6 +564,10 @@ int producer_flush_until(drmq_producer *p, usec_t deadline_usec) {
         r = client_check_idle(p->client);
         if (r < 0)
                 return r;
+        if (p->transaction && p->config.is_atomic) {
+                client_say(p->client, "no transaction is open; call drmq_producer_begin() first");
+                return -EBADFD;
+        }
 
         producer_flush(p->producer);
         /* What begins only now has no answer yet: the next call looks. */

@@ -140,7 +140,8 @@ drmq_producer_set_transactional(drmq_producer *p, const char *id, uint64_t timeo
 
         assert_return(p, -EINVAL);
 
-        if (p->producer || p->transaction) {
+        if (p->transaction ||
+            (p->producer && (!p->config.is_atomic || producer_is_flushing(p->producer)))) {
                 client_say(p->client,
                            "the transactional id must be set once, before the first message");
                 return -EBUSY;
@@ -196,12 +197,28 @@ static int check_stage(drmq_producer *p, enum stage wanted) {
 }
 
 static int start_producer(drmq_producer *p) {
-        if (p->config.acks == PRODUCER_ACKS_ALL && p->config.is_idempotent && !p->config.is_atomic)
-                return producer_start(p);
-        client_say(
-                p->client,
-                "a transactional producer needs acks all and idempotence, and cannot also be atomic");
-        return -EINVAL;
+        if (!p->config.is_idempotent || p->config.acks == PRODUCER_ACKS_NONE) {
+                client_say(p->client,
+                           "a transactional producer needs idempotence and acknowledgements");
+                return -EINVAL;
+        }
+        return p->producer ? 0 : producer_start(p);
+}
+
+/* The unflushed messages of an atomic producer become part of the open transaction. */
+static int adopt_atomic(drmq_producer *p) {
+        const bool has_messages = producer_n_pending(p->producer) > 0;
+        const int r = producer_adopt_atomic(p->producer);
+
+        p->config.is_atomic = false;
+        p->transaction->is_epoch_used = has_messages;
+        if (r >= 0)
+                return 0;
+        client_say(p->client, "%s", r == -ENOMEM ? "out of memory" : producer_error(p->producer));
+        p->transaction->stage = STAGE_IDLE;
+        producer_fail_pending(p->producer, -ECANCELED, "the transaction could not begin");
+        p->error = 0;
+        return r;
 }
 
 /* Gets an unused epoch. That aborts whatever an earlier epoch has left open. */
@@ -235,7 +252,7 @@ _public_ int drmq_producer_begin(drmq_producer *p) {
         r = check_transactional(p);
         if (r >= 0)
                 r = check_stage(p, STAGE_IDLE);
-        if (r >= 0 && !p->producer)
+        if (r >= 0)
                 r = start_producer(p);
         if (r >= 0 && (t->producer_id < 0 || t->is_epoch_used))
                 r = renew_epoch(p);
@@ -246,7 +263,7 @@ _public_ int drmq_producer_begin(drmq_producer *p) {
         t->stage = STAGE_OPEN;
         t->error = 0;
         t->have_offsets_failed = false;
-        return 0;
+        return p->config.is_atomic ? adopt_atomic(p) : 0;
 }
 
 /* ---- Writing ---- */
@@ -276,7 +293,7 @@ int producer_transaction_admit(drmq_producer *p, const struct drmq_outgoing *m) 
         if (r < 0)
                 return r;
         if (m->deliver_at_ms != 0) {
-                client_say(p->client, "a transaction cannot include delayed messages");
+                client_say(p->client, PRODUCER_DELAY_ERROR);
                 return -EINVAL;
         }
         p->transaction->is_epoch_used = true;

@@ -122,3 +122,11 @@ int interrupt_wait(int fd, int other, usec_t timeout_usec) {
         /* Anything but silence is for read(2) to tell: the end, an error. */
         return (polls[0].revents ? WAIT_INPUT : 0) | (polls[1].revents ? WAIT_OTHER : 0);
 }
+
+void interrupt_on_hangup(void) {
+        struct sigaction action;
+
+        if (sigaction(SIGHUP, NULL, &action) == 0 && action.sa_handler != SIG_IGN &&
+            sigaction(SIGTERM, NULL, &action) == 0)
+                (void) sigaction(SIGHUP, &action, NULL);
+}

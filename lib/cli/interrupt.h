@@ -16,6 +16,8 @@
  * first; does only what signal-safety(7) allows; NULL: nothing to call. Return: 0; -EMFILE and what
  * else eventfd(2) says. */
 int interrupt_setup(void (*on_signal)(unsigned n));
+/* Treats SIGHUP like SIGTERM, unless it is ignored, as under nohup(1). */
+void interrupt_on_hangup(void);
 /* While it is held, the first signal is counted, and on_signal() is not called: what is short and
  * must end whole. */
 void interrupt_hold(bool on);

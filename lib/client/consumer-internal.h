@@ -140,10 +140,11 @@ struct subscription {
         enum consumer_from from;
         int64_t value;
         enum subscription_state state;
-        bool was_read; /* has been READING: what comes now are later partitions */
-        bool is_late;  /* was not there: it is waited for, whatever becomes of single calls */
-        bool is_sure;  /* of its partitions: roster_is_sure() */
-        bool is_told;  /* its result was asked for, and was not an error */
+        bool was_read;      /* has been READING: what comes now are later partitions */
+        bool is_late;       /* was not there: it is waited for, whatever becomes of single calls */
+        bool is_sure;       /* of its partitions: roster_is_sure() */
+        bool is_told;       /* its result was asked for, and was not an error */
+        bool wants_log_end; /* instead of the last stable offset */
         struct call call;
         struct io_timer timer;
         struct source **resolving;

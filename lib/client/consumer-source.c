@@ -116,6 +116,11 @@ static void source_set_position(struct source *s, uint64_t position) {
 /* A batch that ends at @offset is done with. */
 void source_pass(struct source *s, uint64_t offset) {
         source_set_position(s, s->has_end ? MIN(offset, s->end_offset) : offset);
+        /* Markers and aborted batches have no messages, so nobody has to finish them. */
+        if (list_is_empty(&s->in_taken) && s->position_before != s->position) {
+                s->position_before = s->position;
+                consumer_plan_commit(s->subscription->consumer);
+        }
 }
 
 /* From @offset on; what was fetched of it is of no use. */

@@ -199,6 +199,7 @@ static void subscription_ask_offsets(struct subscription *s) {
                 queries[i].partition_id = s->resolving[s->run[i / n_each]]->id;
                 queries[i].kind = (Drmq__Proto__OffsetKind) (i % n_each);
                 queries[i].time_ms = s->value;
+                queries[i].uncommitted = s->wants_log_end;
                 pointers[i] = &queries[i];
         }
         m.query = pointers;
@@ -396,6 +397,14 @@ static uint64_t subscription_first_offset(const struct subscription *s, size_t i
         }
 }
 
+/* The end stops at an open transaction, so a later offset may still exist. */
+static bool subscription_starts_past_end(const struct subscription *s) {
+        for (size_t i = 0; i < s->n_resolving; i++)
+                if (subscription_first_offset(s, i) > s->bounds[i].end)
+                        return roster_feature_level(s->consumer->roster) >= ROSTER_LEVEL_JOBS;
+        return false;
+}
+
 /* All is known of where its partitions begin and end. */
 static void subscription_resolve(struct subscription *s) {
         for (size_t i = 0; i < s->n_resolving; i++) {
@@ -486,6 +495,12 @@ static void subscription_on_offsets(struct subscription *s, const Drmq__Proto__O
                 bounds->at_time = n_each > 2 ? a[2]->offset : 0;
         }
         if (subscription_next_run(s, /* is_first= */ false)) {
+                subscription_ask_offsets(s);
+                return;
+        }
+        if (!s->wants_log_end && subscription_starts_past_end(s)) {
+                s->wants_log_end = true;
+                (void) subscription_next_run(s, /* is_first= */ true);
                 subscription_ask_offsets(s);
                 return;
         }

@@ -479,7 +479,7 @@ void producer_set_transaction(struct producer *p,
                               const char *id,
                               int64_t producer_id,
                               int16_t epoch) {
-        assert(producer_n_pending(p) == 0);
+        assert(producer_n_pending(p) == 0 || (p->config.is_atomic && !p->is_flushing));
         assert(strlen(id) <= PRODUCER_TRANSACTION_ID_MAX);
 
         drmq__proto__producer_transaction__init(&p->transaction);
@@ -490,6 +490,35 @@ void producer_set_transaction(struct producer *p,
         p->has_lost_partition = false;
         LIST_FOREACH(&p->lanes, lane, struct lane, all)
                 lane_join_transaction(lane);
+}
+
+int producer_adopt_atomic(struct producer *p) {
+        const usec_t deadline_usec = usec_add(io_now(p->io), p->config.timeout_usec);
+        int r = p->unit_error;
+
+        p->config.is_atomic = false;
+        p->config.acks = PRODUCER_ACKS_ALL;
+        p->unit_error = 0;
+        LIST_FOREACH(&p->lanes, lane, struct lane, all) {
+                if (r >= 0 && lane->open && lane->open_not_before_ms != 0) {
+                        producer_say(p, PRODUCER_DELAY_ERROR);
+                        r = -EINVAL;
+                }
+                if (r >= 0 && lane->open) {
+                        lane->open->deadline_usec = deadline_usec;
+                        r = lane_seal(lane);
+                }
+                if (r < 0 && lane->open)
+                        batch_fail(lane->open, -ECANCELED, "the transaction could not begin");
+                builder_done(&lane->builder);
+                builder_init(&lane->builder, p->config.batch_bytes, PRODUCER_BATCH_BYTES_MAX);
+                lane->builder.spares = &p->spares;
+        }
+        return r;
+}
+
+bool producer_is_flushing(const struct producer *p) {
+        return p->is_flushing;
 }
 
 bool producer_has_lost_partition(const struct producer *p) {

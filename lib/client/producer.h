@@ -53,6 +53,7 @@
 #define PRODUCER_METADATA_USEC (5 * USEC_PER_MINUTE)
 #define PRODUCER_PARTITION_ANY UINT32_MAX
 #define PRODUCER_TRANSACTION_ID_MAX 1024u
+#define PRODUCER_DELAY_ERROR "a transaction cannot include delayed messages"
 
 struct producer;
 
@@ -193,12 +194,18 @@ bool producer_is_ready(const struct producer *p);
  * Return: 0; -EXDEV the messages are of another shard.
  */
 int producer_settle_with(struct producer *p, const struct settle_row *row, uint64_t shard);
-/* Makes the producer transactional, and restarts its sequences. No message may be pending.
+/* Makes the producer transactional, and restarts its sequences. No batch may be pending, except
+ * for the unflushed ones of an atomic producer.
  * @id: borrowed until producer_free(). */
 void producer_set_transaction(struct producer *p,
                               const char *id,
                               int64_t producer_id,
                               int16_t epoch);
+/* Ends the atomic mode after producer_set_transaction(): the unflushed messages become the transaction's
+ * first. Return: 0; -EINVAL one is delayed; -ENOMEM; the error of one that has failed. */
+int producer_adopt_atomic(struct producer *p);
+/* Whether an atomic request is in flight. */
+bool producer_is_flushing(const struct producer *p);
 /* Whether a partition was deleted after the current transaction had written to it. */
 bool producer_has_lost_partition(const struct producer *p);
 /* Fails all pending messages. Those that have been sent may still be appended. */

@@ -131,7 +131,7 @@ send_keyed() { # FIRST LAST
         local options
 
         for options in --single --peek --no-commit '--take 1' '--partition 0' '--read-from leader' '--from 3' \
-                '--tries 2' '--exec cat --to other' 'logs.?'; do
+                '--tries 2' '--to other' 'logs.?'; do
                 # shellcheck disable=SC2086 # several words
                 run_timeout drmq-recv "$topic" -g "$group" --ordered $options
                 expect 2

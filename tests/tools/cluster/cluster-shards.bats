@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Several data shards over three nodes: partitions are spread over the shards and leaders over the nodes, a command may
-# concern several of them, what must be on one is refused in words, and readers choose their replicas. A cluster for the
+# concern several of them, and readers choose their replicas. A cluster for the
 # whole suite; each test leaves it healthy.
 
 load ../../lib/drmq
@@ -109,33 +109,6 @@ consumed_of() { # NODE TOPIC
                         drmq-recv "$topic-$i" -e -b "$(cluster_address "$node")" | cmp - <(seq 60000 | awk -v i="$i" 'NR % 3 + 1 == i')
                 done
         done
-}
-
-@test "what must be one entry and would span shards is refused: topics, shards and remedy are named, nothing is done" {
-        drmqctl topics create "$topic-a"
-        drmqctl topics create "$topic-b"
-        a=$(shards_of "$topic-a" | jq '.[0]')
-        b=$(shards_of "$topic-b" | jq '.[0]')
-        [ "$a" != "$b" ]
-        printf '{"topic": "%s", "value": "1"}\n' "$topic-a" "$topic-b" >"$BATS_TEST_TMPDIR/in"
-        for i in 1 2 3; do
-                run_timeout drmq-send --json --atomic - -b "$(cluster_address "$i")" <"$BATS_TEST_TMPDIR/in"
-                expect 1
-                says "$topic-a.* shard $a"
-                says "$topic-b.* shard $b"
-                says '--with'
-        done
-        [ "$(held "$topic-a")" -eq 0 ]
-        [ "$(held "$topic-b")" -eq 0 ]
-        # So is one topic, whose partitions are apart.
-        drmqctl topics create "$topic-wide" --partitions 3
-        printf '{"topic": "%s", "partition": %d, "value": "1"}\n' "$topic-wide" 0 "$topic-wide" 1 >"$BATS_TEST_TMPDIR/in"
-        run_timeout drmq-send --json --atomic - <"$BATS_TEST_TMPDIR/in"
-        expect 1
-        [ "$(held "$topic-wide")" -eq 0 ]
-        # Not atomic, it is sent.
-        drmq-send --json - <"$BATS_TEST_TMPDIR/in"
-        [ "$(held "$topic-wide")" -eq 2 ]
 }
 
 @test "topics create --with: partition by partition on the other one's shards, so both can be sent to at once" {

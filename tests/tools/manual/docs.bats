@@ -42,6 +42,12 @@ setup() {
         shows 'logs.db checkpoint done'
 }
 
+@test "transactions" {
+        follow docs/transactions.md
+        shows 'invoice 17'
+        shows 'anna:CLOSE'
+}
+
 @test "the HTTP API" {
         follow docs/http.md
         shows 'The dashboard and the HTTP API are at http://127.0.0.1:8080/'

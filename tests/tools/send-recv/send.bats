@@ -210,14 +210,6 @@ teardown_file() { stop_drmqd; }
         [ "$(all_of "$topic-a")" = 1 ]
 }
 
-@test "--atomic: what does not fit one request is refused whole" {
-        run_timeout bash -c "yes $(printf '%01000d' 0) | head -n 20000 | drmq-send $topic --atomic"
-        expect 1
-        says 'Nothing was sent'
-        run_timeout drmq-recv "$topic" -e
-        prints ''
-}
-
 @test "--progress: the sums are on stderr" {
         run_timeout bash -c "seq 1000 | drmq-send $topic --progress"
         expect 0
