@@ -270,6 +270,16 @@ groups:
           description: >-
             Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
 
+      - alert: DrmqSchedulesStuck
+        expr: sum by (cluster) (drmq_schedules{job="drmq",state=~"blocked|suspended"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Some schedules cannot fire.
+          description: >-
+            Run "drmqctl schedules list" for the reasons.
+
       - alert: DrmqDeadLetters
         expr: |-
           sum by (cluster, group, topic) (drmq_group_dead_total{job="drmq"})

@@ -188,7 +188,7 @@ bool cron_parse(const char *text, struct cron *ret, char error[static CRON_ERROR
 
 /* The lowest value of the field that is at least @from, or 64. */
 static int64_t first_value(const struct cron *c, enum cron_field f, int64_t from) {
-        const uint64_t rest = c->bits[f] >> from;
+        const uint64_t rest = from < 64 ? c->bits[f] >> from : 0;
 
         return rest != 0 ? from + __builtin_ctzll(rest) : 64;
 }

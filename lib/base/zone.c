@@ -41,6 +41,7 @@ int64_t date_to_days(struct date d) {
                                            212, 243, 273, 304, 334, 365 };
         const bool is_leap = d.year % 4 == 0 && (d.year % 100 != 0 || d.year % 400 == 0);
 
+        assert(d.month >= 1 && d.month <= ELEMENTSOF(before));
         return days_before_year(d.year) + before[d.month - 1] + (is_leap && d.month > 2) + d.day -
                1;
 }

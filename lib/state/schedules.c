@@ -144,7 +144,7 @@ int schedule_read(struct byte_reader *b, struct schedule **ret) {
         x->started_ms = read_time(b);
         x->first_ms = read_time(b);
         if (b->failed)
-                return byte_reader_result(b);
+                return b->no_memory ? -ENOMEM : -EBADMSG;
         if (x->owner_kind >= _SCHEDULE_OWNER_MAX ||
             !schedule_message_decode(message, x->message_bytes, &decoded))
                 return -EBADMSG;

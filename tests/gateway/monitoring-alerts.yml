@@ -445,6 +445,24 @@ tests:
               description: >-
                 Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
 
+  - name: DrmqSchedulesStuck
+    interval: 1m
+    input_series:
+      - {series: 'drmq_schedules{job="drmq",cluster="bad",instance="bad:9092",state="blocked"}', values: 1x10}
+      - {series: 'drmq_schedules{job="drmq",cluster="good",instance="good:9092",state="blocked"}', values: 0x10}
+      - {series: 'drmq_schedules{job="drmq",cluster="good",instance="good:9092",state="paused"}', values: 1x10}
+    alert_rule_test:
+      - {alertname: DrmqSchedulesStuck, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqSchedulesStuck
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad"}
+            exp_annotations:
+              summary: >-
+                Some schedules cannot fire.
+              description: >-
+                Run "drmqctl schedules list" for the reasons.
+
   - name: DrmqDeadLetters
     interval: 1m
     input_series:

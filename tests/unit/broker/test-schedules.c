@@ -256,6 +256,32 @@ TEST(the_size_of_all_messages_is_limited) {
         tear_down(&f);
 }
 
+TEST(a_checkpoint_is_read_whole_or_not_at_all) {
+        struct fixture f;
+
+        set_up(&f);
+        add(&f, "* * * * *", 0);
+        run_ms(&f, 70000);
+        for (uint64_t shard = 0; shard < 2; shard++) {
+                _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+                ASSERT_TRUE(schedules_are_used(broker_find_shard(f.node.broker, shard)->state));
+                ASSERT_OK(state_encode(broker_find_shard(f.node.broker, shard)->state, &w));
+                FAULT_SWEEP {
+                        _cleanup_(byte_writer_done) struct byte_writer again = {};
+                        _cleanup_(state_freep) struct state *s = NULL;
+                        const int r = state_new(&s) ?: state_decode(s, w.data, w.size) ?: state_encode(s, &again);
+
+                        if (r == -ENOMEM)
+                                continue;
+                        ASSERT_OK(r);
+                        ASSERT_EQ(again.size, w.size);
+                        ASSERT_MEM(again.data, w.data, w.size);
+                }
+        }
+        tear_down(&f);
+}
+
 TEST(an_older_cluster_rejects_schedules) {
         struct fixture f = {};
 

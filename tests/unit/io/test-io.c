@@ -8,6 +8,7 @@
 #include <fcntl.h>
 
 #include "base/parse.h"
+#include "base/zone.h"
 #include "io/io-posix.h"
 #include "loop/io-loop.h"
 #include "loop/listen.h"
@@ -239,6 +240,18 @@ CONTRACT(clocks_go_on) {
 
         WAIT_FOR(io_now(w->io) > before + 2 * USEC_PER_MSEC);
         ASSERT_GT(io_wall_ms(w->io), wall_before_ms);
+}
+
+CONTRACT(zones_are_read_by_name) {
+        _cleanup_(mem_freep) struct zone *z = NULL;
+        int64_t until;
+
+        ASSERT_ERROR(io_read_zone(w->io, "../zoneinfo/Europe/Berlin", &z), EINVAL);
+        ASSERT_ERROR(io_read_zone(w->io, "Europe/Atlantis", &z), ENOENT);
+        ASSERT_OK(io_read_zone(w->io, "Europe/Berlin", &z));
+        ASSERT_EQ(zone_offset(z, 1704067200, &until), 3600); /* 2024-01-01 */
+        ASSERT_EQ(until, 1711846800);                        /* 2024-03-31, 01:00 UTC */
+        ASSERT_EQ(zone_offset(z, until, &until), 7200);
 }
 
 CONTRACT(random_fills_all_bytes) {
