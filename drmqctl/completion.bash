@@ -5,7 +5,7 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --expires --label --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --transactional-id --expires --label --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
 
         case $prev in
         --breaker)
@@ -58,7 +58,7 @@ _drmqctl() {
                 _drmq_folders
                 return
                 ;;
-        --user | --topic | --group | --expires | --label | --produce | --consume | --requests | --connections)
+        --user | --topic | --group | --transactional-id | --expires | --label | --produce | --consume | --requests | --connections)
                 return
                 ;;
         --cron | --zone | --every | --key | --value | --header | --priority)
@@ -79,7 +79,7 @@ _drmqctl() {
                         --min-compaction-lag= --max-compaction-lag= --max-message-bytes= --timestamps= --timestamp-before= --timestamp-after= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
-                        --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --expires= --label= \
+                        --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --transactional-id= --expires= --label= \
                         --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
                         --produce= --consume= --requests= --connections= \
                         --cron= --zone= --every= --key= --value= --header= --priority= \
@@ -89,7 +89,7 @@ _drmqctl() {
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq schedules whoami users acl tokens quota connections log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq schedules transactions whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume
@@ -129,6 +129,12 @@ _drmqctl() {
                 ;;
         'schedules list' | 'schedules pause' | 'schedules resume' | 'schedules run' | 'schedules remove')
                 _drmq_offer "$(_drmq_ask drmqctl schedules list)"
+                ;;
+        transactions)
+                _drmq_offer list describe abort
+                ;;
+        'transactions describe' | 'transactions abort')
+                _drmq_offer "$(_drmq_ask drmqctl transactions list)"
                 ;;
         quota)
                 _drmq_offer list set remove

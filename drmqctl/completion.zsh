@@ -63,6 +63,7 @@ _arguments -C -s -S \
         '--no-password[users add, passwd\: the user has no password]' \
         '*--topic=[acl allow, revoke\: topics; repeatable]:pattern: ' \
         '*--group=[acl allow, revoke\: groups; repeatable]:pattern: ' \
+        '*--transactional-id=[acl allow, revoke\: transactional ids; repeatable]:pattern: ' \
         '--expires=[tokens create\: expire after TIME (default never)]:time: ' \
         '--label=[tokens create\: a note for tokens list]:text: ' \
         '--cron=[schedules add\: fire at these times]:cron: ' \
@@ -113,6 +114,7 @@ first)
                 'acl:list, allow, revoke'
                 'tokens:list, create, revoke'
                 'schedules:list, add, pause, resume, run, remove'
+                'transactions:list, describe, abort'
                 'quota:list, set, remove'
                 'connections:list who is connected, on all nodes'
                 'log:dump, verify, salvage, accept-loss'
@@ -243,6 +245,16 @@ rest)
                                 'resume:continue a schedule with its next occurrence'
                                 'run:append the message of a schedule now'
                                 'remove:remove a schedule'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        transactions)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list transactional ids and their state'
+                                'describe:show a transaction and its partitions'
+                                'abort:abort an open transaction'
                         )
                         _describe verb verbs
                 fi

@@ -17,6 +17,7 @@
 #include "drmqctl/groups-alter.h"
 #include "drmqctl/groups-ordered.h"
 #include "dlq/letters.h"
+#include "drmqctl/transactions.h"
 #include "drmqctl/view.h"
 
 /* The oldest messages are read of so many partitions. */
@@ -522,12 +523,14 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 { "Priority", "priority", OUTPUT_NUMBER },
                 { "Blocked by", "blocking_offset", OUTPUT_NUMBER, "Blocking offset" },
                 { "Last error", "last_error", OUTPUT_TEXT },
+                { "Transaction", "transaction", OUTPUT_TEXT },
         };
         struct drmq_message_order order = {};
         char text[MESSAGE_ORDER_TEXT_MAX];
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
         char limit[GROUP_SETTING_TEXT_MAX] = "";
+        char transaction[BLOCKING_TEXT_MAX];
         struct drmq_group_why why;
         uint32_t partition;
         uint64_t offset;
@@ -541,6 +544,9 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         r = parse_offset(args[2], &offset);
         if (r == 0)
                 r = find_partition(v, args[1], &partition);
+        if (r == 0)
+                r = transactions_explain_blocking(
+                        v->client, args[1], partition, offset, transaction);
         if (r != 0)
                 return r;
         r = drmq_group_why_with_order(v->client, args[0], args[1], partition, offset, &why, &order);
@@ -592,6 +598,7 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         else
                 output_none(o);
         output_text(o, order.last_error[0] ? order.last_error : NULL);
+        output_text(o, transaction[0] ? transaction : NULL);
         return view_show(v, o);
 }
 

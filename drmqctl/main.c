@@ -16,6 +16,7 @@
 #include "drmqctl/quotas.h"
 #include "drmqctl/dedup.h"
 #include "drmqctl/schedules.h"
+#include "drmqctl/transactions.h"
 #include "drmqctl/scrub.h"
 #include "drmqctl/users.h"
 #include "drmqctl/view.h"
@@ -239,6 +240,11 @@ static const struct option_spec options[] = {
           true },
         { ARG_TOPIC_PATTERN, "topic", "PATTERN", "acl allow, revoke: topics; repeatable", true },
         { ARG_GROUP_PATTERN, "group", "PATTERN", "acl allow, revoke: groups; repeatable", true },
+        { ARG_TRANSACTION_PATTERN,
+          "transactional-id",
+          "PATTERN",
+          "acl allow, revoke: transactional ids; repeatable",
+          true },
         { ARG_EXPIRES,
           "expires",
           "TIME",
@@ -310,7 +316,9 @@ static const int alter_options[] = { ARG_PARTITIONS, SETTING_OPTIONS, 0 };
 static const int purge_options[] = { ARG_BEFORE, ARG_PARTITION, ARG_YES, 0 };
 static const int user_options[] = { ARG_ADMIN, ARG_MONITOR, ARG_NO_PASSWORD, ARG_IF_NOT_EXISTS, 0 };
 static const int passwd_options[] = { ARG_NO_PASSWORD, 0 };
-static const int acl_options[] = { ARG_TOPIC_PATTERN, ARG_GROUP_PATTERN, 0 };
+static const int acl_options[] = {
+        ARG_TOPIC_PATTERN, ARG_GROUP_PATTERN, ARG_TRANSACTION_PATTERN, 0
+};
 static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, 0 };
 static const int quota_options[] = {
         ARG_QUOTA_PRODUCE, ARG_QUOTA_CONSUME, ARG_QUOTA_REQUESTS, ARG_QUOTA_CONNECTIONS, 0
@@ -856,6 +864,30 @@ static const struct verb verbs[] = {
           "remove a schedule",
           schedules_remove,
           .example = "schedules remove nightly" },
+        { "transactions list",
+          "",
+          0,
+          0,
+          NULL,
+          "list transactional ids and their state",
+          transactions_list,
+          .example = "transactions list" },
+        { "transactions describe",
+          "ID",
+          1,
+          1,
+          NULL,
+          "show a transaction and its partitions",
+          transactions_describe,
+          .example = "transactions describe billing-1" },
+        { "transactions abort",
+          "ID",
+          1,
+          1,
+          NULL,
+          "abort an open transaction",
+          transactions_abort,
+          .example = "transactions abort billing-1" },
         { "whoami",
           "",
           0,

@@ -17,6 +17,7 @@
 #include "cli/topic-list.h"
 #include "cli/where.h"
 #include "drmqctl/replica-sets.h"
+#include "drmqctl/transactions.h"
 #include "drmqctl/view.h"
 
 /* Names in one request. */
@@ -164,12 +165,15 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
                 { "Size", "live_bytes", OUTPUT_BYTES },
                 TOPIC_SETTINGS_COLUMNS("Policy"),
                 { "Pinned", "pinned", OUTPUT_TEXT, "Pinned by" },
+                { "Transaction", "transaction", OUTPUT_TEXT, "Open transaction" },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
         _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
-        _cleanup_(output_freep) struct output *o = NULL;
+        _cleanup_(output_freep) struct output *o = NULL, *partitions = NULL;
         const struct view *v = userdata;
+        char transaction[BLOCKING_TEXT_MAX] = "";
         const struct drmq_topic_usage *u;
+        struct drmq_topic_usage copy; /* without what it points to */
         uint64_t n_bytes = 0;
         size_t n;
         int r;
@@ -200,8 +204,17 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
         output_number_if_known(o, u->is_complete, u->n_bytes);
         topic_settings_output(o, u->settings);
         output_pin(o, u);
-        output_list(o, partition_rows(u, sets));
-        return show_usage(v, o, u, 1);
+        partitions = partition_rows(u, sets);
+        copy = *u;
+
+        if (copy.is_complete)
+                r = transactions_explain_blocking(
+                        v->client, args[0], DRMQ_PARTITION_ANY, UINT64_MAX, transaction);
+        if (r < 0)
+                return r;
+        output_text(o, transaction[0] ? transaction : NULL);
+        output_list(o, TAKE_PTR(partitions));
+        return show_usage(v, o, &copy, 1);
 }
 
 /* The account of what was to be done with several topics. */

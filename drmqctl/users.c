@@ -54,8 +54,9 @@ int users_parse_option(struct options *o, int id, const char *value) {
                 if (!grow(arg_rules, arg_n_rules_allocated, arg_n_rules + 1))
                         return log_oom();
                 arg_rules[arg_n_rules++] = (struct drmq_rule){
-                        .resource =
-                                id == ARG_TOPIC_PATTERN ? DRMQ_RESOURCE_TOPIC : DRMQ_RESOURCE_GROUP,
+                        .resource = id == ARG_TOPIC_PATTERN   ? DRMQ_RESOURCE_TOPIC
+                                    : id == ARG_GROUP_PATTERN ? DRMQ_RESOURCE_GROUP
+                                                              : DRMQ_RESOURCE_TRANSACTION,
                         .pattern = value,
                 };
                 return 0;
@@ -66,7 +67,7 @@ int users_finish_options(const struct options *o, const char *verb) {
         if (streq(verb, "users add") || streq(verb, "users passwd"))
                 return options_exclude(o, ARG_PASSWORD_FILE, ARG_NO_PASSWORD);
         if ((streq(verb, "acl allow") || streq(verb, "acl revoke")) && arg_n_rules == 0)
-                return options_error(o, "%s needs --topic or --group", verb);
+                return options_error(o, "%s needs --topic, --group or --transactional-id", verb);
         return arg_password_file && setenv("DRMQ_PASSWORD_FILE", arg_password_file, 1) < 0
                        ? log_oom()
                        : 0;
@@ -311,7 +312,10 @@ int acl_list(char **args, size_t n_args, void *userdata) {
                 return log_oom();
         for (size_t i = 0; i < n; i++) {
                 output_text(o, rules[i].user);
-                output_text(o, rules[i].resource == DRMQ_RESOURCE_TOPIC ? "topic" : "group");
+                output_text(o,
+                            rules[i].resource == DRMQ_RESOURCE_TOPIC   ? "topic"
+                            : rules[i].resource == DRMQ_RESOURCE_GROUP ? "group"
+                                                                       : "transactional-id");
                 output_text(o, rules[i].pattern);
                 output_rights(o, rules[i].rights);
         }

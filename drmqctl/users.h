@@ -13,6 +13,7 @@ enum {
         ARG_PASSWORD_FILE,
         ARG_TOPIC_PATTERN,
         ARG_GROUP_PATTERN,
+        ARG_TRANSACTION_PATTERN,
         ARG_EXPIRES,
         ARG_LABEL,
         _ARG_USERS_END,

@@ -709,6 +709,40 @@ int drmq_topics_list(drmq_client *c, const struct drmq_topic_info **ret, size_t 
 int drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n);
 int drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_info **ret);
 
+/* The state of transactions. See drmq_transaction(3). */
+struct drmq_transaction_partition {
+        const char *topic;
+        uint32_t partition;
+};
+struct drmq_transaction_info {
+        const char *id;
+        const char *state; /* empty, ongoing, committing, aborting, committed or aborted */
+        bool is_open;      /* ongoing, committing or aborting */
+        int64_t producer_id;
+        int32_t epoch;
+        uint64_t shard;
+        uint64_t timeout_usec;
+        int64_t begun_ms;  /* of the last transaction; 0: there was none */
+        uint64_t age_usec; /* if it is open */
+        size_t n_partitions;
+        const struct drmq_transaction_partition *partitions; /* not in a list of all ids */
+        size_t n_named;        /* of partitions: those that the caller may see */
+        uint64_t first_offset; /* drmq_transactions_blocking() only */
+};
+/* Lists the transactional ids that the caller may see, or only @id if it is not NULL. */
+int drmq_transactions_list(drmq_client *c,
+                           const char *id,
+                           const struct drmq_transaction_info **ret,
+                           size_t *ret_n);
+/* Returns the oldest open transaction of each partition that has one. @partition may be DRMQ_PARTITION_ANY. */
+int drmq_transactions_blocking(drmq_client *c,
+                               const char *topic,
+                               uint32_t partition,
+                               const struct drmq_transaction_info **ret,
+                               size_t *ret_n);
+/* Return: 1 the id's last transaction is aborted; 0 it was committed, or there is none. @ret_state may be NULL. */
+int drmq_transactions_abort(drmq_client *c, const char *id, const char **ret_state);
+
 /* Topic settings. The value 0 means "not set", so it also removes a setting. A cluster that does not support
  * them yet gives -EOPNOTSUPP. */
 enum drmq_setting {
@@ -991,6 +1025,7 @@ int drmq_user_set_quota(drmq_client *c, const char *user, enum drmq_quota quota,
 enum drmq_resource {
         DRMQ_RESOURCE_TOPIC = 0,
         DRMQ_RESOURCE_GROUP = 1,
+        DRMQ_RESOURCE_TRANSACTION = 2, /* a transactional id */
 };
 enum drmq_right {
         DRMQ_RIGHT_READ = 1 << 0,

@@ -304,3 +304,13 @@ groups:
           description: >-
             If retention deleted them, raise log.max_bytes or log.max_age, or add consumers. Otherwise look for corruption
             in the journals.
+
+      - alert: DrmqTransactionOpenTooLong
+        expr: max by (cluster) (drmq_transaction_oldest_open_seconds{job="drmq"}) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A transaction has been open for more than five minutes, and holds back the readers of its partitions.
+          description: >-
+            Run "drmqctl transactions list". If its producer is gone, run "drmqctl transactions abort".

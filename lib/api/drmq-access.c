@@ -245,6 +245,7 @@ list(drmq_client *c, Drmq__Proto__AccessList what, const char *user, struct list
 
         *ret = (struct listing){ .client = c };
         q.list = what;
+        q.knows_transactions = true;
         q.user = (char *) (user ?: "");
         return explain(c,
                        client_call(c,

@@ -129,9 +129,15 @@ bool user_name_is_valid(const char *name) {
                !streq(name, "anonymous");
 }
 
+const char *access_resource_name(enum access_resource resource) {
+        return resource == RESOURCE_TOPIC   ? "topic"
+               : resource == RESOURCE_GROUP ? "group"
+                                            : "transactional id";
+}
+
 bool access_pattern_is_valid(enum access_resource resource, const char *pattern) {
         return wide_name_is_valid(pattern) &&
-               (resource == RESOURCE_GROUP ||
+               (resource != RESOURCE_TOPIC ||
                 pattern[strspn(pattern, NAME_CHARACTERS "*")] == '\0');
 }
 
@@ -359,7 +365,7 @@ void access_encode(const struct state *s, struct byte_writer *w) {
                 const struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
 
                 write_user(w, u);
-                for (unsigned i = 0; i < _RESOURCE_MAX; i++)
+                for (unsigned i = 0; i < RESOURCE_TRANSACTION; i++)
                         write_rules(w, u->rules + i);
                 byte_writer_uleb(w, u->id);
                 byte_writer_uleb(w, u->n_revocations);
@@ -373,7 +379,7 @@ static int decode_user(struct access *a, struct byte_reader *b) {
         struct access_user *u = NULL;
         int r = read_user(a, b, &u);
 
-        for (unsigned i = 0; r >= 0 && i < _RESOURCE_MAX; i++)
+        for (unsigned i = 0; r >= 0 && i < RESOURCE_TRANSACTION; i++)
                 for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                         r = read_rule(a, b, u, i);
         if (r < 0 || !u)
@@ -394,5 +400,45 @@ int access_decode(struct state *s, struct byte_reader *b) {
                 r = decode_user(a, b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = read_token(a, b);
+        return r;
+}
+
+static size_t count_transaction_users(const struct access *a) {
+        size_t count = 0;
+
+        MAP_FOREACH(&a->users, n)
+                count += CONTAINER_OF(n, struct access_user, by_name)
+                                 ->rules[RESOURCE_TRANSACTION]
+                                 .n_nodes > 0;
+        return count;
+}
+
+bool transaction_rules_are_used(const struct state *s) {
+        return count_transaction_users(&s->access) > 0;
+}
+
+void transaction_rules_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, count_transaction_users(&s->access));
+        MAP_FOREACH(&s->access.users, n) {
+                const struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
+
+                if (u->rules[RESOURCE_TRANSACTION].n_nodes > 0) {
+                        byte_writer_string(w, u->name);
+                        write_rules(w, u->rules + RESOURCE_TRANSACTION);
+                }
+        }
+}
+
+int transaction_rules_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n_users = byte_reader_uleb(b); r >= 0 && n_users > 0; n_users--) {
+                struct access_user *u = read_name(&s->access, b);
+
+                if (!u)
+                        return byte_reader_result(b) ?: -EBADMSG;
+                for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                        r = read_rule(&s->access, b, u, RESOURCE_TRANSACTION);
+        }
         return r;
 }

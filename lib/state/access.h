@@ -62,6 +62,7 @@ enum access_role {
 enum access_resource {
         RESOURCE_TOPIC = 0,
         RESOURCE_GROUP = 1,
+        RESOURCE_TRANSACTION = 2, /* a transactional id; needs FEATURE_LEVEL_TRANSACTIONS */
         _RESOURCE_MAX,
 };
 
@@ -139,6 +140,7 @@ bool user_name_is_valid(const char *name);
 bool access_pattern_is_valid(enum access_resource resource, const char *pattern);
 bool access_pattern_matches(const char *pattern, const char *name);
 const char *access_role_name(enum access_role role);
+const char *access_resource_name(enum access_resource resource);
 
 /* Each writes one operation of an ENTRY_ADMIN. Of a user, they log the name, role, verifier and quotas. */
 void access_write_user(struct byte_writer *w, const struct access_user *u);
@@ -159,3 +161,8 @@ int access_apply(struct access *a, struct byte_reader *b);
 bool access_is_used(const struct state *s);
 void access_encode(const struct state *s, struct byte_writer *w);
 int access_decode(struct state *s, struct byte_reader *b);
+/* Rules for transactional ids have a section of their own: a count, and for each user who has any, the name
+ * and the rules. */
+bool transaction_rules_are_used(const struct state *s);
+void transaction_rules_encode(const struct state *s, struct byte_writer *w);
+int transaction_rules_decode(struct state *s, struct byte_reader *b);

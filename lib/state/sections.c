@@ -47,6 +47,7 @@ static const struct section sections[] = {
         { 23, group_limits_are_used, group_limits_encode, group_limits_decode },
         { 25, key_window_is_used, key_window_encode, key_window_apply },
         { 26, failures_are_used, failures_encode, failures_decode },
+        { 27, transaction_rules_are_used, transaction_rules_encode, transaction_rules_decode },
         { 0 },
 };
 

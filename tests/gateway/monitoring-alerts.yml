@@ -499,3 +499,20 @@ tests:
               description: >-
                 If retention deleted them, raise log.max_bytes or log.max_age, or add consumers. Otherwise look for corruption
                 in the journals.
+
+  - name: DrmqTransactionOpenTooLong
+    interval: 1m
+    input_series:
+      - {series: 'drmq_transaction_oldest_open_seconds{job="drmq",cluster="bad",instance="bad:9092"}', values: 0+60x10}
+      - {series: 'drmq_transaction_oldest_open_seconds{job="drmq",cluster="good",instance="good:9092"}', values: 50x10}
+    alert_rule_test:
+      - {alertname: DrmqTransactionOpenTooLong, eval_time: 6m, exp_alerts: []}
+      - alertname: DrmqTransactionOpenTooLong
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad"}
+            exp_annotations:
+              summary: >-
+                A transaction has been open for more than five minutes, and holds back the readers of its partitions.
+              description: >-
+                Run "drmqctl transactions list". If its producer is gone, run "drmqctl transactions abort".

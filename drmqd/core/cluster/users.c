@@ -115,12 +115,19 @@ static enum drmq_error validate_rule(const struct change *c, const Drmq__Proto__
         if (rule->resource >= _RESOURCE_MAX || rule->rights == 0 || rule->rights > RIGHTS_ALL)
                 return reject(
                         c, DRMQ_ERROR_INVALID_ARGUMENT, "A rule has an unknown resource or right");
+        if (rule->resource == RESOURCE_TRANSACTION &&
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_TRANSACTIONS)
+                return reject(
+                        c,
+                        DRMQ_ERROR_UNKNOWN_TYPE,
+                        "Rules for transactional ids need feature level %u. Upgrade all nodes",
+                        FEATURE_LEVEL_TRANSACTIONS);
         if (!access_pattern_is_valid((enum access_resource) rule->resource, rule->pattern))
                 return reject(
                         c,
                         DRMQ_ERROR_INVALID_NAME,
                         "A pattern is not valid: use a %s name, in which '*' stands for any characters",
-                        rule->resource == RESOURCE_TOPIC ? "topic" : "group");
+                        access_resource_name((enum access_resource) rule->resource));
         return DRMQ_ERROR_NONE;
 }
 
@@ -353,7 +360,8 @@ static void list_user(struct rows *rows, struct access_user *u) {
         row->has_password = u->verifier_bytes > 0;
         row->quota = u->quotas;
         row->n_quota = _QUOTA_MAX;
-        row->n_rules = u->rules[RESOURCE_TOPIC].n_nodes + u->rules[RESOURCE_GROUP].n_nodes;
+        row->n_rules = u->rules[RESOURCE_TOPIC].n_nodes + u->rules[RESOURCE_GROUP].n_nodes +
+                       u->rules[RESOURCE_TRANSACTION].n_nodes;
         row->n_tokens = u->n_tokens;
 }
 
@@ -441,6 +449,15 @@ void handle_access_list(struct request *r) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
+        for (size_t i = 0; !q->knows_transactions && i < response.n_rule; i++)
+                if (response.rule[i]->resource == RESOURCE_TRANSACTION) {
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_INVALID_ARGUMENT,
+                                "Some rules are for transactional ids, which this client cannot "
+                                "show. Use version 0.4.0 or later");
+                        return;
+                }
         response.caller = r->conn->principal.name;
         response.caller_note = (char *) conn_certificate_note(r->conn, note);
         response.caller_role = grants.role;

@@ -164,6 +164,8 @@ void check_produce(struct check *k, const void *message) {
                 need_partition(k, RIGHT_WRITE, le64_get(rows[i].partition_id));
         if (q->once)
                 need_partition(k, RIGHT_WRITE, q->once->topic_id);
+        if (q->transaction)
+                need(k, RIGHT_WRITE, RESOURCE_TRANSACTION, q->transaction->id);
         need_settling(k, q->settle.data, q->settle.len);
 }
 
@@ -238,6 +240,8 @@ void check_commit(struct check *k, const void *message) {
 
         for (size_t i = 0; i < q->n_position; i++)
                 need_group(k, RIGHT_READ, q->group, q->position[i]->partition_id);
+        if (q->transaction)
+                need(k, RIGHT_WRITE, RESOURCE_TRANSACTION, q->transaction->id);
 }
 
 void check_ordered_reject(struct check *k, const void *message) {
@@ -313,6 +317,43 @@ void check_group_alter(struct check *k, const void *message) {
         const unsigned to_change = q->is_worker ? RIGHT_READ : RIGHT_MANAGE;
 
         need(k, q->n_setting > 0 ? to_change : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+}
+
+void check_transaction(struct check *k, const void *message) {
+        const Drmq__Proto__TransactionRequest *q = message;
+        const bool may_manage =
+                grants_rights(&k->grants, RESOURCE_TRANSACTION, q->id) & RIGHT_MANAGE;
+
+        /* A user who may use an id can abort its transaction anyway, by starting a producer. */
+        need(k,
+             q->op == DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_FIND ? RIGHT_DESCRIBE
+             : q->op == DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_TERMINATE && may_manage
+                     ? RIGHT_MANAGE
+                     : RIGHT_WRITE,
+             RESOURCE_TRANSACTION,
+             q->id);
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_partition(k, RIGHT_WRITE, q->partition_id[i]);
+}
+
+/* The handler leaves out the ids that the client may not see. */
+void check_transactions(struct check *k, const void *message) {
+        const Drmq__Proto__TransactionsRequest *q = message;
+
+        if (q->id[0])
+                need(k, RIGHT_DESCRIBE, RESOURCE_TRANSACTION, q->id);
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_partition(k, RIGHT_DESCRIBE, q->partition_id[i]);
+}
+
+void describe_transaction(_unused_ const struct broker *b,
+                          const void *message,
+                          char *dest,
+                          size_t n) {
+        const Drmq__Proto__TransactionRequest *q = message;
+
+        if (q->op == DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_TERMINATE)
+                (void) snprintf(dest, n, "abort the transaction of id \"%.249s\"", q->id);
 }
 
 void check_group_config(struct check *k, const void *message) {

@@ -32,8 +32,9 @@ static const char *right_name(unsigned right) {
 
 static void describe_denial(const struct check *k, bool names_topic, char *dest, size_t n) {
         const char *verb = k->right == RIGHT_DESCRIBE ? "describe"
-                           : k->right == RIGHT_WRITE  ? "write to"
-                                                      : right_name(k->right);
+                           : k->right == RIGHT_WRITE
+                                   ? (k->resource == RESOURCE_TRANSACTION ? "use" : "write to")
+                                   : right_name(k->right);
 
         if (!k->name)
                 (void) snprintf(dest, n, "%s", k->what);
@@ -44,7 +45,7 @@ static void describe_denial(const struct check *k, bool names_topic, char *dest,
                                 n,
                                 "%s %s \"%.249s\"",
                                 verb,
-                                k->resource == RESOURCE_TOPIC ? "topic" : "group",
+                                access_resource_name(k->resource),
                                 k->name);
 }
 

@@ -158,10 +158,13 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         /* Transactions */
         [FRAME_TRANSACTION] = {
                 .name = "transaction", .client = handle_transaction, .is_forwarded = true,
-                .what = "use transactions", .role = ROLE_ADMIN },
+                .what = "use transactions", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(transaction), .check = check_transaction,
+                .describe = describe_transaction },
         [FRAME_TRANSACTIONS] = {
                 .name = "transactions", .client = handle_transactions, .is_forwarded = true,
-                .what = "list transactions", .role = ROLE_ADMIN },
+                .what = "list transactions", .role = ROLE_USER,
+                .descriptor = MESSAGE(transactions), .check = check_transactions },
 
         /* Schedules. The listing has only those of topics that the client may see. */
         [FRAME_SCHEDULES] = {

@@ -145,6 +145,8 @@ int kafka_admit(struct kafka_call *call) {
 static unsigned needed_right(const struct kafka_call *call, enum access_resource resource) {
         const struct needs *n = needs_of(call);
 
+        if (resource == RESOURCE_TRANSACTION)
+                return call->api->is_read_only ? RIGHT_DESCRIBE : RIGHT_WRITE;
         return (resource == RESOURCE_TOPIC ? n->on_topic : n->on_group) ?: RIGHT_MANAGE;
 }
 
@@ -152,8 +154,9 @@ bool kafka_may_use_topic(const struct kafka_call *call, const char *name) {
         return conn_may(call->conn, needed_right(call, RESOURCE_TOPIC), RESOURCE_TOPIC, name);
 }
 
-bool kafka_may_use_transaction(const struct kafka_call *call, _unused_ const char *id) {
-        return conn_grants(call->conn).role == ROLE_ADMIN;
+bool kafka_may_use_transaction(const struct kafka_call *call, const char *id) {
+        return conn_may(
+                call->conn, needed_right(call, RESOURCE_TRANSACTION), RESOURCE_TRANSACTION, id);
 }
 
 static bool is_denied(struct kafka_call *call, enum access_resource resource, const char *name) {
@@ -191,9 +194,10 @@ enum kafka_error kafka_group_denial(struct kafka_call *call, const char *name) {
                                                      : KAFKA_NONE;
 }
 
-enum kafka_error kafka_transaction_denial(struct kafka_call *call, _unused_ const char *id) {
-        return kafka_cluster_denial(call, ROLE_ADMIN) ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-                                                      : KAFKA_NONE;
+enum kafka_error kafka_transaction_denial(struct kafka_call *call, const char *id) {
+        return is_denied(call, RESOURCE_TRANSACTION, id)
+                       ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                       : KAFKA_NONE;
 }
 
 enum kafka_error kafka_cluster_denial(struct kafka_call *call, enum access_role role) {

@@ -22,7 +22,9 @@ static const char *user_of(const struct acl *a) {
 }
 
 static enum access_resource resource_of(const struct acl *a) {
-        return a->resource == ACL_TOPIC ? RESOURCE_TOPIC : RESOURCE_GROUP;
+        return a->resource == ACL_TOPIC   ? RESOURCE_TOPIC
+               : a->resource == ACL_GROUP ? RESOURCE_GROUP
+                                          : RESOURCE_TRANSACTION;
 }
 
 /* Returns NULL if a rule can have this user and this pattern. */
@@ -39,8 +41,8 @@ static const char *problem_of(const struct acl *a) {
                 return a->operation == ACL_IDEMPOTENT_WRITE
                                ? NULL /* every user may */
                                : "DRMQ has roles instead of ACLs on the cluster. See: drmqctl help users";
-        if (a->resource != ACL_TOPIC && a->resource != ACL_GROUP)
-                return "DRMQ has rules only for topics and groups";
+        if (a->resource != ACL_TOPIC && a->resource != ACL_GROUP && a->resource != ACL_TRANSACTION)
+                return "DRMQ has rules only for topics, groups and transactional ids";
         if (a->pattern != ACL_LITERAL && a->pattern != ACL_PREFIXED)
                 return "The pattern type must be LITERAL or PREFIXED";
         if (!a->name || !access_pattern_is_valid(resource_of(a), a->name) ||
@@ -106,7 +108,15 @@ static int make_rule(struct kafka_call *call,
         if (resource == RESOURCE_TOPIC && rights & RIGHT_WRITE)
                 covered |= 1 << ACL_CREATE;
         for (size_t i = 0; i < n; i++)
-                if (!(covered & 1 << acls[i]->operation))
+                if (covered & 1 << acls[i]->operation)
+                        continue;
+                else if (resource == RESOURCE_TRANSACTION)
+                        kafka_item_fail(
+                                call,
+                                &acls[i]->item,
+                                KAFKA_INVALID_REQUEST,
+                                "On a transactional id, allow WRITE, DESCRIBE, ALTER or ALL");
+                else
                         kafka_item_fail(
                                 call,
                                 &acls[i]->item,

@@ -27,7 +27,9 @@ static int show_rule(struct kafka_call *call,
         const bool is_prefix = n > 1 && strcspn(rule->pattern, "*") == n - 1;
 
         ret->acl = (struct acl){
-                .resource = resource == RESOURCE_TOPIC ? ACL_TOPIC : ACL_GROUP,
+                .resource = resource == RESOURCE_TOPIC   ? ACL_TOPIC
+                            : resource == RESOURCE_GROUP ? ACL_GROUP
+                                                         : ACL_TRANSACTION,
                 .name = arena_string(&call->arena, rule->pattern, n - is_prefix),
                 .pattern = is_prefix ? ACL_PREFIXED : ACL_LITERAL,
                 .principal = principal,

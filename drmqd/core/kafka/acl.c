@@ -18,6 +18,10 @@ int32_t acl_operations(enum access_resource resource, unsigned rights) {
         const int32_t of_topics = 1 << ACL_WRITE | 1 << ACL_CREATE | 1 << ACL_ALTER;
         int32_t operations = 0;
 
+        if (resource == RESOURCE_TRANSACTION)
+                return (rights & (RIGHT_READ | RIGHT_DESCRIBE) ? 1 << ACL_DESCRIBE : 0) |
+                       (rights & RIGHT_WRITE ? 1 << ACL_WRITE : 0) |
+                       (rights & RIGHT_MANAGE ? 1 << ACL_ALTER : 0);
         if (rights & RIGHT_READ)
                 operations |= 1 << ACL_READ;
         if (rights & RIGHT_WRITE)

@@ -5,7 +5,13 @@
 
 #include "drmqd/core/kafka/user-admin.h"
 
-enum acl_resource { ACL_TOPIC = 2, ACL_GROUP = 3, ACL_CLUSTER = 4, _ACL_RESOURCE_MAX = 8 };
+enum acl_resource {
+        ACL_TOPIC = 2,
+        ACL_GROUP = 3,
+        ACL_CLUSTER = 4,
+        ACL_TRANSACTION = 5,
+        _ACL_RESOURCE_MAX = 8
+};
 enum acl_pattern { ACL_MATCH = 2, ACL_LITERAL = 3, ACL_PREFIXED = 4, _ACL_PATTERN_MAX };
 enum acl_permission { ACL_DENY = 2, ACL_ALLOW = 3, _ACL_PERMISSION_MAX };
 enum acl_operation {

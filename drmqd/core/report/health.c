@@ -9,6 +9,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/report-transactions.h"
 #include "raft/membership.h"
 #include "state/shortfall.h"
 
@@ -223,6 +224,12 @@ static bool find_stuck_schedules(const struct broker *b, const struct reason *wh
         return n > 0 && explain(why, "%" PRIu64 " schedule%s cannot fire", n, n == 1 ? "" : "s");
 }
 
+static bool find_overdue_transaction(const struct broker *b, const struct reason *why) {
+        return transactions_count_overdue(b) > 0 &&
+               explain(why,
+                       "a transaction is past its timeout, and waits for a shard that has no leader");
+}
+
 /* A replica that is moving to or from this node hears no leader for a moment. */
 static bool is_in_transit(const struct broker *b, const struct shard *s) {
         const struct cluster_shard *c =
@@ -242,7 +249,8 @@ static bool find_degradation(const struct broker *b, const struct reason *why) {
                 if (find_missing_voter(&broker_metadata_state(b)->cluster, b->shards[i], why) ||
                     find_lagging_member(b, b->shards[i], why))
                         return true;
-        return find_shortfall(b, why) || find_stuck_schedules(b, why);
+        return find_shortfall(b, why) || find_stuck_schedules(b, why) ||
+               find_overdue_transaction(b, why);
 }
 
 enum broker_condition broker_condition(const struct broker *b, char *dest, size_t n_dest) {

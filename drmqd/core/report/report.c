@@ -21,6 +21,7 @@
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
 #include "drmqd/core/report/report-schedules.h"
+#include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/shortfalls.h"
 #include "drmqd/core/shard/compactor.h"
@@ -917,6 +918,7 @@ static int report_all(struct report *r) {
         report_logs(r);
         report_states(r);
         report_schedules(&r->e, r->broker);
+        report_transactions(&r->e, r->broker);
         k = report_groups(&r->e, r->broker);
         if (k < 0)
                 return k;

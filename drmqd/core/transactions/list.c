@@ -10,7 +10,28 @@ struct listing {
         Drmq__Proto__TransactionInfo rows[ROWS_MAX];
         Drmq__Proto__TransactionInfo *pointers[ROWS_MAX];
         Drmq__Proto__TransactionsResponse response;
+        uint64_t homes[TRANSACTION_SLOTS];
+        struct conn *conn; /* NULL: another node asks, and filters the response itself */
 };
+
+static bool is_visible(const struct listing *l, const char *id) {
+        return !l->conn || conn_may(l->conn, RIGHT_DESCRIBE, RESOURCE_TRANSACTION, id);
+}
+
+/* The home of @id, or every home if it is empty. */
+static void list_homes(struct listing *l, const struct state *metadata, const char *id) {
+        l->response.home = l->homes;
+        for (unsigned slot = 0; slot < TRANSACTION_SLOTS; slot++) {
+                const uint64_t home = metadata->transactions.homes[slot];
+                size_t i = 0;
+
+                while (i < l->response.n_home && l->homes[i] != home)
+                        i++;
+                if (home != 0 && i == l->response.n_home &&
+                    (!id[0] || slot == transaction_slot(id)))
+                        l->homes[l->response.n_home++] = home;
+        }
+}
 
 static Drmq__Proto__TransactionInfo *add_row(struct listing *l, const char *id) {
         Drmq__Proto__TransactionInfo *row = l->rows + l->response.n_transaction;
@@ -49,7 +70,7 @@ list_ids(struct listing *l, const struct shard *s, const Drmq__Proto__Transactio
              n = map_next(n)) {
                 const struct transaction *t = CONTAINER_OF(n, struct transaction, by_id);
 
-                if (streq(t->id, q->after) ||
+                if (streq(t->id, q->after) || !is_visible(l, t->id) ||
                     (q->active_only && !transaction_is_active(t->status.phase)))
                         continue;
                 if (l->response.n_transaction == ROWS_MAX) {
@@ -73,7 +94,7 @@ list_oldest(struct listing *l, const struct shard *s, const Drmq__Proto__Transac
                         continue;
                 if (l->response.n_transaction == ROWS_MAX)
                         return false;
-                row = add_row(l, range->writer->id);
+                row = add_row(l, is_visible(l, range->writer->id) ? range->writer->id : "(hidden)");
                 row->producer_id = range->writer->producer.id;
                 row->epoch = range->writer->producer.epoch;
                 row->phase = DRMQ__PROTO__TRANSACTION_PHASE__PHASE_ONGOING;
@@ -110,7 +131,10 @@ void handle_transactions(struct request *r) {
         drmq__proto__transactions_response__init(&l->response);
         l->response.transaction = l->pointers;
 
-        if (t)
+        l->conn = r->conn;
+        if (s->number == SHARD_METADATA)
+                list_homes(l, s->state, q->id);
+        else if (t)
                 add_id(l, s, t, ids);
         else if (q->n_partition_id > 0 && !list_oldest(l, s, q)) {
                 request_fail(r, DRMQ_ERROR_TOO_LARGE, "Ask about at most %u partitions", ROWS_MAX);

@@ -32,6 +32,7 @@ struct operation {
         const void *table;
         size_t table_bytes;
         int16_t version; /* of a Kafka API */
+        unsigned on_id;  /* the right that it needs on the transactional id "x", or 0 */
 };
 
 /* The native protocol */
@@ -92,6 +93,13 @@ static const struct protocol kafka = {
         }
 #define TABLE(row) &(row), sizeof(row)
 #define EMPTY REQUEST(Status, status), NULL, 0
+#define TRANSACTION(what, ...)                                                                     \
+        REQUEST(Transaction,                                                                       \
+                transaction,                                                                       \
+                .op = DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_##what,                             \
+                .id = "x",                                                                         \
+                __VA_ARGS__)
+#define IN_TRANSACTION .transaction = PROTO(ProducerTransaction, producer_transaction, .id = "x")
 #define CHANGE(what, ...)                                                                          \
         REQUEST(AccessChange,                                                                      \
                 access_change,                                                                     \
@@ -195,6 +203,15 @@ static const struct operation operations[] = {
         { &native, FRAME_BALANCE_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_CONFIG_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
 
+        { &native, FRAME_TRANSACTION, ROLE_USER, 0, 0, TRANSACTION(FIND), .on_id = D },
+        { &native, FRAME_TRANSACTION, ROLE_USER, 0, 0, TRANSACTION(INIT), .on_id = W },
+        { &native, FRAME_TRANSACTION, ROLE_USER, W, 0, TRANSACTION(ADD, PARTITION), .on_id = W },
+        { &native, FRAME_TRANSACTION, ROLE_USER, 0, 0, TRANSACTION(COMMIT), .on_id = W },
+        { &native, FRAME_TRANSACTIONS, ROLE_USER, 0, 0, REQUEST(Transactions, transactions, .id = "x"), .on_id = D },
+        { &native, FRAME_TRANSACTIONS, ROLE_USER, D, 0, REQUEST(Transactions, transactions, PARTITION) },
+        { &native, FRAME_PRODUCE, ROLE_USER, W, 0, REQUEST(Produce, produce, IN_TRANSACTION), TABLE(produced), .on_id = W },
+        { &native, FRAME_ORDERED_COMMIT, ROLE_USER, 0, 0,
+          REQUEST(PositionCommit, position_commit, .group = "g", IN_TRANSACTION), .on_id = W },
         { &native, FRAME_ACCESS_LIST, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_ACCESS_LIST, ROLE_ADMIN, 0, 0,
           REQUEST(AccessList, access_list, .list = DRMQ__PROTO__ACCESS_LIST__ACCESS_RULES, .user = "other") },
@@ -231,14 +248,14 @@ static const struct operation operations[] = {
         { &kafka, 20, ROLE_USER, M, 0, "b2 b0 u b0 i0 b0", .version = 6 }, /* DeleteTopics by id */
         { &kafka, 21, ROLE_USER, M, 0, "i1 s:t i1 i0 l0 i0", .version = 0 }, /* DeleteRecords */
         { &kafka, 22, ROLE_USER, 0, 0, "h-1 i0", .version = 0 }, /* InitProducerId */
-        { &kafka, 24, ROLE_ADMIN, 0, 0, "s:x l1 h0 i1 s:t i1 i0", .version = 0 }, /* AddPartitionsToTxn */
-        { &kafka, 25, ROLE_ADMIN, 0, 0, "s:x l1 h0 s:g", .version = 0 }, /* AddOffsetsToTxn */
-        { &kafka, 26, ROLE_ADMIN, 0, 0, "s:x l1 h0 b1", .version = 0 }, /* EndTxn */
+        { &kafka, 24, ROLE_USER, W, 0, "s:x l1 h0 i1 s:t i1 i0", .version = 0, .on_id = W }, /* AddPartitionsToTxn */
+        { &kafka, 25, ROLE_USER, 0, R, "s:x l1 h0 s:g", .version = 0, .on_id = W }, /* AddOffsetsToTxn */
+        { &kafka, 26, ROLE_USER, 0, 0, "s:x l1 h0 b1", .version = 0, .on_id = W }, /* EndTxn */
         { &kafka, 27, ROLE_ADMIN, 0, 0, "b2 l1 h0 b0 b2 c:t b2 i0 b0 i0 b0 b0", .version = 1 }, /* WriteTxnMarkers */
         { &kafka, 61, ROLE_USER, R, 0, "b2 c:t b2 i0 b0 b0", .version = 0 }, /* DescribeProducers */
-        { &kafka, 65, ROLE_ADMIN, 0, 0, "b2 c:x b0", .version = 0 }, /* DescribeTransactions */
+        { &kafka, 65, ROLE_USER, 0, 0, "b2 c:x b0", .version = 0, .on_id = D }, /* DescribeTransactions */
         { &kafka, 66, ROLE_USER, 0, 0, "b1 b1 b0", .version = 0 }, /* ListTransactions */
-        { &kafka, 28, ROLE_ADMIN, 0, 0, "s:x s:g l1 h0 i1 s:t i1 i0 l0 s:", .version = 0 }, /* TxnOffsetCommit */
+        { &kafka, 28, ROLE_USER, R, R, "s:x s:g l1 h0 i1 s:t i1 i0 l0 s:", .version = 0, .on_id = W }, /* TxnOffsetCommit */
         { &kafka, 32, ROLE_USER, D, 0, "i1 b2 s:t i-1", .version = 0 }, /* DescribeConfigs */
         { &kafka, 32, ROLE_MONITOR, 0, 0, "i1 b4 s: i-1", .version = 0 }, /* DescribeConfigs of a node */
         { &kafka, 33, ROLE_USER, M, 0, "i1 b2 s:t i0 b0", .version = 0 }, /* AlterConfigs */
@@ -322,6 +339,11 @@ static void expect_with(const struct operation *o,
         access_allow(&f, user, RESOURCE_GROUP, "g", on_group);
         access_allow(&f, user, RESOURCE_TOPIC, "g*", RIGHTS_ALL);
         access_allow(&f, user, RESOURCE_GROUP, "*t", RIGHTS_ALL);
+        access_allow(&f,
+                     user,
+                     RESOURCE_TRANSACTION,
+                     "x",
+                     streq(user, "lacks-id") ? all_but(o->on_id) : just(o->on_id));
         expect(o, user, ACCESS_PASSWORD, is_denied);
 }
 
@@ -337,6 +359,8 @@ static void cross(const struct operation *o) {
                 expect_with(o, "lacks-topic", o->role, all_but(o->on_topic), RIGHTS_ALL, true);
         if (o->on_group)
                 expect_with(o, "lacks-group", o->role, RIGHTS_ALL, all_but(o->on_group), true);
+        if (o->on_id)
+                expect_with(o, "lacks-id", o->role, RIGHTS_ALL, RIGHTS_ALL, true);
         expect_with(o, "permitted", o->role, just(o->on_topic), just(o->on_group), false);
         access_fixture_done(&f);
 }
