@@ -20,7 +20,7 @@ static const struct error_info error_table[] = {
 static_assert(ELEMENTSOF(error_table) == _DRMQ_ERROR_MAX, "codes are dense");
 
 static const struct error_info *error_find(uint32_t code) {
-        return code < ELEMENTSOF(error_table) && error_table[code].name ? &error_table[code] : NULL;
+        return code < ELEMENTSOF(error_table) ? &error_table[code] : NULL;
 }
 
 const char *drmq_error_name(uint32_t code) {

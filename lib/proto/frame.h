@@ -121,11 +121,11 @@ enum frame_type {
         FRAME_TRANSACTION = 73,
         FRAME_TRANSACTIONS = 74,
         FRAME_TRANSACTION_PEER = 75, /* between nodes */
+        FRAME_GROUP_ALTER = 76,
         FRAME_JOB_LIST = 77,
         FRAME_JOB_CHANGE = 78,
         FRAME_SCHEDULES = 79,
         FRAME_SCHEDULE_CHANGE = 80,
-        FRAME_GROUP_ALTER = 81,
         _FRAME_TYPE_MAX,
 };
 
