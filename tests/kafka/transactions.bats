@@ -28,3 +28,11 @@ setup() {
 @test "offsets take effect with their transaction, and only for a member" {
         py_case transactions offsets "$topic"
 }
+
+@test "a backup of one node splits no transaction across its shards" {
+        drmqctl shards add
+        drmqctl shards add
+        drmqctl topics create spread --partitions 2
+        drmqctl topics describe spread --json | jq -e '[.partitions[].shard] | unique | length == 2'
+        py_case transactions backups spread "$BATS_TEST_TMPDIR"
+}

@@ -3,6 +3,8 @@
 import os
 import signal
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
@@ -119,3 +121,29 @@ def failover(topic, n_partitions, name, pid):
     assert {t.offset for t in c.committed([TopicPartition(topic, i) for i in partitions], TIMEOUT)} == {1}
     for partition in partitions:
         until(lambda: read(topic, partition) == ["before", "after"])
+
+
+def backups(topic, directory):
+    """Each restore exits with 7 if its backup may have split a transaction."""
+    stop = threading.Event()
+
+    def write(p):
+        while not stop.is_set():
+            begin(p, topic, "x", (0, 1))
+            p.commit_transaction(TIMEOUT)
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, producer(f"{topic}-{i}", **{"retry.backoff.ms": 1})) for i in range(4)]
+        try:
+            until(lambda: read(topic))
+            for i in range(5):
+                subprocess.run(["drmq-snapshot", "create", "--to", f"{directory}/{i}.tar.zst"], check=True)
+        finally:
+            stop.set()
+        for writer in writers:
+            writer.result()
+    for i in range(5):
+        data = f"{directory}/{i}"
+        subprocess.run(["drmq-snapshot", "restore", f"{data}.tar.zst", "--data-dir", data], check=True)
+        partitions = subprocess.check_output(["drmq-recv", topic, "-e", "--dir", data, "-f", "%p"])
+        assert partitions.count(b"0") == partitions.count(b"1") > 0

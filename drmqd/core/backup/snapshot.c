@@ -16,6 +16,8 @@
  *      are all before it, and checkpoints are of the same entries.
  *  I6  A shard's store is referenced in the same event as its segments are listed, so the two fit together
  *      and the cleaner unlinks none of its packs. A store that lacks a file is not backed up.
+ *  I7  While shards are being closed, the transactions that this node coordinates do not end, unless that
+ *      takes long. Those of other nodes can be split, which a restore detects (offline/transactions.h).
  */
 #include "drmqd/core/backup/snapshot.h"
 
@@ -27,6 +29,7 @@
 #include "base/parse.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/transactions/transactions.h"
 #include "log/checkpoint.h"
 #include "log/segment.h"
 #include "log/store.h"
@@ -35,6 +38,9 @@
 #define TEMPORARY_USEC (15 * USEC_PER_MINUTE)
 /* A log that waits so long for room to close its file may wait for ever. */
 #define ROOM_USEC (5 * USEC_PER_SEC)
+/* How long, and how often, to look whether the decided transactions are complete (I7). */
+#define ENDING_USEC_MAX (500 * USEC_PER_MSEC)
+#define ENDING_POLL_USEC (2 * USEC_PER_MSEC)
 #define CONTENTS_BYTES_MAX MANIFEST_BYTES_MAX
 
 /* ---- What is held ---- */
@@ -228,11 +234,12 @@ struct snapshot_making {
         bool has_all;    /* it has */
         bool is_rolling; /* it is being closed */
         struct shard_read read;
-        struct io_timer room_timer; /* while it is being closed */
-        char *root;                 /* the node's directory */
-        char *incoming_dir;         /* "ROOT/incoming" */
-        char *making_dir;           /* "ROOT/incoming/snapshot-NAME" */
-        char *to;                   /* "ROOT/snapshots/NAME" */
+        struct io_timer room_timer;   /* while it is being closed */
+        struct io_timer ending_timer; /* I7 */
+        char *root;                   /* the node's directory */
+        char *incoming_dir;           /* "ROOT/incoming" */
+        char *making_dir;             /* "ROOT/incoming/snapshot-NAME" */
+        char *to;                     /* "ROOT/snapshots/NAME" */
         bool has_home;
         /* ascending by number, and closed from the last on (I1); then as their files are listed */
         struct linked_shard *shards;
@@ -247,6 +254,7 @@ static struct snapshot_making *making_free(struct snapshot_making *m) {
         if (m->is_reading)
                 shard_read_cancel(&m->read);
         io_timer_cancel(m->io, &m->room_timer);
+        io_timer_cancel(m->io, &m->ending_timer);
         for (size_t i = 0; i < m->n_shards; i++) {
                 mem_free(m->shards[i].dir);
                 mem_free(m->shards[i].segments);
@@ -601,6 +609,7 @@ static void making_end(struct snapshot_making *m, int error) {
         struct broker *b = s->broker;
         struct snapshot *snapshot = NULL;
 
+        transactions_resume(b->transactions);
         if (error >= 0)
                 error = snapshot_new(m->contents->name, m->contents, &snapshot);
         if (error < 0) {
@@ -770,7 +779,26 @@ static void making_go_on(struct snapshot_making *m) {
                 m->n_left--;
                 m->has_all = false;
         }
+        transactions_resume(b->transactions);
         io_submit(m->io, IO_LANE_BACKGROUND, &m->job);
+}
+
+/* I7 */
+static void making_begin(struct snapshot_making *m) {
+        const usec_t now = io_now(m->io);
+
+        if (now >= usec_add(m->begun_usec, ENDING_USEC_MAX) ||
+            !transactions_are_ending(m->snapshots->broker->transactions) ||
+            io_timer_set(m->io, &m->ending_timer, usec_add(now, ENDING_POLL_USEC)) < 0)
+                making_go_on(m);
+}
+
+static void on_ending_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct snapshot_making *m = userdata;
+        struct broker *b = m->snapshots->broker;
+
+        making_begin(m);
+        broker_settle(b);
 }
 
 void snapshots_on_rolled(struct broker *b, struct shard *s) {
@@ -816,6 +844,7 @@ static int making_new(struct snapshots *s,
         m->job.run = making_run;
         m->job.done = making_done;
         m->room_timer = (struct io_timer){ .on_timer = on_room_timer, .userdata = m };
+        m->ending_timer = (struct io_timer){ .on_timer = on_ending_timer, .userdata = m };
         m->root = mem_strdup(root);
         m->incoming_dir = mem_asprintf("%s/incoming", root);
         m->making_dir = mem_asprintf("%s/incoming/snapshot-%s", root, q->name);
@@ -891,7 +920,8 @@ void handle_snapshot_create(struct request *r) {
 
         m->request = r;
         s->making = m;
-        making_go_on(m);
+        transactions_pause(r->broker->transactions);
+        making_begin(m);
 }
 
 /* ---- Deleting ---- */

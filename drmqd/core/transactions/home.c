@@ -455,6 +455,21 @@ static void serve_end_again(const struct change *c, bool is_commit) {
                 respond(c, &c->t->status);
 }
 
+/* Defers the request if it would decide a transaction that a backup could split. */
+static bool is_paused(const struct change *c) {
+        const struct transaction *t = c->t;
+        struct home_wait *w;
+
+        if (io_now(c->broker->io) >= c->broker->transactions->paused_usec || t->n_members == 0 ||
+            (t->members[0].shard == c->shard->number &&
+             t->members[t->n_members - 1].shard == c->shard->number))
+                return false;
+        w = wait_new(c, /* status= */ NULL);
+        if (w)
+                list_append(&c->broker->transactions->paused, &w->link);
+        return true;
+}
+
 static void serve_end(const struct change *c) {
         const bool is_commit = c->q->op == OP(COMMIT), raises = c->q->raises_epoch;
         struct transaction_status status;
@@ -474,6 +489,8 @@ static void serve_end(const struct change *c) {
 
         status = c->t->status;
         if (status.phase == TRANSACTION_ONGOING) {
+                if (is_paused(c))
+                        return;
                 if (raises)
                         raise_epoch(c->broker, &status, EPOCH_ENDED);
                 status.phase = is_commit ? TRANSACTION_COMMITTING : TRANSACTION_ABORTING;

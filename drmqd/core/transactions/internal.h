@@ -12,6 +12,8 @@ struct transaction_service {
         struct list calls;
         struct map completions;
         unsigned n_queries;
+        usec_t paused_usec; /* transactions_pause(): until when */
+        struct list paused; /* struct home_wait */
         struct io_timer timer;
         usec_t timer_usec; /* USEC_INFINITY: not set */
         struct transaction_counters counters;

@@ -9,6 +9,7 @@
 #define IDLE_TICK_USEC (60 * USEC_PER_SEC)
 /* The home gets this long to abort a transaction before a participant asks about it. */
 #define QUERY_GRACE_MS 1000
+#define PAUSE_USEC_MAX (2 * USEC_PER_SEC)
 #define FORGOTTEN_PER_TICK_MAX 1000u
 
 uint64_t transaction_age_ms(const struct shard *s, int64_t begun_ms) {
@@ -54,11 +55,43 @@ static void tick_shard(struct broker *b, struct shard *s) {
                 forget_unused(b, s);
 }
 
+void transactions_pause(struct transaction_service *x) {
+        x->paused_usec = usec_add(io_now(x->broker->io), PAUSE_USEC_MAX);
+}
+
+void transactions_resume(struct transaction_service *x) {
+        x->paused_usec = 0;
+}
+
+bool transactions_are_ending(const struct transaction_service *x) {
+        const struct broker *b = x->broker;
+
+        for (size_t i = 0; i < b->n_shards; i++) {
+                if (!shard_is_leader(b->shards[i]))
+                        continue;
+                LIST_FOREACH(
+                        &b->shards[i]->state->transactions.active, t, struct transaction, active)
+                        if (transaction_is_decided(t->status.phase) ||
+                            ticket_is_in_flight(b->shards[i], t->ticket))
+                                return true;
+        }
+        return false;
+}
+
+static void resume_paused(struct transaction_service *x) {
+        struct home_wait *w;
+
+        while (io_now(x->broker->io) >= x->paused_usec &&
+               (w = list_first(&x->paused, struct home_wait, link)))
+                home_resume(w);
+}
+
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct transaction_service *x = userdata;
         struct broker *b = x->broker;
 
         x->timer_usec = USEC_INFINITY;
+        resume_paused(x);
         completions_tick(x);
         for (size_t i = 0; i < b->n_shards; i++)
                 if (broker_refusal(b, b->shards[i]) == DRMQ_ERROR_NONE)
@@ -70,6 +103,8 @@ static usec_t tick_interval(const struct transaction_service *x) {
         const struct broker *b = x->broker;
         usec_t interval = USEC_INFINITY;
 
+        if (!list_is_empty(&x->paused))
+                return x->paused_usec == 0 ? 0 : ACTIVE_TICK_USEC;
         if (x->completions.n_nodes > 0)
                 return ACTIVE_TICK_USEC;
         for (size_t i = 0; i < b->n_shards; i++) {
@@ -105,6 +140,7 @@ int transaction_service_new(struct broker *b, struct transaction_service **ret) 
         x->timer = (struct io_timer){ .on_timer = on_timer, .userdata = x };
         x->timer_usec = USEC_INFINITY;
         list_init(&x->calls);
+        list_init(&x->paused);
         completions_init(x);
         *ret = x;
         return 0;
@@ -113,6 +149,8 @@ int transaction_service_new(struct broker *b, struct transaction_service **ret) 
 void transaction_service_stop(struct transaction_service *x) {
         if (!x)
                 return;
+        transactions_resume(x);
+        resume_paused(x);
         transaction_calls_stop(x);
         completions_tick(x);
 }

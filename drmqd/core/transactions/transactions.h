@@ -44,6 +44,13 @@ struct transaction_service *transaction_service_free(struct transaction_service 
 void transaction_service_settle(struct transaction_service *x);
 struct transaction_counters *transaction_counters(struct transaction_service *x);
 
+/* For a backup. Until transactions_resume(), but for at most two seconds, this node decides no transaction
+ * that has a participant other than its home. */
+void transactions_pause(struct transaction_service *x);
+void transactions_resume(struct transaction_service *x);
+/* Whether a transaction that this node coordinates may be decided, but not complete. */
+bool transactions_are_ending(const struct transaction_service *x);
+
 void handle_transaction(struct request *r);
 void handle_transaction_peer(struct request *r);
 void handle_transactions(struct request *r);

@@ -40,12 +40,12 @@ ended='0first 0plain 0second 1first 1second'
 }
 
 @test "log dump labels batches and describes every operation" {
-        drmqctl log dump killed >dump
+        drmqctl log dump killed >entries
         for text in ' committed' ' aborted' ' open ' commit-marker abort-marker 'ids of slot' 'of bank: committing' \
                 'commit transaction' 'copier at t/0 3 if producer'; do
-                grep -q -- "$text" dump
+                grep -q -- "$text" entries
         done
-        run ! grep unknown dump
+        run ! grep unknown entries
 }
 
 @test "a reader that follows a directory continues when the transaction has timed out" {

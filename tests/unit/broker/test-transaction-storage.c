@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compaction, retention, searches and a full disk in partitions that have transactions. */
+#include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/compactor.h"
 #include "proto/message.h"
@@ -306,6 +307,46 @@ TEST(counts_and_searches_leave_out_what_is_not_a_message) {
         ASSERT_EQ(search(&n, KIND(MAX_TIMESTAMP), 0), 6);
         request(&n, OP(COMMIT));
         ASSERT_EQ(partition_live_messages(partition_of(&n)), 4);
+        end(&n);
+}
+
+/* A lease covers markers and aborted messages until somebody reads it. It can fail before that. */
+TEST(a_failed_lease_makes_dead_letters_only_of_committed_messages) {
+        Drmq__Proto__GroupJoinRequest q = DRMQ__PROTO__GROUP_JOIN_REQUEST__INIT;
+        Drmq__Proto__GroupJoinPartition p = DRMQ__PROTO__GROUP_JOIN_PARTITION__INIT,
+                                        *partitions = &p;
+        struct proposal *proposal = proposal_new(ENTRY_GROUP, 0);
+        struct byte_writer w = {};
+        const struct group *g;
+        struct node n;
+
+        begin(&n);
+        p.partition_id = n.id;
+        q.group = q.name = (char *) "g";
+        q.member = 1;
+        q.window = 10;
+        q.partition = &partitions;
+        q.n_partition = 1;
+        broker_reply_free(broker_client_wait(
+                &n.c, broker_client_send(&n.c, FRAME_GROUP_JOIN, &q, NULL, 0, NULL, 0)));
+        send_ended(&n, "ab", OP(ABORT));
+        send_ended(&n, "c", OP(COMMIT));
+        g = groups_find(&shard_of(&n)->state->groups, n.id, "g");
+        ASSERT_EQ(g->n_leased, 5);
+        group_write_settle(&w,
+                           &(struct group_settle){ .outcome = OUTCOME_REJECT,
+                                                   .group_id = g->id,
+                                                   .n_resets = g->n_resets,
+                                                   .last = 4,
+                                                   .delivery = 1 });
+        ASSERT_OK(proposal_take_body(proposal, &w));
+        shard_propose(shard_of(&n), proposal, shard_append_time_ms(shard_of(&n)), NULL, NULL);
+        broker_settle(n.f.broker);
+        broker_fixture_run(&n.f, SETTLE_USEC);
+
+        ASSERT_EQ(g->first_offset, 5);
+        ASSERT_EQ(g->n_dead, 1);
+        ASSERT_EQ(g->n_lost, 0);
         end(&n);
 }
 
