@@ -104,7 +104,10 @@ shared_lib := $(B)/lib/libdrmq.so $(if $(SANITIZE)$(COVERAGE),,$(B)/lib/libdrmq.
 # The simulator, and a daemon for the crash tests, can switch on the planted bugs of base/bug.h.
 P := $(B)/planted
 planted_lib := $(P)/libdrmq-planted.a
-planted_obj := $(patsubst $(B)/obj/%,$(P)/obj/%,$(filter-out $(proto_obj),$(lib_obj) $(core_obj) $(test_obj))) $(proto_obj)
+# Only the files that mention a planted bug are compiled a second time.
+plain_obj := $(filter-out $(proto_obj),$(lib_obj) $(core_obj) $(test_obj))
+bug_src := $(shell grep -lwE 'BUG|DRMQ_PLANTED_BUGS|bug_planted' $(plain_obj:$(B)/obj/%.o=%.c))
+planted_obj := $(bug_src:%.c=$(P)/obj/%.o) $(filter-out $(call objects,$(bug_src)),$(plain_obj)) $(proto_obj)
 planted_daemon := $(if $(wildcard drmqd/main.c),$(P)/bin/drmqd)
 
 tools := $(patsubst %/main.c,%,$(wildcard drmq*/main.c))
@@ -472,7 +475,7 @@ coverage: check
 FUZZ_SANITIZE ?= address
 FUZZ_TARGETS ?= $(fuzz_names)
 F := build/fuzz$(if $(filter none,$(FUZZ_SANITIZE)),/fast)
-fuzz_flags := -DDRMQ_PLANTED_BUGS -fno-omit-frame-pointer $(if $(filter none,$(FUZZ_SANITIZE)),,-fsanitize=$(FUZZ_SANITIZE))
+fuzz_flags := -DDRMQ_PLANTED_BUGS -gline-tables-only -fno-omit-frame-pointer $(if $(filter none,$(FUZZ_SANITIZE)),,-fsanitize=$(FUZZ_SANITIZE))
 fuzz_coverage := $(if $(filter none,$(FUZZ_SANITIZE)),-fsanitize-coverage=inline-8bit-counters$(comma)pc-table,-fsanitize=fuzzer-no-link)
 # What a target does not reach does not count: the fuzzer looks through all counters after each execution.
 fuzz_coverage += $(if $(filter none,$(FUZZ_SANITIZE)),-ffunction-sections)
