@@ -18,6 +18,7 @@
 #include "cli/where.h"
 #include "drmq-recv/directory.h"
 #include "drmq-recv/group-options.h"
+#include "drmq-recv/last.h"
 #include "drmq-recv/ordered.h"
 #include "drmq-recv/receiver.h"
 #include "drmq-recv/share.h"
@@ -812,6 +813,25 @@ static int look_at(const char *topic) {
         return arg_exit_at_end ? note_log_ends(topic, info) : 0;
 }
 
+/* If the search fails, the last offsets are read instead, which reports any lasting error. */
+static void seek_last(drmq_consumer *k, const char *topic) {
+        const int r = last_seek(client,
+                                k,
+                                topic,
+                                arg_partitions,
+                                arg_n_partitions,
+                                (uint64_t) arg_from_value,
+                                arg_timeout_usec);
+
+        if (r < 0 && r != -ENOENT && r != -ECANCELED)
+                log_warning(
+                        "Cannot count the last messages of %s, so there may be fewer than %" PRIi64
+                        ": %s",
+                        topic,
+                        arg_from_value,
+                        strerror(-r));
+}
+
 static int subscribe(drmq_consumer *k) {
         enum drmq_from from = arg_group && !arg_has_from ? DRMQ_FROM_POSITION : arg_from;
         int r;
@@ -824,6 +844,8 @@ static int subscribe(drmq_consumer *k) {
                         k, arg_topics[i], arg_partitions, arg_n_partitions, from, arg_from_value);
                 if (r < 0)
                         return connect_error(client, r, "Cannot receive from %s", arg_topics[i]);
+                if (from == DRMQ_FROM_LAST && arg_from_value > 0)
+                        seek_last(k, arg_topics[i]);
         }
         return 0;
 }

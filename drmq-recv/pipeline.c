@@ -6,7 +6,6 @@
 #include "base/logging.h"
 #include "batch/builder.h"
 #include "cli/connect.h"
-#include "proto/frame.h"
 
 /* How long a killed worker can hold back the readers of its output, unless its session is shorter. */
 #define TRANSACTION_USEC (10 * USEC_PER_SEC)

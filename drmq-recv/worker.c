@@ -45,8 +45,6 @@
 #define READ_BYTES ((size_t) 64 << 10)
 /* Nothing new is begun, and the speaker has to wait, while the reader of stdout is so far behind. */
 #define BACKLOG_BYTES ((size_t) 1 << 20)
-/* Of a message, as the library has it. */
-#define MESSAGE_BYTES_MAX ((size_t) 8 << 20)
 /* A command that cannot be run is found out with one: others begin when that has ended well, or has run
  * for so long. */
 #define PROOF_USEC (50 * USEC_PER_MSEC)

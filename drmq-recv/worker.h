@@ -23,6 +23,8 @@
 
 #define JOBS_MAX 1024u
 #define JOB_OUTPUT_KEPT ((size_t) 1 << 20)
+/* The library's limit. */
+#define MESSAGE_BYTES_MAX ((size_t) 8 << 20)
 /* Descriptors that worker_polls() names in addition to one per job. */
 #define WORKER_POLLS 2u
 

@@ -2,7 +2,7 @@
 
 /* Sends each MESSAGE to its TOPIC, so that readers see all of them or none.
  *
- *     cc transaction.c $(pkg-config --cflags --libs drmq) -o transaction
+ *     cc transaction.c $(pkg-config --cflags --libs libdrmq) -o transaction
  *     ./transaction orders 'order 17' invoices 'invoice 17'
  */
 

@@ -10,6 +10,7 @@ load ../../lib/volume
 
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
+        # shellcheck disable=SC2034 # for lib/cluster.bash
         cluster=$BATS_TEST_TMPDIR/cluster
         cluster_setup
         cluster_start 3

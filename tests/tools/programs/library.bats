@@ -131,6 +131,50 @@ empty: "
         [ ! -s errors ]
 }
 
+@test "the transaction example sends everything or nothing" {
+        compile transaction "$root/usr/share/doc/drmq/examples/transaction.c"
+        run_timeout ./transaction "$topic-a" lost 'no name' lost
+        expect 1
+        ./transaction "$topic-a" 1 "$topic-b" 2
+        [ "$(all_of "$topic-a")$(all_of "$topic-b")" = 12 ]
+}
+
+@test "a new owner waits for a pending offset for longer than its session and its timeout" {
+        cat >hold.c <<'END'
+#include <drmq.h>
+#include <stdio.h>
+
+int main(int argc, char **argv) {
+        struct drmq_ordered_partition next = { .topic = argv[argc - 1], .offset = 1 };
+        drmq_producer *p;
+        drmq_client *c;
+
+        if (argc != 3 || drmq_client_new(NULL, &c) < 0 || drmq_producer_new(c, &p) < 0 ||
+            drmq_producer_set_transactional(p, NULL, 0) < 0 || drmq_producer_begin(p) < 0 ||
+            drmq_producer_send_offsets(p, argv[1], NULL, 0, &next, 1) < 0)
+                return 1;
+        puts("pending");
+        fflush(stdout);
+        while (getchar() != EOF)
+                ;
+        return drmq_producer_commit(p) < 0;
+}
+END
+        compile hold hold.c
+        drmq-send "$topic" first second
+        mkfifo in
+        ./hold g "$topic" <in >held 3>&- &
+        exec 5>in
+        wait_until has_lines held 1
+        timeout 30 drmq-recv "$topic" -g g --ordered --lease 1s --timeout 2s -n 1 >out 2>err 3>&- 5>&- &
+        wait_until grep -q 'Waiting for an open transaction' err
+        run timeout 2.5 tail --pid=$! -f /dev/null
+        [ "$status" -eq 124 ]
+        exec 5>&-
+        wait $!
+        [ "$(cat out)" = second ]
+}
+
 @test "the producer to copy from sends, repeats, and stops cleanly" {
         compile producer "$root/usr/share/doc/drmq/examples/producer.c"
         run_timeout ./producer

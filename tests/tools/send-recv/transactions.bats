@@ -69,6 +69,7 @@ teardown() { end_transaction KILL; }
         drmq-send "$topic" later
         timeout 30 drmq-recv "$topic" -n 1
         end_transaction
+        # shellcheck disable=SC2154 # end_transaction sets it
         [ "$transaction_status" -eq 4 ]
         grep -q 'raise --transaction-timeout' transaction.err
         [ "$(all_of "$topic")" = later ]
@@ -90,6 +91,17 @@ teardown() { end_transaction KILL; }
         [ "$status" -eq 124 ]
         end_transaction
         [ "$(all_of "$topic" | xargs)" = 'before one two behind' ]
+}
+
+@test "--from -N counts messages, not markers or aborted messages" {
+        drmq-send "$topic" a b c d e f g h
+        open_transaction "$topic"
+        end_transaction
+        open_transaction "$topic"
+        end_transaction TERM
+        [ "$(all_of "$topic" --from -1)" = two ]
+        [ "$(all_of "$topic" --from -3 | xargs)" = 'h one two' ]
+        [ "$(all_of "$topic" --from -11 | wc -l)" = 10 ]
 }
 
 @test "groups commit past markers and aborted messages, so that their lag reaches 0" {
