@@ -384,6 +384,8 @@ static void writer_set(struct state *s, struct transaction_writer *w, uint64_t n
 }
 
 static void writer_free(struct state *s, struct transaction_writer *w) {
+        assert(w);
+
         LIST_FOREACH(&w->ranges, x, struct open_range, of_writer)
                 range_free(s, x);
         LIST_FOREACH(&w->offsets, x, struct pending_offset, of_writer)

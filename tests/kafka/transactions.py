@@ -73,6 +73,7 @@ def timeouts(topic):
     error = error_of(producer, topic, **{"transaction.timeout.ms": 16 * 60 * 1000})
     assert error.code() == KafkaError.INVALID_TRANSACTION_TIMEOUT and error.fatal(), error
     p = producer(topic, **{"transaction.timeout.ms": 1000, "message.timeout.ms": 1000})
+    p.list_topics(topic, TIMEOUT)  # otherwise the message can wait a second for metadata, and time out
     p.begin_transaction()
     p.produce(topic, "late", partition=0)
     until(lambda: read(topic, isolation="read_uncommitted") == ["late"])
