@@ -91,6 +91,34 @@ n_log_bytes() {
         { du -cb "$data"/shard-1 2>/dev/null || true; } | tail -n 1 | cut -f 1
 }
 
+@test "a full disk aborts a large atomic send, and delays the output of an ordered pipeline" {
+        local deadline=$((SECONDS + 60)) worker
+
+        daemon_start
+        drmq-send in a b
+        drmq-send "$topic" first
+        fill $((104 * 1024 * 1024))
+        seq -f '%01000g' 120000 >"$dir/large"
+        run timeout 60 drmq-send "$topic" --atomic --timeout 3s <"$dir/large"
+        [ "$status" -ne 0 ]
+        [[ $output == *'transaction was aborted'* && $output != *'could not be notified'* ]]
+
+        mv "$mnt/filler" "$mnt/filler.first"
+        fill $((40 * 1024 * 1024))
+        drmq-send other --timeout 1s <"$dir/large" || true # it uses up the space that is already prepared
+        timeout 60 drmq-recv in -g g --ordered --lease 3s -e --to "$topic" \
+                --exec 'cat; head -c 4M /dev/zero' 2>"$dir/worker.log" 3>&- &
+        worker=$!
+        until grep -q 'Cannot commit the output' "$dir/worker.log"; do
+                [ "$SECONDS" -lt "$deadline" ]
+                kill -0 "$worker"
+                sleep 0.1
+        done
+        rm "$mnt"/filler*
+        wait "$worker"
+        [ "$(drmq-recv "$topic" -e | tr -d '\0' | xargs)" = 'first a b' ]
+}
+
 @test "a disk that is filled and freed under load costs no message" {
         daemon_options=(--set log.segment_size=1M --set log.reserve=16M)
         daemon_start
