@@ -26,7 +26,7 @@ enum piece {
         PIECE_ADMIN,
         PIECE_MEMBERSHIP,
         PIECE_MEMBERSHIP_TOO,
-        PIECE_MESSAGES, /* partition id (1 byte), how many (2 bytes) */
+        PIECE_MESSAGES, /* partition id (1 byte), how many (2 bytes), and see make_messages() */
         PIECE_OUTCOMES, /* what ENTRY_GROUP may hold, in a batch */
         PIECE_LEADER,
         PIECE_TIME, /* so many ms pass (4 bytes) */
@@ -86,6 +86,7 @@ static void check_state(const struct state *s) {
 
                 assert(partition->first_offset <= partition->next_offset);
                 assert(partition->next_offset <= OFFSET_MAX);
+                assert(partition_stable_offset(partition) <= partition->next_offset);
         }
         MAP_FOREACH(&s->groups.by_id, g)
                 check_group(CONTAINER_OF(g, struct group, by_id));
@@ -133,9 +134,11 @@ static void check(const struct state *s) {
         check_same(s, again);
 }
 
-/* A batch that says of itself that it has so many messages: nobody looks at them. */
-static struct slice make_messages(uint16_t n) {
+/* A batch that says of itself that it has so many messages: nobody looks at them.
+ * @transaction: NULL, or a producer id (1 byte) and whether the batch is a marker (1 byte). */
+static struct slice make_messages(uint16_t n, const uint8_t *transaction) {
         static const uint8_t value[1];
+        struct batch_seal seal = SEAL_INIT;
         struct slice batch;
         struct builder b;
         int r;
@@ -143,8 +146,13 @@ static struct slice make_messages(uint16_t n) {
         builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
         r = builder_append(&b, NULL, 0, value, sizeof(value), NULL, 0, 1);
         assert(r >= 0);
-        r = builder_seal(&b, &SEAL_INIT, &batch);
+        if (transaction)
+                seal = (struct batch_seal){ .producer_id = transaction[0],
+                                            .is_transactional = true };
+        r = builder_seal(&b, &seal, &batch);
         assert(r >= 0);
+        if (transaction && transaction[1] != 0)
+                ((uint8_t *) batch.data)[22] |= BATCH_CONTROL;
         be32_store((uint8_t *) batch.data + 23, n);
         be32_store((uint8_t *) batch.data + 57, n + 1u);
         return batch;
@@ -200,7 +208,11 @@ static int apply_piece(struct replicas *r, enum piece piece, const uint8_t *p, s
 
         switch (piece) {
         case PIECE_MESSAGES:
-                return n < 3 ? 0 : apply_batch(r, &e, p[0] + 1u, make_messages(le16_load(p + 1)));
+                return n < 3 ? 0
+                             : apply_batch(r,
+                                           &e,
+                                           p[0] + 1u,
+                                           make_messages(le16_load(p + 1), n == 5 ? p + 3 : NULL));
         case PIECE_OUTCOMES:
                 return apply_batch(r, &e, PARTITION_OUTCOMES, make_outcomes(p, n));
         case PIECE_TIME:
