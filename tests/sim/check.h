@@ -29,6 +29,8 @@
  *     latest        compaction keeps the latest value of each key (updater.h)
  *     repeated, skipped
  *                   each occurrence of a schedule is appended once, or reported as missed (timekeeper.h)
+ *     isolated, atomic, copied, hanging
+ *                   what transactions make visible (check-transactions.h)
  *     owners, fenced
  *                   what the members of an ordered group are told (owners.h)
  *     kafka         what a Kafka client is told besides messages (kafka.h)

@@ -169,6 +169,25 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "transactions",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_TRANSACTIONS | SIM_PART_OPERATOR | SIM_PART_CLEANER |
+                         SIM_PART_SCRUBBER,
+                .acts = UINT64_MAX,
+                .pause_max_usec = 2 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "transaction-races",
+                .fault_usec = 12 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_TRANSACTIONS | SIM_PART_CLEANER,
+                .acts = CRASHES | CUTS | ACT(PAUSE) | ACT(BAD_NETWORK) | ACT(LATE_BYTES),
+                .pause_max_usec = USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "kafka",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,

@@ -378,11 +378,13 @@ static void print_sums(const struct sums *s) {
 
 /* Return: whether everything happened once at least, and each run was a whole one. */
 static bool has_every_kind(const struct sums *s) {
+        const unsigned n_ordinary =
+                (unsigned) _SIM_ACT_MAX + _SIM_CHANGE_MAX + SIM_COUNT_TRANSACTIONS_COMMITTED;
         bool has_all = true;
         const char *name;
         uint64_t n;
 
-        for (unsigned i = 0; (name = kind(s, i, &n)); i++)
+        for (unsigned i = 0; i < n_ordinary && (name = kind(s, i, &n)); i++)
                 if (n == 0) {
                         printf("FAILED: in no run there were any: %s\n", name);
                         has_all = false;

@@ -30,6 +30,7 @@
 #include "tests/sim/rot.h"
 #include "tests/sim/save.h"
 #include "tests/sim/timekeeper.h"
+#include "tests/sim/transactions.h"
 #include "tests/sim/updater.h"
 #include "tests/sim/workers.h"
 
@@ -68,6 +69,7 @@ struct run {
         struct sim_prober prober;
         struct sim_kafka *kafka; /* NULL if there is none */
         struct sim_kafka_group *kafka_group;
+        struct sim_transactions *transactions; /* NULL if there are none */
         struct sim_keyed keyed;
         struct sim_keeper *keeper;         /* NULL if there is none */
         struct sim_updater *updater;       /* NULL if there is none */
@@ -156,6 +158,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 s->config.scrub_interval_usec = has(run, SIM_PART_SCRUBBER) ? 8 * USEC_PER_SEC : 0;
                 if (has(run, SIM_PART_BALANCER))
                         s->config.replace_after_usec = (1 + seed % 2) * USEC_PER_SEC;
+                if (has(run, SIM_PART_TRANSACTIONS))
+                        s->config.transactions.epoch_max = seed % 2 == 0 ? 3 : 40;
                 /* The cleaner does all of its work within the run. */
                 if (has(run, SIM_PART_CLEANER)) {
                         s->config.clean_within_usec = (2 + seed % 7) * USEC_PER_SEC;
@@ -528,6 +532,7 @@ static void tear_down(struct run *run) {
         sim_keeper_free(run->keeper);
         sim_timekeeper_free(run->timekeeper);
         sim_updater_free(run->updater);
+        sim_transactions_free(run->transactions);
         sim_kafka_free(run->kafka);
         sim_kafka_group_free(run->kafka_group);
         sim_operator_kill(&run->operator);
@@ -725,6 +730,18 @@ static bool kafka_is_done(struct run *run) {
 
 static bool kafka_group_is_done(struct run *run) {
         return sim_kafka_group_is_done(run->kafka_group);
+}
+
+static bool transactions_are_running(struct run *run) {
+        return sim_transactions_are_running(run->transactions);
+}
+
+static bool transactions_have_stopped(struct run *run) {
+        return sim_transactions_have_stopped(run->transactions);
+}
+
+static bool transactions_are_audited(struct run *run) {
+        return sim_transactions_are_audited(run->transactions);
 }
 
 static bool keyed_is_done(struct run *run) {
@@ -1056,6 +1073,11 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 run->kafka = sim_kafka_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_KAFKA_GROUP))
                 run->kafka_group = sim_kafka_group_start(&run->clients, o->seed);
+        if (run->check && has(run, SIM_PART_TRANSACTIONS)) {
+                run->transactions = sim_transactions_start(&run->clients, run->servers, o->seed);
+                if (!run_until(run, transactions_are_running, "the transactions' topics exist"))
+                        return;
+        }
         if (run->n_servers > 1 && has(run, SIM_PART_OPERATOR))
                 sim_operator_start(&run->operator);
 
@@ -1086,6 +1108,11 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;
 
+        if (run->transactions) {
+                sim_transactions_stop(run->transactions);
+                if (!run_until(run, transactions_have_stopped, "every producer commits again"))
+                        return;
+        }
         if (run->kafka_group) {
                 sim_kafka_group_stop(run->kafka_group);
                 if (!run_until(run, kafka_group_is_done, "the Kafka group commits again"))
@@ -1142,6 +1169,12 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         end_servers(run);
         if (!run_until(run, servers_are_ready, "all brokers are ready"))
                 return;
+        if (run->transactions) {
+                sim_transactions_audit(run->transactions);
+                if (!run_until(run, transactions_are_audited, "no transaction holds back a reader"))
+                        return;
+                run->transactions = sim_transactions_free(run->transactions);
+        }
         read_back(run);
         if (run->groups && !run->clients.has_retention && !run->verdict->checker)
                 audit(run);

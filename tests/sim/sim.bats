@@ -82,6 +82,11 @@ exercised() {
         exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
 }
 
+@test "transactions run under faults" {
+        exercised transactions 'transactions committed with offsets' 'transactions aborted' 'zombie producers fenced' \
+                'producer ids replaced' 'messages removed by compaction' 'power cut'
+}
+
 @test "the Kafka front end runs under faults" {
         exercised kafka 'Kafka batches acknowledged' 'Kafka commits acknowledged' 'power cut'
 }
@@ -262,6 +267,22 @@ exercised() {
 
 @test "planted: a message supersedes itself" {
         found compact-latest compaction latest
+}
+
+@test "planted: a commit is confirmed before its decision is logged" {
+        found decide-early transaction-races atomic
+}
+
+@test "planted: a transaction is opened after its end" {
+        found late-open transaction-races hanging
+}
+
+@test "planted: a fetch reads the last stable offset too" {
+        found stable-inclusive transaction-races isolated
+}
+
+@test "planted: an aborted value supersedes a key" {
+        found aborted-supersedes transaction-races latest
 }
 
 @test "planted: what a node remembers is not freed" {

@@ -56,6 +56,11 @@ static const char *const count_names[_SIM_COUNT_MAX] = {
         [SIM_COUNT_KAFKA_COMMITS] = "Kafka commits acknowledged",
         [SIM_COUNT_OCCURRENCES] = "occurrences of schedules",
         [SIM_COUNT_LATE_OCCURRENCES] = "occurrences that followed missed ones",
+        [SIM_COUNT_TRANSACTIONS_COMMITTED] = "transactions committed",
+        [SIM_COUNT_TRANSACTIONS_ABORTED] = "transactions aborted",
+        [SIM_COUNT_TRANSACTIONS_COPIED] = "transactions committed with offsets",
+        [SIM_COUNT_ZOMBIES_FENCED] = "zombie producers fenced",
+        [SIM_COUNT_EPOCH_OVERFLOWS] = "producer ids replaced",
 };
 
 const char *sim_count_name(enum sim_count c) {

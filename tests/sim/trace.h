@@ -67,6 +67,12 @@ enum sim_count {
         /* In schedules. */
         SIM_COUNT_OCCURRENCES,
         SIM_COUNT_LATE_OCCURRENCES,
+        /* In transactions. These and all later ones occur only in a focus. */
+        SIM_COUNT_TRANSACTIONS_COMMITTED,
+        SIM_COUNT_TRANSACTIONS_ABORTED,
+        SIM_COUNT_TRANSACTIONS_COPIED,
+        SIM_COUNT_ZOMBIES_FENCED,
+        SIM_COUNT_EPOCH_OVERFLOWS,
         _SIM_COUNT_MAX,
 };
 

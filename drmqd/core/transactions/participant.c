@@ -143,6 +143,18 @@ static void on_joined(struct transaction_call *call) {
         }
 }
 
+/* The planted bug LATE_OPEN: a write of an epoch that has ended reuses its transaction's number. */
+static bool reuse_grant(struct request *r, const Drmq__Proto__TransactionRequest *join) {
+        const struct shard *s = led_shard(r->broker, join->shard[0]);
+        const struct transaction_writer *w =
+                s ? transaction_find_writer(s->state, join->producer_id) : NULL;
+
+        if (!w || w->id || w->producer.epoch <= join->epoch)
+                return false;
+        r->grant = (struct transaction_grant){ .number = w->number, .timeout_ms = w->timeout_ms };
+        return true;
+}
+
 /* Takes @taken. */
 static bool admit(struct admission *taken, void (*handler)(struct request *r)) {
         _cleanup_(mem_freep) struct admission *a = taken;
@@ -150,7 +162,7 @@ static bool admit(struct admission *taken, void (*handler)(struct request *r)) {
         struct request *r = a->request;
 
         if ((r->grant.number != 0 && r->grant.partitions_hash == a->hash) ||
-            home_join_now(r->broker, join, &r->grant))
+            home_join_now(r->broker, join, &r->grant) || (BUG(LATE_OPEN) && reuse_grant(r, join)))
                 return open_all(r, join);
 
         a->handler = handler;
