@@ -25,6 +25,7 @@ def consumer(group, **config):
 
 
 def begin(p, topic, value, partitions=(0,)):
+    p.list_topics(topic, TIMEOUT)  # or else librdkafka may wait a second for the topic
     p.begin_transaction()
     for partition in partitions:
         p.produce(topic, value, partition=partition)
@@ -72,11 +73,8 @@ def fencing(topic):
 def timeouts(topic):
     error = error_of(producer, topic, **{"transaction.timeout.ms": 16 * 60 * 1000})
     assert error.code() == KafkaError.INVALID_TRANSACTION_TIMEOUT and error.fatal(), error
-    p = producer(topic, **{"transaction.timeout.ms": 1000, "message.timeout.ms": 1000})
-    p.list_topics(topic, TIMEOUT)  # otherwise the message can wait a second for metadata, and time out
-    p.begin_transaction()
-    p.produce(topic, "late", partition=0)
-    until(lambda: read(topic, isolation="read_uncommitted") == ["late"])
+    p = producer(topic, **{"transaction.timeout.ms": 4000})
+    begin(p, topic, "late")
     subprocess.run(["drmq-send", "--partition", "0", topic, "next"], check=True)
     until(lambda: read(topic) == ["next"])
     assert error_of(p.commit_transaction, TIMEOUT).code() == KafkaError._FENCED

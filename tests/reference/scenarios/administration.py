@@ -51,7 +51,7 @@ def compare_acls(s):
     allow(s, "no equivalent: DELETE alone", "v", TOPIC, "t", DELETE)
     allow(s, "no equivalent: DESCRIBE alone", "v", TOPIC, "t", DESCRIBE)
     allow(s, "no equivalent: cluster", "v", CLUSTER, "kafka-cluster", ALTER)
-    allow(s, "no equivalent: transactional id", "v", TRANSACTION, "t", WRITE)
+    allow(s, "transactional id", "v", TRANSACTION, "t", WRITE)
     allow(s, "kafka-acls --producer", "w", TOPIC, "t", WRITE, DESCRIBE, CREATE)
     s.call("DescribeAcls", "implied", **acl_filter(s, "w"))
 

@@ -4,6 +4,7 @@ import time
 
 import common
 from common import committed, fetch, list_offsets, produce
+from scenarios.administration import GROUP, READ, TOPIC, TRANSACTION, WRITE, allow, credential, log_in
 from scenarios.groups import Classic, Consumer
 
 TRANSACTIONAL = 16
@@ -246,3 +247,26 @@ def compare_transaction_reports(s):
     list_offsets(s, "aborted", topic, -1, since=2, IsolationLevel=1)
     producers[1].describe("after a marker")
     write_marker("commit", commit=True)
+
+
+def compare_transaction_permissions(s):
+    topic, user = s.topic("t"), dict(via="sasl")
+    s.call("AlterUserScramCredentials", None, Upsertions=[credential(s, "u")])
+    log_in(s, None, "sasl", "u")
+    p = Producer(s).init(None)
+    p.values |= user
+    p.write(None, topic)
+    for kind, name, operations in (TRANSACTION, s.name("x"), [WRITE]), (TOPIC, topic, [READ, WRITE]), \
+            (GROUP, s.name("g"), [READ]), (None, None, []):
+        case = f"before right {kind}"
+        s.call("FindCoordinator", case, since=1, KeyType=1, Key=s.name("x"), CoordinatorKeys=[s.name("x")], **user)
+        p.init(case, since=3)
+        p.add_offsets(case)
+        p.write(case, topic)
+        p.commit_offset(case, topic, 1)
+        list_transactions(s, case, **user)
+        describe_producers(s, case, topic, 0, **user)
+        p.end(case)
+        p.describe(case, **user)
+        allow(s, None, "u", kind, name, *operations)
+    s.call("WriteTxnMarkers", "as a user", **user, Markers=[dict(Topics=[dict(Name=topic, PartitionIndexes=[0])])])
