@@ -58,14 +58,14 @@ teardown() { end_transaction KILL; }
         drmq-send "$topic" first
         [ "$(all_of "$topic")" = first ]
 
-        open_transaction "$topic" --transaction-timeout 1s
+        open_transaction "$topic" --transaction-timeout 3s
         end_transaction KILL
         drmq-send "$topic" second
         [ "$(timeout 30 drmq-recv "$topic" -n 2 | xargs)" = 'first second' ]
 }
 
 @test "--atomic: input that outlasts the transaction's timeout is reported" {
-        open_transaction "$topic" --transaction-timeout 1s
+        open_transaction "$topic" --transaction-timeout 3s
         drmq-send "$topic" later
         timeout 30 drmq-recv "$topic" -n 1
         end_transaction
