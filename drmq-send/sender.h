@@ -13,7 +13,8 @@
 #include "input/id-queue.h"
 #include "input/times.h"
 
-#define ONE_ID_ERROR "--id names one message. To send several, use --json and give each an \"id\""
+#define ONE_ID_ERROR                                                                               \
+        "--id names one message. To send several, use --json and give each a \"dedup_id\""
 
 struct sender {
         drmq_client *client;     /* borrowed */

@@ -179,6 +179,8 @@ static int send_buffered(const struct source *src, struct sender *s, struct inpu
 struct json_source {
         struct json_stream stream;
         struct json_message message;
+        bool has_warned_of_priority;
+        bool lacks_priorities; /* the cluster is too old for them */
         char place[64];
 };
 
@@ -244,6 +246,34 @@ static int check_origin(const struct source *src, struct sender *s, struct json_
                                src->message.topic);
 }
 
+static void warn_of_priority(struct sender *s, struct json_source *j, const char *why) {
+        if (j->has_warned_of_priority)
+                return;
+        j->has_warned_of_priority = true;
+        progress_clear(&s->progress);
+        log_warning("%s: ignoring a priority: %s", place_of(j), why);
+}
+
+/* Release 0.3.0 ignored "priority", so input may use that name for something else. A priority that cannot be
+ * honoured is therefore a warning, and the message is still sent. */
+static int send_object(struct sender *s, struct json_source *j) {
+        const struct json_message *m = &j->message;
+        int r;
+
+        if (m->has_bad_priority)
+                warn_of_priority(s, j, JSON_PRIORITY_RULE);
+        sender_label(s, j->lacks_priorities ? m->default_priority : m->priority, m->id);
+        r = sender_send(s, &m->outgoing, &m->times);
+        if (r != -EOPNOTSUPP || s->priority == 0 || m->default_priority > 0)
+                return r;
+
+        j->lacks_priorities = true;
+        j->has_warned_of_priority = false;
+        warn_of_priority(s, j, drmq_client_error(s->client));
+        sender_label(s, /* priority= */ 0, m->id);
+        return sender_send(s, &m->outgoing, &m->times);
+}
+
 /* Like send_buffered(), for JSON. */
 static int
 send_objects(const struct source *src, struct sender *s, struct input *in, struct json_source *j) {
@@ -261,9 +291,9 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
                 warn_of_object(s, j, j->message.field_warning);
                 warn_of_object(s, j, j->message.time_warning);
                 if (j->message.id && s->is_atomic)
-                        return bad_object(s, j, -EBADMSG, "\"id\" cannot be used with --atomic");
-                sender_label(s, j->message.priority, j->message.id);
-                r = sender_send(s, &j->message.outgoing, &j->message.times);
+                        return bad_object(
+                                s, j, -EBADMSG, "\"dedup_id\" cannot be used with --atomic");
+                r = send_object(s, j);
                 if (r < 0)
                         return refused(s, r, place_of(j));
         }
@@ -302,7 +332,8 @@ send_input(const struct source *src, struct sender *s, struct input *in, struct 
 
 int source_send_stream(const struct source *src, struct sender *s, int fd) {
         struct json_source json = { .message = { .default_times = s->times,
-                                                 .default_priority = s->priority } };
+                                                 .default_priority = s->priority,
+                                                 .tolerates_bad_priority = true } };
         struct input in;
         int r;
 

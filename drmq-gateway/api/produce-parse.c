@@ -61,10 +61,10 @@ static int add_labels(struct parser *s) {
                 return fail_message(
                         s,
                         400,
-                        "the query parameter \"id\" names one message. To send several, give each an \"id\" field");
+                        "the query parameter \"dedup_id\" names one message. To send several, give each a \"dedup_id\" field");
         if (p->n_messages > 0 && !id != !p->ids)
                 return fail_message(
-                        s, 400, "either all messages of a request have an \"id\", or none");
+                        s, 400, "either all messages of a request have a \"dedup_id\", or none");
         if (!server_charge(s->request, sizeof(id) + 1) ||
             !grow(p->priorities, p->n_priorities_allocated, p->n_messages + 1) ||
             (id && !grow(p->ids, p->n_ids_allocated, p->n_messages + 1)))
@@ -119,13 +119,13 @@ static enum MHD_Result on_query(void *userdata,
         if (streq(name, "key")) {
                 s->defaults.key = value ?: "";
                 s->defaults.key_size = value_size;
-        } else if (streq(name, "id")) {
+        } else if (streq(name, "dedup_id")) {
                 s->query_id = value;
                 if (!value || value_size == 0 || value_size > DRMQ_ID_MAX ||
                     strlen(value) != value_size)
                         s->error = http_fail(s->request,
                                              400,
-                                             "\"id\" must have 1 to %u bytes, without NUL.",
+                                             "\"dedup_id\" must have 1 to %u bytes, without NUL.",
                                              DRMQ_ID_MAX);
         } else if (strncmp(name, "header.", strlen("header.")) == 0)
                 s->error = add_header(
@@ -168,7 +168,8 @@ static int parse_query(struct parser *s) {
         uint64_t partition = DRMQ_PARTITION_ANY, priority = 0;
 
         if (http_query_allow(
-                    q, "partition partitioner key header.* delay delay_ms ttl ttl_ms priority id") <
+                    q,
+                    "partition partitioner key header.* delay delay_ms ttl ttl_ms priority dedup_id") <
                     0 ||
             http_query_uint(q, "priority", 0, DRMQ_PRIORITY_MAX, &priority) < 0 ||
             http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
@@ -207,7 +208,7 @@ static bool is_message_field(struct json_text name) {
                                              "value_base64",  "key_base64", "partition",
                                              "timestamp",     "topic",      "offset",
                                              "delay_ms",      "ttl_ms",     "deliver_at_ms",
-                                             "expires_at_ms", "priority",   "id" };
+                                             "expires_at_ms", "priority",   "dedup_id" };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
                 if (json_text_equals(name, names[i]))
@@ -225,7 +226,7 @@ static int check_fields(struct parser *s, struct json_text object) {
                         (void) snprintf(
                                 why,
                                 sizeof(why),
-                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority id",
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority dedup_id",
                                 (int) MIN(name.n, (size_t) 64),
                                 name.p);
                         return fail_message(s, 400, why);

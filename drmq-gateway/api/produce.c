@@ -137,7 +137,8 @@ static int produce(struct http_request *q) {
         if (r < 0)
                 return r;
         if (key && p->ids)
-                return http_fail(q, 400, "\"id\" and Idempotency-Key cannot be used together.");
+                return http_fail(
+                        q, 400, "\"dedup_id\" and Idempotency-Key cannot be used together.");
         if (p->ids)
                 return produce_with_ids(p);
         if (key)

@@ -61,7 +61,7 @@ static const char *const field_names[N_FIELDS] = {
         [FIELD_EXPIRES_AT] = "expires_at_ms",
         [FIELD_TTL_MS] = "ttl_ms",
         [FIELD_PRIORITY] = "priority",
-        [FIELD_ID] = "id",
+        [FIELD_ID] = "dedup_id",
         [FIELD_PAYLOAD] = "payload",
         [FIELD_TS] = "ts",
         [FIELD_OFFSET] = "offset",
@@ -76,7 +76,7 @@ static const char *const field_names[N_FIELDS] = {
 
 struct fields {
         struct json_text of[N_FIELDS];
-        bool has_unknown;
+        bool has_unknown, has_two_priorities;
         enum field value, timestamp; /* the fields that hold them in this object */
         bool is_received;            /* a consumer printed the object */
 };
@@ -122,6 +122,8 @@ static int find_fields(struct json_message *m, struct json_text object, struct f
 
                 if (i == N_FIELDS)
                         f->has_unknown = true;
+                else if (f->of[i].p && i == FIELD_PRIORITY)
+                        f->has_two_priorities = true;
                 else if (f->of[i].p)
                         return reject(m, "duplicate field \"%s\"", field_names[i]);
                 else
@@ -486,21 +488,23 @@ static int read_times(struct json_message *m, const struct fields *f) {
 
 /* ---- Priority and id ---- */
 
-static int read_priority(struct json_message *m, struct json_text v) {
+static int read_priority(struct json_message *m, const struct fields *f) {
+        const struct json_text v = f->of[FIELD_PRIORITY];
         int64_t priority;
         char *text;
         size_t n;
-        int r;
 
         m->priority = m->default_priority;
-        r = read_text(m, v, FIELD_PRIORITY, &text, &n);
-        if (r < 0 || !text)
-                return r;
-        if (strlen(text) != n || parse_int64(without_zero_fraction(text), &priority) < 0 ||
-            priority < 0 || priority > DRMQ_PRIORITY_MAX)
-                return reject(m, "\"priority\" must be 0, 1, 2 or 3");
-        m->priority = (unsigned) priority;
-        return 0;
+        if (!is_set(v) && !f->has_two_priorities)
+                return 0;
+        if (!f->has_two_priorities && read_text(m, v, FIELD_PRIORITY, &text, &n) >= 0 && text &&
+            strlen(text) == n && parse_int64(without_zero_fraction(text), &priority) >= 0 &&
+            priority >= 0 && priority <= DRMQ_PRIORITY_MAX) {
+                m->priority = (unsigned) priority;
+                return 0;
+        }
+        m->has_bad_priority = true;
+        return m->tolerates_bad_priority ? 0 : reject(m, JSON_PRIORITY_RULE);
 }
 
 /* A number is the same id as the string of its digits. */
@@ -515,9 +519,10 @@ static int read_id(struct json_message *m, struct json_text v) {
         if (r < 0 || !text)
                 return r;
         if ((!is_string(v) && !is_number) || n == 0 || n > DRMQ_ID_MAX || strlen(text) != n)
-                return reject(m,
-                              "\"id\" must be a number, or a string of 1 to %u bytes without NUL",
-                              DRMQ_ID_MAX);
+                return reject(
+                        m,
+                        "\"dedup_id\" must be a number, or a string of 1 to %u bytes without NUL",
+                        DRMQ_ID_MAX);
         if (is_number)
                 (void) without_zero_fraction(text);
         return 0;
@@ -593,7 +598,7 @@ static int read_fields(struct json_message *m, const struct fields *f, bool igno
         if (r >= 0)
                 r = read_times(m, f);
         if (r >= 0)
-                r = read_priority(m, f->of[FIELD_PRIORITY]);
+                r = read_priority(m, f);
         if (r >= 0)
                 r = read_id(m, f->of[FIELD_ID]);
         return r < 0 ? r : read_headers(m, f->of[FIELD_HEADERS]);
@@ -617,6 +622,7 @@ int json_message_parse(struct json_message *m,
         m->outgoing = *defaults;
         m->returns_to = (struct json_text){ 0 };
         *m->field_warning = *m->time_warning = '\0';
+        m->has_bad_priority = false;
 
         r = find_fields(m, object, &f);
         if (r >= 0)

@@ -22,14 +22,18 @@
 /* The limit of "delay_ms" and "ttl_ms": 10 years. */
 #define JSON_DURATION_MAX_MS (INT64_C(3650) * 24 * 3600 * 1000)
 
+#define JSON_PRIORITY_RULE "\"priority\" must be one of 0, 1, 2 and 3"
+
 /* Start with {} and reuse it for all objects. The results are valid until the next parse. */
 struct json_message {
         size_t headers_max;                 /* may be set to a lower limit than JSON_HEADERS_MAX */
         struct message_times default_times; /* may be set: for an object without its own */
         unsigned default_priority;          /* likewise */
+        bool tolerates_bad_priority;        /* may be set: use the default instead of failing */
         struct drmq_outgoing outgoing;
         struct message_times times; /* the caller applies them to outgoing */
         unsigned priority;
+        bool has_bad_priority;
         const char *id; /* for de-duplication; NULL: none */
         /* The id of the cluster that the message was read from, if its "topic" field still names
          * the topic that it was read from. Otherwise absent. */

@@ -229,14 +229,14 @@ take() {
         local produce=/topics/$topic/produce
 
         create 4
-        seq 300 | jq -c '{id: "job\(.)", value: ., priority: (. % 4)}' >"$BATS_TEST_TMPDIR/jobs"
+        seq 300 | jq -c '{dedup_id: "job\(.)", value: ., priority: (. % 4)}' >"$BATS_TEST_TMPDIR/jobs"
         http POST "$produce" --data-binary "@$BATS_TEST_TMPDIR/jobs"
         replies 200 '.count == 300 and (.results | all(has("duplicate") | not))'
         first=$(jq -c '.results[2]' "$reply")
         via two
-        http POST "$produce" -d '{"id":"job3","value":3}'
+        http POST "$produce" -d '{"dedup_id":"job3","value":3}'
         replies 200 "{partition, offset} == $first and .duplicate and (has(\"content_differs\") | not)"
-        http POST "$produce?id=job3" -H 'Content-Type: application/octet-stream' -d other
+        http POST "$produce?dedup_id=job3" -H 'Content-Type: application/octet-stream' -d other
         replies 200 "{partition, offset} == $first and .duplicate and .content_differs"
         http POST "$produce?priority=1" -d '{"value":301}'
         http POST "$produce" -H 'Idempotency-Key: job3' -d '[{"value":302,"priority":2},{"value":303,"priority":3}]'
@@ -244,10 +244,14 @@ take() {
         take 303
         jq -e '.messages | all((.priority // 0) == (.value | tonumber % 4))' "$reply"
 
-        http POST "$produce" -d '[{"id":"a","value":1},{"value":2}]'
-        replies 400 '.detail | contains("\"id\"")'
-        http POST "$produce?id=" -d '{"value":1}'
-        replies 400 '.detail | contains("\"id\"")'
+        http POST "$produce" -d '[{"dedup_id":"a","value":1},{"value":2}]'
+        replies 400 '.detail | contains("\"dedup_id\"")'
+        http POST "$produce?dedup_id=" -d '{"value":1}'
+        replies 400 '.detail | contains("\"dedup_id\"")'
+        http POST "$produce" -d '{"value":1,"id":"a"}'
+        problem 400 'unknown field "id".*dedup_id'
+        http POST "$produce" -d '{"value":1,"priority":"high"}'
+        problem 400 '"priority" must be'
         http POST "$produce?priority=4" -d '{"value":1}'
         replies 400 '.detail | contains("priority")'
 }

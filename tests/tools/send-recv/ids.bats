@@ -20,12 +20,12 @@ own_daemon() {
         start_drmqd_as "$topic" "$@"
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
 }
-jobs_with_ids() { seq "$1" "$2" | jq -c '{id: ., key: (. % 7 | tostring), value: tostring}'; }
+jobs_with_ids() { seq "$1" "$2" | jq -c '{dedup_id: ., key: (. % 7 | tostring), value: tostring}'; }
 window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
 
 @test "a priority is stored, shown, and kept by a copy" {
         drmq-send "$topic" --priority 3 a
-        drmq-send "$topic" --priority 1 --json <<<'{"value":"b"} {"value":"c","priority":0} {"value":"d","priority":2,"id":"d"}'
+        drmq-send "$topic" --priority 1 --json <<<'{"value":"b"} {"value":"c","priority":0} {"value":"d","priority":2,"dedup_id":"d"}'
         drmq-recv "$topic" -e --json | drmq-send "$topic-copy" --json --ignore-topic
         [ "$(drmq-recv "$topic-copy" -e --json | jq -sc 'map(.priority)')" = '[3,1,null,2]' ]
         [ "$(drmq-recv "$topic" -g g -e --exec 'echo "$(cat)$DRMQ_PRIORITY"' | sort | xargs)" = "a3 b1 c0 d2" ]
@@ -52,7 +52,7 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         drmqctl topics describe "$topic" --json | jq -e '[.partitions[].shard] | unique | length == 2'
         jobs_with_ids 1 300 | drmq-send "$topic" --json --offsets >first
         drmqctl topics alter "$topic" --partitions 7
-        jobs_with_ids 1 300 | jq -c '.key = "other\(.id)"' >changed
+        jobs_with_ids 1 300 | jq -c '.key = "other\(.dedup_id)"' >changed
         run_timeout drmq-send "$topic" --json --offsets <changed
         expect 0
         prints "$(cat first)"
@@ -64,7 +64,7 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         mkfifo input
         drmq-send "$topic" --json --offsets <input >offsets 3>&- &
         {
-                echo '{"value":"a"} {"value":"b","id":1} {"value":"x","id":"1"} {"value":"c"} {"value":"d","id":2}'
+                echo '{"value":"a"} {"value":"b","dedup_id":1} {"value":"x","dedup_id":"1"} {"value":"c"} {"value":"d","dedup_id":2}'
                 wait_until has_lines offsets 5
         } >input
         wait $!
@@ -72,17 +72,29 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         [ "$(drmq-recv "$topic" -e | xargs)" = "a b c d" ]
 }
 
-@test "bad ids and priorities are named" {
+@test "input for release 0.3.0, which ignored id and priority, is sent whole" {
+        local atomic
+
+        printf '{"value":"v","id":7,"priority":%s}\n' 1 3 0 10 -1 2.5 '"high"' '"\ud83d"' '{}' '1,"priority":2' >input
+        for atomic in '' --atomic; do
+                run_timeout drmq-send "$topic$atomic" --json $atomic <input
+                expect 0
+                says 'Line 1: ignoring fields that are not part of a message: "id"'
+                says 'Line 4: ignoring a priority: "priority" must be'
+                [ "$(drmq-recv "$topic$atomic" -e --json | jq '.priority // 0' | xargs)" = "1 3 0 0 0 0 0 0 0 0" ]
+        done
+}
+
+@test "bad ids are named" {
         local field
 
-        for field in '"id":""' '"id":true' '"id":{}' '"id":"a\u0000"' "\"id\":\"$(printf %0256d 0)\"" \
-                '"priority":4' '"priority":-1' '"priority":"high"'; do
+        for field in '"dedup_id":""' '"dedup_id":true' '"dedup_id":{}' '"dedup_id":"a\u0000"' "\"dedup_id\":\"$(printf %0256d 0)\""; do
                 run_timeout drmq-send "$topic" --json <<<"{\"value\":\"v\",$field}"
                 expect 1
                 says "Line 1: ${field%%:*} must be"
         done
-        run_timeout drmq-send "$topic" --json --atomic <<<'{"value":"v","id":"a"}'
-        says '"id" cannot be used with --atomic'
+        run_timeout drmq-send "$topic" --json --atomic <<<'{"value":"v","dedup_id":"a"}'
+        says '"dedup_id" cannot be used with --atomic'
         run_timeout drmq-send "$topic" --id '' v
         expect 2
         says 'Option --id'
@@ -122,6 +134,14 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         run_timeout drmqctl config set limits.dedup_ids 10
         says 'feature level 8'
         [ -z "$(drmq-recv "$topic" -e)" ]
+
+        # Release 0.3.0 sent such input.
+        for atomic in '' --atomic; do
+                run_timeout drmq-send "$topic" --json $atomic <<<'{"value":"a"} {"value":"b","priority":1} {"value":"c","priority":2}'
+                expect 0
+                says 'ignoring a priority: priorities are not available until'
+        done
+        [ "$(drmq-recv "$topic" -e | xargs)" = "a b c a b c" ]
 }
 
 @test "an id needs the right to write, and belongs to its user" {
