@@ -35,10 +35,13 @@ setup() {
         shows 'from C'
 }
 
-@test "work queues" {
+@test "background jobs" {
         follow docs/work-queues.md
         shows 'billed order-3 for anna'
         shows '"value":"HELLO"'
+        shows '1 duplicate was not stored again'
+        shows 'anna: publish'
+        shows 'cancelled'
         shows 'logs.db checkpoint done'
 }
 
