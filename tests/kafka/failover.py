@@ -119,3 +119,11 @@ def longest_pause(topic):
                 return
             print(round(longest * 1e6), flush=True)
             longest = 0
+
+
+def count_brokers(topic=""):
+    """Prints the number of brokers in the response to Metadata version 13, which kafka-python cannot encode."""
+    topics = b"\2" + bytes(16) + bytes([len(topic) + 1]) + topic.encode() + b"\0" if topic else b"\1"
+    c = Connection()
+    c.socket.sendall(c.frame(3, 13, b"\0" + topics + b"\0\0\0"))
+    print(c.input.read(14)[13] - 1)  # after the size, the header and the throttle time

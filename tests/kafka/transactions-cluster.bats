@@ -25,3 +25,11 @@ teardown() { cluster_teardown; }
         drmqctl topics create failover --partitions 3
         py_case transactions failover failover 3 t "$(cluster_pid "$(cluster_leader 1)")" # the first id is at home on shard 1
 }
+
+# librdkafka's send_offsets_to_transaction() hangs if the group coordinator disappears from Metadata.
+@test "a lost node stays in the Metadata of a current producer, but not in that of an administration tool" {
+        lists() { [ "$(py_case failover count_brokers "${@:2}")" = "$1" ]; }
+        cluster_kill 3
+        cluster_until 30 lists 2
+        lists 3 t
+}

@@ -10,6 +10,9 @@
 #include "drmqd/core/node/route.h"
 
 #define CREATE_USEC (5 * USEC_PER_SEC)
+/* See list_nodes(). */
+#define LOST_NODE_USEC (60 * USEC_PER_SEC)
+#define LOST_NODE_VERSION 13
 
 struct wanted_topic {
         struct kafka_uuid id;
@@ -137,6 +140,35 @@ static int describe_topics(struct kafka_call *call, struct metadata_response *re
         return r;
 }
 
+static bool is_recently_lost(const struct broker *b, uint64_t node_id) {
+        for (size_t i = 0; i < peers_n(b->peers); i++) {
+                struct peer_status peer;
+
+                peers_status(b->peers, i, &peer);
+                if (peer.node_id == node_id)
+                        return peer.heard_usec > 0 &&
+                               usec_sub(io_now(b->io), peer.heard_usec) < LOST_NODE_USEC;
+        }
+        return false;
+}
+
+/* Since 2.10, librdkafka discards a node that is no longer listed. If that node was the group coordinator,
+ * send_offsets_to_transaction() then hangs instead of finding the new one. So a lost node stays listed for a
+ * while, as a crashed Kafka broker does. Older clients do not need that, and administration tools, which name
+ * no topic, would wait for the node. */
+static int list_nodes(struct kafka_call *call, struct metadata_response *response) {
+        const struct metadata_request *q = call->body;
+        const bool with_down = call->header.version >= LOST_NODE_VERSION && q->n_topics > 0;
+        size_t n;
+
+        if (kafka_list_nodes(call, with_down, &response->nodes, &n) < 0)
+                return -ENOMEM;
+        for (const struct kafka_node *node = response->nodes; node < response->nodes + n; node++)
+                if (!node->is_down || is_recently_lost(call->broker, (uint64_t) node->id))
+                        response->nodes[response->n_nodes++] = *node;
+        return 0;
+}
+
 static int respond(struct kafka_call *call) {
         const struct metadata_request *q = call->body;
         const uint64_t controller = kafka_shard_leader(call, SHARD_METADATA);
@@ -149,9 +181,7 @@ static int respond(struct kafka_call *call) {
 
         if (call->broker->stage != BROKER_SERVING)
                 return -ECANCELED; /* the client asks another node */
-        if (!response.cluster_id ||
-            kafka_list_nodes(call, /* with_down= */ false, &response.nodes, &response.n_nodes) <
-                    0 ||
+        if (!response.cluster_id || list_nodes(call, &response) < 0 ||
             describe_topics(call, &response) < 0)
                 return -ENOMEM;
         return kafka_respond(call, &response);
