@@ -10,7 +10,8 @@ async function main (topic) {
   const first = partitions => partitions.find(p => p.partition === 0).offset
 
   await consumer.subscribe({ topic, fromBeginning: true })
-  await consumer.run({ eachMessage: async ({ message }) => console.log(message.value.toString()) })
+  // Without a threshold, KafkaJS commits only after a response that has a message.
+  await consumer.run({ autoCommitThreshold: 1, eachMessage: async ({ message }) => console.log(message.value.toString()) })
   await admin.connect()
   const end = first(await admin.fetchTopicOffsets(topic))
   while (first((await admin.fetchOffsets({ groupId, topics: [topic] }))[0].partitions) !== end) {
