@@ -5,19 +5,33 @@
 
 #include "api/topics.h"
 #include "base/alloc.h"
-#include "state/transactions.h"
 
 #define PARTITIONS_PER_REQUEST 1000u
+#define HOMES_MAX 64u
+
+#define PHASE(name) DRMQ__PROTO__TRANSACTION_PHASE__PHASE_##name
+
+static const char *phase_name(unsigned phase) {
+        static const char *const names[] = {
+                "empty", "ongoing", "committing", "aborting", "committed", "aborted",
+        };
+
+        return phase < ELEMENTSOF(names) ? names[phase] : "unknown";
+}
+
+static bool id_is_valid(const char *id) {
+        return id[0] && strlen(id) <= DRMQ_TRANSACTION_ID_MAX;
+}
 
 struct listing {
         drmq_client *client;
-        uint64_t homes[TRANSACTION_SLOTS];
+        uint64_t homes[HOMES_MAX];
         size_t n_homes;
         uint64_t shard; /* that is being asked */
         struct topics topics;
         struct drmq_transaction_info *rows;
         size_t n, n_allocated;
-        char after[TRANSACTION_ID_MAX + 1];
+        char after[DRMQ_TRANSACTION_ID_MAX + 1];
 };
 
 static void listing_done(struct listing *l) {
@@ -62,12 +76,12 @@ static bool take_row(struct listing *l, const Drmq__Proto__TransactionInfo *m) {
         row = l->rows + l->n++;
         *row = (struct drmq_transaction_info){
                 .id = client_keep_string(l->client, m->id),
-                .state = transaction_phase_name((enum transaction_phase) m->phase),
+                .state = phase_name(m->phase),
                 .producer_id = m->producer_id,
                 .epoch = m->epoch,
                 .shard = l->shard,
                 .timeout_usec = m->timeout_ms * USEC_PER_MSEC,
-                .is_open = transaction_is_active((enum transaction_phase) m->phase),
+                .is_open = m->phase >= PHASE(ONGOING) && m->phase <= PHASE(ABORTING),
                 .begun_ms = m->begun_ms,
                 .age_usec = m->age_ms * USEC_PER_MSEC,
                 .n_partitions = m->n_partitions,
@@ -82,8 +96,8 @@ static int on_page(int r, const ProtobufCMessage *answer, void *userdata) {
 
         if (r < 0)
                 return r;
-        if (a->n_home > TRANSACTION_SLOTS ||
-            (a->next[0] && (!transaction_id_is_valid(a->next) || strcmp(a->next, l->after) <= 0)))
+        if (a->n_home > HOMES_MAX ||
+            (a->next[0] && (!id_is_valid(a->next) || strcmp(a->next, l->after) <= 0)))
                 return client_no_sense(l->client);
         if (l->shard == 0)
                 for (l->n_homes = 0; l->n_homes < a->n_home; l->n_homes++)
@@ -126,8 +140,8 @@ static int find_homes(struct listing *l, const char *id, Drmq__Proto__Transactio
         int r;
 
         client_forget(l->client);
-        if (id && !transaction_id_is_valid(id)) {
-                client_say(l->client, "The transactional id is not valid: " TRANSACTION_ID_RULE);
+        if (id && !id_is_valid(id)) {
+                client_say(l->client, "The transactional id is not valid: use 1 to 1024 bytes");
                 return -EINVAL;
         }
         q->id = (char *) (id ?: "");
@@ -240,7 +254,6 @@ _public_ int drmq_transactions_abort(drmq_client *c, const char *id, const char 
         Drmq__Proto__TransactionsRequest find = DRMQ__PROTO__TRANSACTIONS_REQUEST__INIT;
         Drmq__Proto__TransactionRequest q = DRMQ__PROTO__TRANSACTION_REQUEST__INIT;
         Drmq__Proto__TransactionResponse response = DRMQ__PROTO__TRANSACTION_RESPONSE__INIT;
-        enum transaction_phase phase;
         int r;
 
         assert_return(c && id, -EINVAL);
@@ -260,8 +273,7 @@ _public_ int drmq_transactions_abort(drmq_client *c, const char *id, const char 
         if (r < 0)
                 return r;
 
-        phase = (enum transaction_phase) response.phase;
         if (ret_state)
-                *ret_state = transaction_phase_name(phase);
-        return phase == TRANSACTION_ABORTING || phase == TRANSACTION_ABORTED;
+                *ret_state = phase_name(response.phase);
+        return response.phase == PHASE(ABORTING) || response.phase == PHASE(ABORTED);
 }

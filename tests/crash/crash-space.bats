@@ -112,7 +112,6 @@ n_log_bytes() {
         until grep -q 'Cannot commit the output' "$dir/worker.log"; do
                 [ "$SECONDS" -lt "$deadline" ]
                 kill -0 "$worker"
-                sleep 0.1
         done
         rm "$mnt"/filler*
         wait "$worker"
