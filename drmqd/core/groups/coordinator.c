@@ -469,7 +469,8 @@ void coordinator_recall(struct coordinator *c, struct member *m, bool is_all) {
         }
 }
 
-/* Gives the reason for a message of @m that fails by the next operation: "@what @m's name @how". */
+/* Gives the reason for a message of @m that fails by the next operation: "@what @m's name @how".
+ * A member without a lease needs one too, because an entry that is not applied yet may give it a lease. */
 static void
 write_reason(struct coordinator *c, const struct member *m, const char *what, const char *how) {
         char text[MEMBER_NAME_MAX + 128];
@@ -477,8 +478,7 @@ write_reason(struct coordinator *c, const struct member *m, const char *what, co
                                          .failure = { .kind = FAILURE_REASON,
                                                       .text = (const uint8_t *) text } };
 
-        if (m->n_leased == 0 ||
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_FAILURES)
+        if (broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_FAILURES)
                 return;
         (void) snprintf(text, sizeof(text), "%s%s%s %s", what, m->name[0] ? " " : "", m->name, how);
         report.failure.n_text = strlen(text);
