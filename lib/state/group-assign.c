@@ -3,6 +3,7 @@
  * invariants are those of group.h. */
 #include "state/group-internal.h"
 
+#include "base/bug.h"
 #include "state/group-keys.h"
 #include "state/state.h"
 
@@ -103,6 +104,8 @@ static bool group_pick(struct group *g, struct offsets *pending, uint64_t room, 
         for (unsigned level = g->partition->priorities ? PRIORITY_LEVELS : 1; level-- > 0;) {
                 const uint64_t first = offsets_next(&g->ready[level], g->first_offset);
 
+                if (BUG(LOWEST_FIRST) && level > 0 && g->ready[0].chunks.n_nodes > 0)
+                        continue;
                 if (w && w->level >= level && w->first < first) {
                         *ret = (struct pick){ w->first, w->last, MIN(room, w->n_held), w };
                         if (room < w->n_held)

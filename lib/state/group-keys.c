@@ -3,6 +3,7 @@
 #include "state/group-keys.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "state/group-internal.h"
 #include "state/id-table.h"
 #include "state/state.h"
@@ -402,7 +403,7 @@ static int group_keys_new(struct group *g, uint32_t limit) {
 }
 
 int group_keys_update(struct group *g) {
-        const uint32_t limit = g->limits.per_key;
+        const uint32_t limit = g->limits.per_key + (BUG(KEY_OVERRUN) && g->limits.per_key > 0);
         struct group_keys *k = g->keys;
 
         if (limit == 0) {

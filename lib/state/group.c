@@ -720,7 +720,7 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
         m->n_leased -= n_held;
         g->n_leased -= n_held;
         if ((q->outcome >= OUTCOME_RECALL && q->outcome <= OUTCOME_EXPIRE) ||
-            q->outcome == OUTCOME_SKIP)
+            q->outcome == OUTCOME_SKIP || (BUG(FREE_RETRY) && q->outcome == OUTCOME_NACK))
                 group_limits_refund(g, n_held);
         if (q->outcome == OUTCOME_ACK || q->outcome == OUTCOME_EXPIRE ||
             q->outcome == OUTCOME_SKIP) {
@@ -743,7 +743,7 @@ lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int
                 if (r >= 0)
                         r = waiting_add(g, &w);
                 group_keys_on_returned(g, &w);
-                if (r >= 0)
+                if (r >= 0 && !BUG(CANCEL_RETRIES))
                         r = jobs_sweep(g, q->first, q->last + 1);
                 if (w.state == WAITING_DYING)
                         group_count_recent(g, n_held, /* is_dead= */ true);

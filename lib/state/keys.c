@@ -2,6 +2,7 @@
 #include "state/keys.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "state/state.h"
 
 static int key_compare(const void *hash, const struct map_node *n) {
@@ -150,7 +151,7 @@ int keys_apply(struct state *s, struct byte_reader *b) {
 }
 
 bool keys_are_used(const struct state *s) {
-        return s->keys.by_hash.n_nodes > 0;
+        return s->keys.by_hash.n_nodes > 0 && !BUG(FORGET_IDS);
 }
 
 void keys_encode(const struct state *s, struct byte_writer *w) {

@@ -23,6 +23,7 @@
 #include "state/position-metadata.h"
 #include "state/balancing.h"
 #include "state/producers.h"
+#include "state/observer.h"
 #include "state/sections.h"
 #include "state/timer-clock.h"
 
@@ -786,6 +787,10 @@ static int membership_set(struct state *s, uint64_t index, const uint8_t *body, 
         return 0;
 }
 
+#ifdef DRMQ_PLANTED_BUGS
+struct state_observer *state_observer;
+#endif
+
 int state_apply(struct state *s, const struct entry *e) {
         int r = 0;
 
@@ -827,7 +832,12 @@ int state_apply(struct state *s, const struct entry *e) {
         keys_expire(&s->keys, s->time_ms);
         LIST_FOREACH(&s->groups.touched, g, struct group, touched)
                 policies_touch(s, g->partition);
-        return groups_assign(&s->groups, timer_clock_ms(s));
+        r = groups_assign(&s->groups, timer_clock_ms(s));
+#ifdef DRMQ_PLANTED_BUGS
+        if (r >= 0 && state_observer)
+                state_observer->on_applied(state_observer, s, e);
+#endif
+        return r;
 }
 
 /* Bytes */

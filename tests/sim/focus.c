@@ -159,6 +159,25 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "jobs",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_DISPATCHER | SIM_PART_OPERATOR | SIM_PART_CLEANER |
+                         SIM_PART_SCRUBBER,
+                .acts = UINT64_MAX,
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "job-restarts",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_DISPATCHER,
+                .acts = CRASHES | ACT(STOP) | ACT(BREAK) | ACT(PAUSE) | ACT(WALL_JUMPS),
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "schedules",
                 .fault_usec = 30 * USEC_PER_SEC,
                 .n_servers = 3,

@@ -27,6 +27,7 @@ enum sim_part {
                 1U << 12U, /* more shards than fit on each node; cluster.replace_after is short */
         SIM_PART_GOSSIP = 1U << 13U, /* a cluster counts as large from five nodes on */
         SIM_PART_TIMEKEEPER = 1U << 14U,
+        SIM_PART_DISPATCHER = 1U << 15U,   /* only in a focus */
         SIM_PART_TRANSACTIONS = 1U << 16U, /* only in a focus */
 };
 

@@ -19,6 +19,7 @@
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/check-store.h"
+#include "tests/sim/dispatcher.h"
 #include "tests/sim/keyed.h"
 #include "tests/sim/keeper.h"
 #include "tests/sim/kafka-group.h"
@@ -70,6 +71,7 @@ struct run {
         struct sim_kafka *kafka; /* NULL if there is none */
         struct sim_kafka_group *kafka_group;
         struct sim_transactions *transactions; /* NULL if there are none */
+        struct sim_dispatcher *dispatcher;
         struct sim_keyed keyed;
         struct sim_keeper *keeper;         /* NULL if there is none */
         struct sim_updater *updater;       /* NULL if there is none */
@@ -527,6 +529,7 @@ static void tear_down(struct run *run) {
         sim_auditor_kill(&run->auditor);
         sim_admin_kill(&run->admin);
         sim_prober_kill(&run->prober);
+        sim_dispatcher_free(run->dispatcher);
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
@@ -641,6 +644,8 @@ static bool step(struct run *run, usec_t until) {
         look_at_loss(run);
         look_at_workers(run);
         sim_keyed_look(&run->keyed);
+        if (run->dispatcher)
+                sim_dispatcher_look(run->dispatcher);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_settle(run->servers + i);
         if (run->has_nemesis)
@@ -653,7 +658,7 @@ static void tell_groups(const struct run *run) {
         for (unsigned i = 0; i < run->n_servers; i++) {
                 const struct broker *b = run->servers[i].broker;
 
-                for (size_t k = 0; b && run->groups && k < b->n_shards; k++)
+                for (size_t k = 0; b && (run->groups || run->dispatcher) && k < b->n_shards; k++)
                         MAP_FOREACH(&b->shards[k]->state->groups.by_name, n) {
                                 const struct group *g = CONTAINER_OF(n, struct group, by_name);
 
@@ -742,6 +747,10 @@ static bool transactions_have_stopped(struct run *run) {
 
 static bool transactions_are_audited(struct run *run) {
         return sim_transactions_are_audited(run->transactions);
+}
+
+static bool dispatcher_is_done(struct run *run) {
+        return sim_dispatcher_is_done(run->dispatcher);
 }
 
 static bool keyed_is_done(struct run *run) {
@@ -1061,6 +1070,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 random_init(&run->keyed.random, o->seed);
                 sim_keyed_start(&run->keyed);
         }
+        if (run->check && has(run, SIM_PART_DISPATCHER))
+                run->dispatcher = sim_dispatcher_start(&run->clients, o->seed);
         if (run->owners.all)
                 sim_owners_start(&run->owners);
         if (run->check && has(run, SIM_PART_KEEPER))
@@ -1093,6 +1104,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_shift_wall(run->servers + i, -run->servers[i].wall_shift_ms);
         sim_trace(run->verdict->trace, "no more faults");
+        if (run->dispatcher)
+                sim_dispatcher_calm(run->dispatcher);
         if (run->keeper)
                 sim_keeper_calm(run->keeper);
         if (run->timekeeper)
@@ -1133,6 +1146,9 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_sender_stop(run->senders + i);
         if (!run_until(run, senders_are_done, "all that was sent has an outcome"))
                 return;
+        if (run->dispatcher && !run_until(run, dispatcher_is_done, "every job is finished"))
+                return;
+        run->dispatcher = sim_dispatcher_free(run->dispatcher);
         if (run->keeper &&
             !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
                 return;

@@ -87,6 +87,22 @@ exercised() {
                 'producer ids replaced' 'messages removed by compaction' 'power cut'
 }
 
+@test "single jobs are controlled under faults" {
+        local seed outcome missing
+
+        for ((seed = 1; seed <= 50; seed++)); do
+                drmq-sim --seed "$seed" --focus job-restarts --trace >"$BATS_TEST_TMPDIR/trace"
+                grep -o 'jobs: .*: [a-z]*$' "$BATS_TEST_TMPDIR/trace" >>"$BATS_TEST_TMPDIR/outcomes"
+                missing=
+                for outcome in duplicate cancelled running due retried already deleted; do
+                        grep -q ": $outcome\$" "$BATS_TEST_TMPDIR/outcomes" || missing=$outcome
+                done
+                [[ $missing ]] || return 0
+        done
+        echo "never seen: $missing"
+        return 1
+}
+
 @test "the Kafka front end runs under faults" {
         exercised kafka 'Kafka batches acknowledged' 'Kafka commits acknowledged' 'power cut'
 }
@@ -167,6 +183,26 @@ exercised() {
 
 @test "planted: a commit is accepted from a former owner" {
         found stale-owner ordered-groups fenced
+}
+
+@test "planted: the lowest priority is leased first" {
+        found lowest-first job-restarts priority
+}
+
+@test "planted: a key may exceed its limit by one" {
+        found key-overrun job-restarts per-key
+}
+
+@test "planted: a retry takes no token of the rate" {
+        found free-retry job-restarts rate
+}
+
+@test "planted: a cancelled job is still retried" {
+        found cancel-retries job-restarts cancelled
+}
+
+@test "planted: a checkpoint leaves ids out" {
+        found forget-ids job-restarts id
 }
 
 @test "planted: an occurrence and its progress are two entries" {
