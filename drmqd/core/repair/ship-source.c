@@ -308,8 +308,12 @@ static int hold_take_segments(struct ship_hold *h) {
         r = shard_log_hold(log, from_index, h->last_index, &h->segments);
         if (r < 0)
                 return r;
+        /* If the log has no committed entry, the checkpoint and the store are all that there is to send.
+         * Waiting for one could take forever, because the leader may need this replica to commit it. */
         if (log_hold_n(h->segments) == 0)
-                return -EAGAIN;
+                return h->checkpoint_index == h->last_index && first_index > h->last_index
+                               ? 0
+                               : -EAGAIN;
         log_hold_segment(h->segments, log_hold_n(h->segments) - 1, &g);
         return g.last_index >= h->last_index ? 0 : -EAGAIN;
 }
