@@ -97,10 +97,10 @@ exercised() {
                 for outcome in duplicate cancelled running due retried already deleted; do
                         grep -q ": $outcome\$" "$BATS_TEST_TMPDIR/outcomes" || missing=$outcome
                 done
-                [[ $missing ]] || return 0
+                [[ $missing ]] || break
         done
         echo "never seen: $missing"
-        return 1
+        [ -z "$missing" ]
 }
 
 @test "the Kafka front end runs under faults" {

@@ -321,6 +321,32 @@ TEST(members_share_and_who_is_gone_gives_back_at_once) {
         done(&f, &c);
 }
 
+/* The second worker disconnects while the entry that gives it the job of the first may still be in flight. */
+TEST(a_lease_that_is_assigned_during_a_disconnect_fails_with_a_reason) {
+        for (usec_t usec = 0; usec < 1000; usec += 50) {
+                struct broker_client c, a, b;
+                struct broker_fixture f;
+                uint64_t id, group;
+
+                begin(&f, &c, 2);
+                broker_client_connect(&a, &f);
+                broker_client_connect(&b, &f);
+                id = broker_client_topic(&c, "t", 1);
+                (void) broker_client_produce(&c, id, 1, 10);
+                ASSERT_EQ(join(&a, "g", id, 1, 4, &group), DRMQ_ERROR_NONE);
+                ASSERT_EQ(fetch(&a, id, group, 1, 0).n, 1);
+                ASSERT_EQ(join(&b, "g", id, 2, 4, &group), DRMQ_ERROR_NONE);
+
+                broker_client_end(&a);
+                broker_fixture_run(&f, usec);
+                broker_client_end(&b);
+                broker_fixture_run(&f, 20 * USEC_PER_MSEC);
+                ASSERT_NOT_NULL(failures_find(
+                        groups_find_id(&broker_find_shard(f.broker, 1)->state->groups, group), 0));
+                done(&f, &c);
+        }
+}
+
 TEST(who_takes_no_more_keeps_what_he_was_sent) {
         struct broker_client c, a, b;
         struct broker_fixture f;
