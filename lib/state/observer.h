@@ -13,7 +13,4 @@ struct state_observer {
 
 #ifdef DRMQ_PLANTED_BUGS
 extern struct state_observer *state_observer;
-#define STATE_SET_OBSERVER(o) (state_observer = (o))
-#else
-#define STATE_SET_OBSERVER(o) ((void) (o))
 #endif

@@ -365,6 +365,12 @@ static void on_applied(struct state_observer *o, struct state *s, const struct e
         }
 }
 
+static void set_observer(_unused_ struct state_observer *o) {
+#ifdef DRMQ_PLANTED_BUGS
+        state_observer = o;
+#endif
+}
+
 /* ---- Clients ---- */
 
 void sim_jobs_on_stored(struct sim_jobs *c, unsigned id, uint64_t offset) {
@@ -440,12 +446,12 @@ sim_jobs_new(struct sim_clients *all, uint64_t partition_id, const uint32_t rate
         c->partition_id = partition_id;
         for (unsigned i = 0; i < SIM_JOB_GROUPS; i++)
                 c->groups[i].rate = rates[i];
-        STATE_SET_OBSERVER(&c->observer);
+        set_observer(&c->observer);
         return c;
 }
 
 struct sim_jobs *sim_jobs_free(struct sim_jobs *c) {
-        STATE_SET_OBSERVER(NULL);
+        set_observer(NULL);
         free(c);
         return NULL;
 }
