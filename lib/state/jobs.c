@@ -268,16 +268,15 @@ static int apply_run(struct group *g, uint64_t offset) {
         if (group_lease(g, offset))
                 return GROUP_STALE;
 
-        w = group_waiting(g, offset);
-        if (!w || w->n_failures == 0) { /* a job that has failed was due before */
-                if (unmark(g, MARK_EARLY, 0, g->first_offset) < 0)
-                        return -ENOMEM;
-                if (g->groups->jobs.n_marks >= JOB_MARKS_MAX)
-                        return GROUP_FULL; /* I3 */
-                if (mark(&g->groups->jobs, key_of(g, MARK_EARLY), offset) < 0)
-                        return -ENOMEM;
-        }
+        /* A job that has failed needs the mark too, because the clock may have been set back since. */
+        if (unmark(g, MARK_EARLY, 0, g->first_offset) < 0)
+                return -ENOMEM;
+        if (g->groups->jobs.n_marks >= JOB_MARKS_MAX)
+                return GROUP_FULL; /* I3 */
+        if (mark(&g->groups->jobs, key_of(g, MARK_EARLY), offset) < 0)
+                return -ENOMEM;
 
+        w = group_waiting(g, offset);
         group_touch(g->groups, g);
         pending = delays_pending(&g->groups->delays, g->partition->id);
         if (pending && offsets_has(pending, offset))

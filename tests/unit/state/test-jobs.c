@@ -244,8 +244,11 @@ static void run(struct model *m, unsigned i, uint64_t at) {
                   state == JOBS_NONE      ? GROUP_ALREADY
                   : state == JOBS_RUNNING ? GROUP_STALE
                                           : GROUP_DONE);
-        if (state < JOBS_RUNNING)
-                m->messages[i][at].due_ms = 0;
+        if (state >= JOBS_RUNNING)
+                return;
+        /* Without the mark, the fetch defers a job whose due time lies ahead, even one that has failed. */
+        ASSERT_TRUE(job_has_mark(group_of(m, i), MARK_EARLY, at));
+        m->messages[i][at].due_ms = 0;
 }
 
 /* A job that has left the delay index early is deferred by the fetch, which this model lacks. */
