@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Compiles the Java programs into build/interop/classes and vets the Go programs. Any warning is an error.
-# `make lint-interop` runs it, after it has fetched Kafka's jars.
+# Compiles the Java programs, including the benchmark's, into build/interop/classes and vets the Go programs.
+# Any warning is an error. `make lint-interop` runs it, after it has fetched Kafka's jars.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -12,7 +12,7 @@ done
 
 # The path and classfile warnings are about the libraries' own manifests and annotations.
 javac -J-XX:TieredStopAtLevel=1 -Xlint:all,-path,-classfile -Werror -proc:none -d build/interop/classes \
-        -cp 'build/kafka/*:build/interop/flink/*:build/interop/spring/*' tests/interop/java/*.java
+        -cp 'build/kafka/*:build/interop/flink/*:build/interop/spring/*' tests/interop/java/*.java tests/bench/*.java
 
 cd tests/interop/go
 go vet ./...

@@ -1,12 +1,13 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Kafka Connect in distributed mode, with Debezium reading PostgreSQL.
+# Kafka Connect in distributed mode, with Debezium reading PostgreSQL, and with Kafka's file source.
 
 load ../lib/drmq
 load ../lib/cluster
 load ../kafka/scenario
 load interop
+load exactly-once
 
 teardown() {
         stop_all
@@ -35,7 +36,7 @@ start_postgres() {
 }
 sql() { psql -X -q -A -t -v ON_ERROR_STOP=1 -c "$1"; }
 
-start_worker() {
+start_worker() { # [SETTING]...
         cat >worker.properties <<END
 bootstrap.servers=$KAFKA
 group.id=connect
@@ -49,6 +50,7 @@ offset.storage.topic=connect-offsets
 status.storage.topic=connect-status
 offset.flush.interval.ms=1000
 $(printf '%senable.metrics.push=false\n' '' producer. consumer. admin.)
+$(printf '%s\n' "$@")
 END
         start worker "${kafka_java[@]}" org.apache.kafka.connect.cli.ConnectDistributed worker.properties
 }
@@ -96,4 +98,26 @@ END
         eventually is_running
         # A worker that had lost the offsets would have read the whole table again.
         [ "$(events | jq -s 'map(select(.op == "r")) | length')" = 100 ]
+}
+
+# By default, the tasks of a lost worker are reassigned only after five minutes.
+start_exactly_once() { start_worker exactly.once.source.support=enabled scheduled.rebalance.max.delay.ms=0; }
+start_file_source() {
+        start_exactly_once
+        [ ! -e connector ] || return 0
+        eventually api health
+        api connectors/lines/config -X PUT -o connector -d @- <<END
+{"connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector", "file": "$PWD/input", "topic": "lines",
+ "exactly.once.support": "required", "value.converter": "org.apache.kafka.connect.storage.StringConverter"}
+END
+}
+
+@test "an exactly-once source writes each line of a file once while nodes and the worker are killed" {
+        # The connector needs a worker of its own minor version, which is MirrorMaker's.
+        kafka_java=("${jvm[@]}" -cp "$installed/mirror/*:$installed/file/*")
+        create_topics lines
+        start_input
+        rest=127.0.0.1:$(cluster_ports 1)
+        run_with_crashes lines worker start_file_source
+        has_once lines cat input
 }

@@ -1,12 +1,13 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Flink runs java/FlinkJob.java in an embedded cluster, with checkpoints and an at-least-once sink.
+# Flink runs java/FlinkJob.java in an embedded cluster, with checkpoints.
 
 load ../lib/drmq
 load ../lib/cluster
 load ../kafka/scenario
 load interop
+load exactly-once
 
 sums() { seq "$1" | awk '{ print $1 % 7, sum[$1 % 7] += $1 }'; }
 
@@ -23,4 +24,22 @@ round() { # FIRST LAST
         round 1 300
         without_leader numbers round 301 600
         without_coordinator round 601 900
+}
+
+start_exactly_once() {
+        local latest
+
+        mkdir -p checkpoints
+        mapfile -t latest < <(find "$PWD/checkpoints" -name _metadata | awk -F /chk- '{ print $NF + 0, $0 }' | sort -n |
+                tail -n 1 | cut -d ' ' -f 2-)
+        start flink "${jvm[@]}" -cp "$installed/flink/*:$installed/classes" FlinkJob "$PWD/checkpoints" "${latest[@]}"
+}
+
+@test "Flink's exactly-once sink writes each sum once while nodes and the job are killed" {
+        # The sink's default transaction timeout.
+        drmqctl config set transactions.max_timeout 1h
+        create_topics numbers sums
+        start_input numbers
+        run_with_crashes sums flink start_exactly_once
+        has_once sums running_sums
 }

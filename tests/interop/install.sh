@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, Debezium, and the Python and Go clients.
+# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, connectors, and the Python and Go clients.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 tests/lib/fetch-jars.sh tests/interop/jars/mirror.pom.xml build/interop/mirror
 tests/lib/fetch-jars.sh tests/interop/jars/debezium.pom.xml build/interop/plugins/debezium
+tests/lib/fetch-jars.sh tests/interop/jars/file.pom.xml build/interop/file
 
 if ! cmp -s {tests,build}/interop/python/requirements.txt; then
         /usr/bin/python3 -m venv --clear build/interop/python

@@ -1,12 +1,14 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Kafka Streams runs java/StreamsApp.java. The orders arrive newest first, so that the results depend on stored state.
+# Kafka Streams runs java/StreamsApp.java and java/StreamsSums.java. The orders arrive newest first, so that the results depend
+# on stored state.
 
 load ../lib/drmq
 load ../lib/cluster
 load ../kafka/scenario
 load interop
+load exactly-once
 
 # The event at second N has the key N % 3.
 send_events() { seq "$2" "$3" | awk '{ print $1 % 3 ":" $1 }' | send_keyed "$1"; } # TOPIC FIRST LAST
@@ -40,4 +42,13 @@ round() {
         without_coordinator send_events payments 15 29
         eventually topic_has paid paid 0
         eventually group_is shop '.lag == 0'
+}
+
+start_sums() { start streams "${kafka_java[@]}" StreamsSums "$PWD/state"; }
+
+@test "exactly_once_v2 writes each sum once while nodes and the application are killed" {
+        create_topics numbers sums
+        start_input numbers
+        run_with_crashes sums streams start_sums
+        has_once sums running_sums
 }
