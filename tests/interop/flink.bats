@@ -42,4 +42,5 @@ start_exactly_once() {
         start_input numbers
         run_with_crashes sums flink start_exactly_once
         has_once sums running_sums
+        run ! grep 'already fenced' flink.err
 }

@@ -474,8 +474,9 @@ static void serve_end(const struct change *c) {
         const bool is_commit = c->q->op == OP(COMMIT), raises = c->q->raises_epoch;
         struct transaction_status status;
 
-        if (raises &&
-            (is_previous(c, EPOCH_ENDED) || (is_previous(c, EPOCH_REVOKED) && !is_commit)) &&
+        /* A restarted Flink job repeats its commits with an older version of the request. */
+        if (((is_previous(c, EPOCH_ENDED) && (raises || is_commit)) ||
+             (is_previous(c, EPOCH_REVOKED) && raises && !is_commit)) &&
             c->t->status.phase != TRANSACTION_ONGOING) {
                 serve_end_again(c, is_commit);
                 return;

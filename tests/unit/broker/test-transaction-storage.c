@@ -19,6 +19,7 @@ struct node {
         Drmq__Proto__ProducerTransaction producer;
         int32_t sequence;
         size_t value_bytes;
+        bool keeps_epoch;
 };
 
 static struct shard *shard_of(struct node *n) {
@@ -54,7 +55,7 @@ static void request(struct node *n, Drmq__Proto__TransactionOp op) {
         q.producer_id = n->producer.producer_id;
         q.epoch = n->producer.epoch;
         q.timeout_ms = 900000;
-        q.raises_epoch = true;
+        q.raises_epoch = !n->keeps_epoch;
         r = broker_client_wait(&n->c,
                                broker_client_send(&n->c, FRAME_TRANSACTION, &q, NULL, 0, NULL, 0));
         m = broker_reply_message(
@@ -219,6 +220,19 @@ TEST(compaction_keeps_committed_values_and_drops_the_rest) {
         ASSERT_STREQ(settled(&n), "a......c.b...");
         restart(&n, /* power_cut= */ true);
         ASSERT_STREQ(contents(&n), "a......c.b...");
+        end(&n);
+}
+
+TEST(a_commit_that_raised_the_epoch_can_be_repeated_in_an_older_version) {
+        struct node n;
+
+        begin(&n);
+        send_ended(&n, "a", OP(COMMIT));
+        restart(&n, /* power_cut= */ false);
+        n.producer.epoch--;
+        n.keeps_epoch = true;
+        request(&n, OP(COMMIT));
+        ASSERT_STREQ(contents(&n), "a|");
         end(&n);
 }
 
