@@ -310,12 +310,15 @@ static void end_queried(struct broker *b, struct shard *s, const struct transact
         Drmq__Proto__TransactionRequest end = call->message;
         _cleanup_(mem_freep) uint64_t *ids = NULL;
         struct byte_writer operations = {};
-        size_t n_allocated = 0;
+        size_t n = 0;
 
         if (phase == TRANSACTION_ONGOING || !w || !w->id || w->number != end.number)
                 return;
         LIST_FOREACH(&w->ranges, range, struct open_range, of_writer)
-                if (grow(ids, n_allocated, end.n_partition_id + 1))
+                n++;
+        ids = new (uint64_t, n + 1);
+        LIST_FOREACH(&w->ranges, range, struct open_range, of_writer)
+                if (ids)
                         ids[end.n_partition_id++] = range->partition->id;
         end.partition_id = ids;
         end.is_commit = phase == TRANSACTION_COMMITTING || phase == TRANSACTION_COMMITTED;
