@@ -202,8 +202,9 @@ static const struct sim_focus focuses[] = {
                 .fault_usec = 12 * USEC_PER_SEC,
                 .n_servers = 3,
                 .parts = SIM_PART_TRANSACTIONS | SIM_PART_CLEANER,
-                .acts = CRASHES | CUTS | ACT(PAUSE) | ACT(BAD_NETWORK) | ACT(LATE_BYTES),
-                .pause_max_usec = USEC_PER_SEC,
+                .acts = CRASHES | CUTS | ACT(PAUSE) | ACT(BAD_NETWORK) | ACT(LATE_BYTES) |
+                        ACT(SLOW_DISK),
+                .pause_max_usec = 400 * USEC_PER_MSEC,
                 .value_bytes_max = 100,
         },
         {

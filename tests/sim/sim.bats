@@ -306,7 +306,7 @@ exercised() {
 }
 
 @test "planted: a commit is confirmed before its decision is logged" {
-        found decide-early transaction-races atomic
+        found decide-early transaction-races atomic isolated
 }
 
 @test "planted: a transaction is opened after its end" {
