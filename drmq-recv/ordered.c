@@ -616,6 +616,8 @@ static int begin(struct ordered *o, const struct heartbeat_config *heartbeat) {
 }
 
 static void commit_last(struct ordered *o) {
+        if (!o->heartbeat.member[0]) /* it has failed before it joined the group */
+                return;
         interrupt_hold(true);
         write_letters(o, /* is_last= */ true);
         if (o->error < 0) /* it may be past messages that were never begun */

@@ -59,8 +59,10 @@ static int describe_target(struct pipeline *p) {
         if (p->n_partitions == 0) /* it stays fixed, so that an input keeps its partition */
                 p->n_partitions = (uint32_t) MAX(t->n_partitions, (size_t) 1);
         r = drmq_topic_settings(p->client, p->config->worker.to, settings);
-        if (r >= 0)
-                p->message_bytes_max = settings[DRMQ_SETTING_MAX_MESSAGE_BYTES] ?: UINT64_MAX;
+        if (r < 0)
+                return r;
+        p->message_bytes_max = settings[DRMQ_SETTING_MAX_MESSAGE_BYTES] ?: UINT64_MAX;
+        p->needs_keys = settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT;
         return r;
 }
 
@@ -157,8 +159,10 @@ int pipeline_add(struct pipeline *p, const struct drmq_outgoing *m) {
          * the encoding, whose exact size is not known yet. */
         n_encoded = n_bytes + BATCH_HEADER_BYTES + RECORD_OVERHEAD_BYTES_MAX +
                     m->n_headers * HEADER_OVERHEAD_BYTES;
-        if (n_encoded > p->message_bytes_max)
-                (void) describe_target(p); /* the limit may have been raised */
+        if (n_encoded > p->message_bytes_max || (p->needs_keys && !m->key))
+                (void) describe_target(p); /* the settings may have changed */
+        if (p->needs_keys && !m->key)
+                return -ENOKEY;
         if (n_encoded > p->message_bytes_max || n_bytes > MESSAGE_BYTES_MAX)
                 return -EMSGSIZE;
 

@@ -22,6 +22,7 @@ struct pipeline {
         usec_t timeout_usec;        /* of the producer's transactions */
         uint32_t n_partitions;      /* of the target */
         uint64_t message_bytes_max; /* likewise */
+        bool needs_keys;            /* the target is compacted */
         struct output **outputs;    /* the oldest first */
         size_t n, n_allocated, n_bytes;
         usec_t first_usec;   /* when the oldest one was added */

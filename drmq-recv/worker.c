@@ -376,6 +376,9 @@ static int ack_with_output(struct worker *w, struct job *j) {
                 tell_failure(w, j, "finished after the lease expired, so its output was not sent");
                 return 0;
         }
+        if (r == -ENOKEY)
+                return fail_because(
+                        w, j, "has no key for its output, which the compacted target requires");
         if (r == -EMSGSIZE) {
                 char what[TOPIC_NAME_MAX + 80];
 

@@ -53,9 +53,12 @@ int atomic_retry(struct sender *s, const struct drmq_outgoing *m, int r) {
         if (r >= 0)
                 r = drmq_producer_send(s->producer, m);
         if (r < 0)
-                a->obstacle = mem_asprintf("%s. It cannot be sent as a transaction either: %s",
+                a->obstacle = mem_asprintf("%s. It cannot be sent as a transaction either: %s%s",
                                            reason,
-                                           drmq_client_error(s->client));
+                                           drmq_client_error(s->client),
+                                           strstr(drmq_client_error(s->client), "max_timeout")
+                                                   ? ". Lower --transaction-timeout"
+                                                   : "");
         return r;
 }
 

@@ -104,6 +104,19 @@ static void describe_offset(struct entry_text *t, char *line, size_t n_line) {
                         producer_id);
 }
 
+static void describe_dependency(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t shard = byte_reader_uleb(b), index = byte_reader_uleb(b);
+
+        if (shard == 0)
+                (void) snprintf(line, n_line, "transactions depend on no other shard");
+        else
+                (void) snprintf(line,
+                                n_line,
+                                "transactions depend on shard %" PRIu64 " up to index %" PRIu64,
+                                shard,
+                                index);
+}
+
 void describe_transaction(struct entry_text *t, char *line, size_t n_line) {
         const uint8_t op = byte_reader_u8(&t->bytes);
 
@@ -113,6 +126,8 @@ void describe_transaction(struct entry_text *t, char *line, size_t n_line) {
                 describe_boundary(&t->bytes, op == TRANSACTION_OP_OPEN, line, n_line);
         else if (op == TRANSACTION_OP_OFFSET)
                 describe_offset(t, line, n_line);
+        else if (op == TRANSACTION_OP_DEPEND)
+                describe_dependency(&t->bytes, line, n_line);
         else {
                 (void) snprintf(line, n_line, "unknown transaction operation %u", op);
                 t->bytes.failed = true;

@@ -663,6 +663,7 @@ int client_topic_offsets(drmq_client *c,
                          const struct drmq_topic_info *topic,
                          enum drmq_from from,
                          int64_t value,
+                         bool is_uncommitted,
                          struct drmq_offset_info **ret) {
         Drmq__Proto__OffsetsRequest m = DRMQ__PROTO__OFFSETS_REQUEST__INIT;
         _cleanup_(mem_freep) Drmq__Proto__OffsetQuery **pointers = NULL;
@@ -687,6 +688,7 @@ int client_topic_offsets(drmq_client *c,
                         queries[i].partition_id = topic->partitions[run.numbers[i]].id;
                         queries[i].kind = (Drmq__Proto__OffsetKind) kind;
                         queries[i].time_ms = value;
+                        queries[i].uncommitted = is_uncommitted;
                         pointers[i] = &queries[i];
                 }
                 m.n_query = run.n;
@@ -722,7 +724,8 @@ _public_ int drmq_topic_offsets(drmq_client *c,
         client_forget(c);
         r = client_find_topic(c, name, &topic);
         if (r >= 0)
-                r = client_topic_offsets(c, topic, from, value, &offsets);
+                r = client_topic_offsets(
+                        c, topic, from, value, /* is_uncommitted= */ false, &offsets);
         if (r < 0)
                 return r;
 

@@ -466,12 +466,14 @@ _public_ int drmq_topic_purge(drmq_client *c,
         if (r >= 0)
                 r = check_purge(c, ts.topics, partition, before);
         if (r >= 0 && before == DRMQ_FROM_TIME)
-                r = client_topic_offsets(c, ts.topics, DRMQ_FROM_END, 0, &ends);
+                r = client_topic_offsets(
+                        c, ts.topics, DRMQ_FROM_END, 0, /* is_uncommitted= */ true, &ends);
         if (r >= 0)
                 r = client_topic_offsets(c,
                                          ts.topics,
                                          before == DRMQ_FROM_TIME ? before : DRMQ_FROM_END,
                                          value,
+                                         /* is_uncommitted= */ true,
                                          &offsets);
         if (r < 0)
                 return r;

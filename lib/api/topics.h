@@ -23,11 +23,12 @@ int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info *
 void client_take_partition(drmq_client *c,
                            const Drmq__Proto__PartitionStatus *s,
                            struct drmq_partition_info *p);
-/* As drmq_topic_offsets(). */
+/* As drmq_topic_offsets(). @is_uncommitted: open transactions do not hold back the end. */
 int client_topic_offsets(drmq_client *c,
                          const struct drmq_topic_info *topic,
                          enum drmq_from from,
                          int64_t value,
+                         bool is_uncommitted,
                          struct drmq_offset_info **ret);
 /* Returns -EOPNOTSUPP if the cluster is below feature level @needed. @features: a plural for the message. */
 int client_check_level(drmq_client *c, uint32_t needed, const char *features);

@@ -97,6 +97,21 @@ static void check_stranger(struct ending *e, const struct transaction_writer *w)
                 report_split(e, w->id, home, "ends before its outcome");
 }
 
+/* A restore or a recovery has ended each log with a membership entry of its own. */
+static uint64_t original_end(const struct state *s) {
+        return s->index - (s->index > 0 && s->membership_index == s->index);
+}
+
+static void check_dependencies(struct ending *e, const struct transactions *ts) {
+        for (size_t i = 0; i < ts->n_dependencies; i++) {
+                const struct transaction_dependency *d = ts->dependencies + i;
+                const struct state *s = state_of(e, d->shard);
+
+                if (!s || original_end(s) < d->index)
+                        report_split(e, /* id= */ NULL, d->shard, "ends before its commit");
+        }
+}
+
 static void find_splits(struct ending *e) {
         for (size_t i = 0; i < e->n; i++)
                 MAP_FOREACH(&e->states[i]->transactions.ids, n)
@@ -104,6 +119,9 @@ static void find_splits(struct ending *e) {
         for (size_t i = 0; i < e->n; i++)
                 MAP_FOREACH(&e->states[i]->transactions.writers, n)
                         check_stranger(e, CONTAINER_OF(n, struct transaction_writer, by_producer));
+        /* This finds every split, also of a forgotten id, but it cannot name the transaction. */
+        for (size_t i = 0; i < e->n && e->sums.n_split == 0; i++)
+                check_dependencies(e, &e->states[i]->transactions);
 }
 
 /* ---- Ending ---- */
@@ -199,6 +217,12 @@ static int forget_ids(const struct ending *e, size_t i) {
                      n = map_next(n))
                         transaction_write_forget(&w,
                                                  CONTAINER_OF(n, struct transaction, by_id)->id);
+                r = apply(e, i, &w);
+        }
+        if (r >= 0 && ts->n_dependencies > 0) {
+                struct byte_writer w = {};
+
+                transaction_write_dependency(&w, (struct transaction_dependency){});
                 r = apply(e, i, &w);
         }
         return r;

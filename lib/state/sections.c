@@ -48,6 +48,10 @@ static const struct section sections[] = {
         { 25, key_window_is_used, key_window_encode, key_window_apply },
         { 26, failures_are_used, failures_encode, failures_decode },
         { 27, transaction_rules_are_used, transaction_rules_encode, transaction_rules_decode },
+        { 28,
+          transaction_dependencies_are_used,
+          transaction_dependencies_encode,
+          transaction_dependencies_decode },
         { 0 },
 };
 

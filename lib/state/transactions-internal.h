@@ -15,3 +15,4 @@ void transaction_writers_done(struct state *s);
 int transaction_apply_open(struct state *s, struct byte_reader *b);
 int transaction_apply_offset(struct state *s, struct byte_reader *b);
 int transaction_apply_end(struct state *s, struct byte_reader *b);
+int transaction_apply_dependency(struct state *s, struct byte_reader *b);

@@ -63,6 +63,7 @@ void transactions_done(struct state *s) {
         MAP_FOREACH(&s->transactions.ids, n)
                 transaction_free(&s->transactions, CONTAINER_OF(n, struct transaction, by_id));
         transaction_writers_done(s);
+        mem_free(s->transactions.dependencies);
 }
 
 /* ---- Members ---- */
@@ -297,6 +298,8 @@ int transactions_apply_op(struct state *s, struct byte_reader *b) {
                 return transaction_apply_offset(s, b);
         case TRANSACTION_OP_END:
                 return transaction_apply_end(s, b);
+        case TRANSACTION_OP_DEPEND:
+                return transaction_apply_dependency(s, b);
         default:
                 return -EBADMSG;
         }

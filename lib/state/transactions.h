@@ -30,6 +30,7 @@
  *     open     producer, number, id, timeout ms
  *     offset   producer id (8 bytes), group, partition id, blob: the operations that commit the offset
  *     end      producer, number, commit u8
+ *     depend   shard (0: forget all dependencies), index
  * An entry with such operations begins with one, so that the log writer syncs it (log/entry.h).
  */
 
@@ -56,6 +57,7 @@ enum transaction_op {
         TRANSACTION_OP_OPEN = 4,
         TRANSACTION_OP_OFFSET = 5,
         TRANSACTION_OP_END = 6,
+        TRANSACTION_OP_DEPEND = 7,
 };
 
 /* The values are also those of drmq.proto. */
@@ -183,6 +185,12 @@ struct pending_offset {
         uint8_t operations[];
 };
 
+/* A commit here is whole only if the log of that shard has the entry with this index. A participant depends
+ * on the home's decision, and the home on each participant's END. */
+struct transaction_dependency {
+        uint64_t shard, index;
+};
+
 /* Part of struct partition. */
 struct partition_transactions {
         struct list open;    /* struct open_range, by first offset */
@@ -207,6 +215,9 @@ struct transactions {
         size_t n_open_writers;
         struct map open_ranges, aborted_ranges, pending_offsets;
         size_t pending_bytes;
+
+        struct transaction_dependency *dependencies; /* the highest index for each shard */
+        size_t n_dependencies, n_dependencies_allocated;
 
         /* The partitions in which the last entry ended a transaction. In no checkpoint. */
         uint64_t *released;
@@ -269,6 +280,7 @@ void transaction_write_end(struct byte_writer *w,
                            struct producer_epoch producer,
                            uint64_t number,
                            bool is_commit);
+void transaction_write_dependency(struct byte_writer *w, struct transaction_dependency d);
 
 /* ---- For the rest of the state machine. Return: 0; -EBADMSG; -ENOMEM. ---- */
 
@@ -295,3 +307,6 @@ int transaction_ids_decode(struct state *s, struct byte_reader *b);
 bool transaction_writers_are_used(const struct state *s);
 void transaction_writers_encode(const struct state *s, struct byte_writer *w);
 int transaction_writers_decode(struct state *s, struct byte_reader *b);
+bool transaction_dependencies_are_used(const struct state *s);
+void transaction_dependencies_encode(const struct state *s, struct byte_writer *w);
+int transaction_dependencies_decode(struct state *s, struct byte_reader *b);

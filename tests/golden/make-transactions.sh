@@ -57,6 +57,8 @@ END
 start
 drmqctl shards add
 drmqctl topics create t --partitions 2
+drmqctl users add teller --no-password
+drmqctl acl allow teller write --transactional-id bank
 transact first
 save TERM early
 

@@ -218,3 +218,12 @@ bool conn_may(struct conn *c, unsigned rights, enum access_resource resource, co
 
         return (grants_rights(&g, resource, name) & rights) == rights;
 }
+
+bool conn_may_list_transaction(struct conn *c, const char *id) {
+        const struct grants g = conn_grants(c);
+        const unsigned rights = grants_rights(&g, RESOURCE_TRANSACTION, id);
+
+        if (g.rights & RIGHT_DESCRIBE || strncmp(id, "drmq-", strlen("drmq-")) != 0)
+                return rights != 0;
+        return rights & (RIGHT_READ | RIGHT_MANAGE);
+}

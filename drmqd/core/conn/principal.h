@@ -80,3 +80,6 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
 unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic);
 /* Whether the client has all of @rights. */
 bool conn_may(struct conn *c, unsigned rights, enum access_resource resource, const char *name);
+/* Whether a list may show a transactional id. All users of the tools share one rule for generated ids, so
+ * such an id is a secret of its producer: the right to write does not reveal it. */
+bool conn_may_list_transaction(struct conn *c, const char *id);

@@ -111,7 +111,7 @@ static bool is_listed(const struct kafka_call *call, const Drmq__Proto__Transact
                                                producer_compare)) &&
                (l->duration_ms < 0 ||
                 clock_now_ms(&call->broker->clock) - t->begun_ms > l->duration_ms) &&
-               kafka_may_use_transaction(call, t->id) &&
+               conn_may_list_transaction(call->conn, t->id) &&
                (!l->program || id_matches(l->program, t->id));
 }
 

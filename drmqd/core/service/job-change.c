@@ -396,6 +396,15 @@ static bool request_is_valid(const Drmq__Proto__JobChangeRequest *q) {
                (unsigned) q->action <= DRMQ__PROTO__JOB_ACTION__JOB_DELETE;
 }
 
+static bool is_held_back(const struct shard *s, const Drmq__Proto__JobChangeRequest *q) {
+        const struct partition *p = state_partition(s->state, q->partition_id);
+
+        for (size_t i = 0; p && i < q->n_offset; i++)
+                if (q->offset[i] >= partition_stable_offset(p) && q->offset[i] < p->next_offset)
+                        return true;
+        return false;
+}
+
 void handle_job_change(struct request *r) {
         _cleanup_(message_freep) void *message = NULL;
         const Drmq__Proto__JobChangeRequest *q;
@@ -431,6 +440,15 @@ void handle_job_change(struct request *r) {
             state_position(call->shard->state, REDRIVE_GROUP, q->partition_id, &position)) {
                 request_fail(
                         r, DRMQ_ERROR_OTHER_MODE, "Group " REDRIVE_GROUP ": " GROUP_READS_ALONE);
+                job_call_free(call);
+                return;
+        }
+
+        if (is_held_back(call->shard, q)) {
+                request_fail(r,
+                             DRMQ_ERROR_TRANSACTION_STATE,
+                             "An open transaction holds back the job, so nothing was changed. Try "
+                             "again when it has ended; see drmqctl topics describe");
                 job_call_free(call);
                 return;
         }

@@ -25,6 +25,7 @@ struct completion {
         struct waiter waiter;
         size_t n_pending; /* calls, or the last entry; 0: the attempt has failed */
         bool has_failed;
+        size_t n_participants;
         struct participant participants[];
 };
 
@@ -137,6 +138,15 @@ static void on_participant_done(struct transaction_call *call) {
         if (!t || !transaction_is_decided(t->status.phase) || t->status.number != c->key.number ||
             t->status.writing.id != c->key.producer_id || ticket_is_in_flight(s, t->ticket))
                 return;
+        for (size_t i = 0; t->status.phase == TRANSACTION_COMMITTING && i < c->n_participants;
+             i++) {
+                const struct transaction_call *done = &c->participants[i].call;
+
+                if (done->shard != s->number)
+                        transaction_write_dependency(&w,
+                                                     (struct transaction_dependency){
+                                                             done->shard, done->response.index });
+        }
         c->n_pending = 1;
         propose_complete(s, t, t->status, &w, &c->waiter, on_complete);
 }
@@ -149,8 +159,10 @@ static size_t count_shards(const struct transaction *t) {
         return n;
 }
 
-static struct completion *
-completion_new(struct broker *b, const struct completion_key *key, const struct transaction *t) {
+static struct completion *completion_new(struct broker *b,
+                                         const struct shard *s,
+                                         const struct completion_key *key,
+                                         const struct transaction *t) {
         struct completion *c =
                 mem_alloc0(sizeof(*c) + count_shards(t) * sizeof(c->participants[0]));
         struct participant *p;
@@ -171,9 +183,12 @@ completion_new(struct broker *b, const struct completion_key *key, const struct 
         p = c->participants;
         for (size_t at = 0; at < t->n_members; p++) {
                 p->completion = c;
+                c->n_participants++;
                 p->call.shard = t->members[at].shard;
                 p->call.message = next_end(t, &t->status, c->partition_ids, &at);
                 p->call.message.id = c->id;
+                p->call.message.home = s->number;
+                p->call.message.home_index = s->state->index;
                 p->call.message.shard = &p->call.shard;
                 p->call.message.n_shard = 1;
                 p->call.on_done = on_participant_done;
@@ -195,7 +210,7 @@ int completion_start(struct broker *b,
         struct byte_writer operations = {};
 
         if (!c)
-                c = completion_new(b, &key, t);
+                c = completion_new(b, s, &key, t);
         if (!c)
                 return -ENOMEM;
         if (w)

@@ -34,6 +34,7 @@ static Drmq__Proto__TransactionResponse response_of(const struct shard *s,
         Drmq__Proto__TransactionResponse response = DRMQ__PROTO__TRANSACTION_RESPONSE__INIT;
 
         response.shard = s->number;
+        response.index = s->state->index;
         response.producer_id = status->current.id;
         response.epoch = status->current.epoch;
         response.number = status->number;

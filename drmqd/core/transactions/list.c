@@ -15,7 +15,7 @@ struct listing {
 };
 
 static bool is_visible(const struct listing *l, const char *id) {
-        return !l->conn || conn_may(l->conn, RIGHT_DESCRIBE, RESOURCE_TRANSACTION, id);
+        return !l->conn || conn_may_list_transaction(l->conn, id);
 }
 
 /* The home of @id, or every home if it is empty. */

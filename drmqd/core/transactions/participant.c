@@ -270,13 +270,15 @@ struct ending {
 
 static void on_ended(struct waiter *w, int error) {
         _cleanup_(mem_freep) struct ending *e = CONTAINER_OF(w, struct ending, waiter);
-        const Drmq__Proto__TransactionResponse response = DRMQ__PROTO__TRANSACTION_RESPONSE__INIT;
+        Drmq__Proto__TransactionResponse response = DRMQ__PROTO__TRANSACTION_RESPONSE__INIT;
+        struct shard *s = broker_find_shard(e->request->broker, e->shard);
 
-        if (error < 0)
-                transaction_fail_write(
-                        e->request, broker_find_shard(e->request->broker, e->shard), error);
-        else
-                request_answer(e->request, &response, NULL, 0, NULL, 0);
+        if (error < 0 || !s) {
+                transaction_fail_write(e->request, s, error);
+                return;
+        }
+        response.index = s->state->index;
+        request_answer(e->request, &response, NULL, 0, NULL, 0);
 }
 
 void participant_end(struct request *r, const Drmq__Proto__TransactionRequest *q) {
@@ -321,6 +323,8 @@ static void end_queried(struct broker *b, struct shard *s, const struct transact
                 if (ids)
                         ids[end.n_partition_id++] = range->partition->id;
         end.partition_id = ids;
+        end.home = call->response.shard;
+        end.home_index = call->response.index;
         end.is_commit = phase == TRANSACTION_COMMITTING || phase == TRANSACTION_COMMITTED;
         transaction_propose_markers(b, s, &end, &operations);
         transaction_propose(s, &operations, /* waiter= */ NULL, /* on_done= */ NULL);

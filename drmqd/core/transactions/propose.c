@@ -81,6 +81,9 @@ void transaction_propose_markers(struct broker *b,
                 propose_markers(b, s, end);
         if (writer && writer->number == end->number)
                 writer->end_ticket = shard_next_ticket(s);
+        if (end->is_commit && end->home != 0 && end->home != s->number)
+                transaction_write_dependency(
+                        w, (struct transaction_dependency){ end->home, end->home_index });
         transaction_write_end(w,
                               (struct producer_epoch){ end->producer_id, (int16_t) end->epoch },
                               end->number,

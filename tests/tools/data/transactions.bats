@@ -94,6 +94,32 @@ ended='0first 0plain 0second 1first 1second'
         done
 }
 
+@test "restore reports a split transaction whose id has been forgotten" {
+        serve
+        drmqctl shards add
+        drmqctl topics create t --partitions 2
+        seq 20 | sed 's/.*/&:before/' | drmq-send t -K : --atomic
+        stop_drmqd "$node"
+        cp -a "$data" before
+        serve
+        seq 20 | sed 's/.*/&:split/' | drmq-send t -K : --atomic
+        [ -z "$(drmqctl transactions list)" ]
+        stop_drmqd "$node"
+
+        drmq-snapshot create --dir "$data" --to whole.tar.zst
+        drmq-snapshot restore whole.tar.zst --data-dir whole
+        for shard in 1 2; do
+                cp -a "$data" split
+                rm -r split/shard-$shard
+                cp -a before/shard-$shard split
+                drmq-snapshot create --dir split --to $shard.tar.zst
+                run_timeout drmq-snapshot restore $shard.tar.zst --data-dir restored
+                expect 7
+                says 'may be only partly present'
+                rm -rf split restored
+        done
+}
+
 # damage_entry DIR TEXT overwrites the last occurrence of TEXT in the last segment of each data shard.
 damage_entry() {
         local shard files position

@@ -57,6 +57,27 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         [[ $output == *"no such transactional id"* ]]
 }
 
+@test "a purge passes an open transaction, and a job behind one is not reported as missing" {
+        open_transaction "$topic"
+        echo secret | drmq-send "$topic"
+        run drmqctl jobs cancel "$topic" 2
+        [[ $status -ne 0 && $output == *"open transaction holds back"* ]]
+        drmqctl topics purge "$topic" --yes
+        end_transaction TERM
+        echo after | drmq-send "$topic"
+        wait_until shows "$topic" after
+}
+
+@test "an ordered pipeline dead-letters a message that its compacted target would reject" {
+        drmqctl topics create "$topic-out" --cleanup compact
+        drmq-send "$topic" -K : a:1
+        drmq-send "$topic" keyless
+        drmq-send "$topic" -K : b:2
+        run_timeout drmq-recv "$topic" -g copy --ordered --exec cat --to "$topic-out" -e --tries 1
+        [[ $output == *"has no key"* ]]
+        shows "$topic-out" "1 2"
+}
+
 @test "a transaction of a dead producer ends at its timeout" {
         open_transaction "$topic" --transaction-timeout 3s
         end_transaction KILL
@@ -88,6 +109,10 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         drmqctl acl list app | grep -P '^app\ttransactional-id\tdrmq-\*\twrite$'
         as_app send_atomic "$topic"
         shows "$topic" "one two a b"
+
+        # Other users of the tools have the same rule.
+        open_transaction "$topic"
+        [ -z "$(as_app drmqctl transactions list)" ]
 }
 
 @test "each limit names its setting" {
