@@ -469,6 +469,7 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
                 .not_before_ms = m->deliver_at_ms,
                 .expires_at_ms = m->expires_at_ms,
                 .priority = p->priority,
+                .may_wait = !p->client->is_nonblocking,
                 .tag = m->tag,
         };
         for (;;) {

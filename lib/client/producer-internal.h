@@ -156,6 +156,7 @@ struct producer {
         size_t n_slots, n_routes;  /* n_slots: a power of two, or 0 */
         struct route *last_route;
         struct route *waiting_route; /* why producer_append() said -EAGAIN */
+        struct lane *crowded_lane;   /* likewise: it has reached PRODUCER_QUEUED_MAX */
         struct list lanes;
         struct list open;
         struct list outlets;

@@ -383,6 +383,8 @@ struct lane *lane_free(struct lane *lane) {
         if (!lane)
                 return NULL;
 
+        if (lane->route->producer->crowded_lane == lane)
+                lane->route->producer->crowded_lane = NULL;
         if (lane->open)
                 batch_detach(lane->open);
         LIST_FOREACH(&lane->batches, b, struct pending_batch, link) {

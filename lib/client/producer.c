@@ -358,10 +358,16 @@ int producer_append(struct producer *p, const struct producer_message *m) {
 
         p->is_blocked = false;
         p->waiting_route = NULL;
+        p->crowded_lane = NULL;
 
         r = producer_pick(route, m, &lane);
         if (r < 0)
                 return r;
+        if (lane->n_ready >= PRODUCER_QUEUED_MAX && m->may_wait && !p->config.is_atomic &&
+            !lane_has_times_of(lane, m)) {
+                p->crowded_lane = lane;
+                return -EAGAIN;
+        }
 
         if (p->config.is_atomic) {
                 if (producer_n_pending(p) > 0 && p->unit_lane->outlet != lane->outlet) {
@@ -448,6 +454,8 @@ void producer_unwatch(struct producer *p) {
 bool producer_is_ready(const struct producer *p) {
         if (p->waiting_route && p->waiting_route->state == ROUTE_UNKNOWN)
                 return !p->waiting_route->call;
+        if (p->crowded_lane && p->crowded_lane->n_ready >= PRODUCER_QUEUED_MAX)
+                return false;
         if (!p->is_blocked)
                 return true;
         if (p->config.is_atomic)

@@ -47,6 +47,9 @@
  * node is. */
 #define PRODUCER_REQUESTS_MAX 5u
 #define PRODUCER_BATCHES_MAX 1024u
+/* Each change of priority or times starts a batch. The buffer would hold so many of these small batches that
+ * they time out behind each other, so a caller that can wait does so at this many in one partition. */
+#define PRODUCER_QUEUED_MAX 256u
 /* Nodes forget a producer after 24 h: one idle for half of that takes a new id. */
 #define PRODUCER_IDLE_USEC (12 * USEC_PER_HOUR)
 /* Partitions may be added to a topic: asked for again this often, while it is written to. */
@@ -139,6 +142,7 @@ struct producer_message {
         int64_t not_before_ms; /* 0: at once */
         int64_t expires_at_ms; /* 0: never */
         uint8_t priority;
+        bool may_wait; /* see PRODUCER_QUEUED_MAX */
         uint64_t tag;
 };
 

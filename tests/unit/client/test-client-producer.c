@@ -679,6 +679,40 @@ TEST(a_full_buffer_says_so_and_drains) {
         run_end(&t);
 }
 
+TEST(small_batches_wait_instead_of_piling_up) {
+        struct producer_message m = {
+                .topic = "t", .value = "", .timestamp_ms = 1, .may_wait = true
+        };
+        struct run t;
+
+        run_begin(&t, 1, NULL);
+        ASSERT_OK(run_send(&t, "t", 0, 0));
+        for (m.tag = 1; m.tag < 1000; m.tag++) {
+                int r;
+
+                m.expires_at_ms = INT64_MAX / 2 + (int64_t) m.tag;
+                r = producer_append(t.producer, &m);
+                if (r == -EAGAIN) {
+                        ASSERT_FALSE(producer_is_ready(t.producer));
+                        while (!producer_is_ready(t.producer))
+                                scene_run(&t.scene, USEC_PER_MSEC);
+                        r = producer_append(t.producer, &m);
+                }
+                ASSERT_OK(r);
+                ASSERT_LT(m.tag - t.n_delivered, PRODUCER_QUEUED_MAX + 2 * PRODUCER_IN_FLIGHT_MAX);
+        }
+
+        /* A caller that cannot wait is limited by the buffer only. */
+        for (m.may_wait = false; m.tag < 1500; m.tag++) {
+                m.expires_at_ms++;
+                ASSERT_OK(producer_append(t.producer, &m));
+        }
+        run_flush(&t);
+        ASSERT_EQ(t.n_delivered, 1500);
+        ASSERT_TRUE(t.is_ordered);
+        run_end(&t);
+}
+
 TEST(a_topic_that_is_deleted_fails_its_messages_in_words) {
         struct run t;
 
