@@ -172,6 +172,7 @@ help:
 	@echo 'make COVERAGE=1 coverage  all tests, then what they reach of each file'
 	@echo 'make lint, make format    rules of the house; formatting applied'
 	@echo 'make bench                what tests/bench holds, to build/bench'
+	@echo 'make bench-jobs           the job queue, also against BullMQ; installs Redis'
 	@echo 'make bench-peers          DRMQ against Redis, RabbitMQ, NATS and beanstalkd; needs micromamba;'
 	@echo '                          ROWS= and BENCH_FLAGS= are described in tests/bench/README.md'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
@@ -320,7 +321,13 @@ $(B)/bench/%: $(B)/obj/tests/bench/%.o $(test_lib) $(core_lib) $(private_lib)
 # drmq-bench's load generator, with the protocols of other brokers.
 $(B)/bench/bench-peer: $(call objects,$(sort $(wildcard tests/bench/peers/*.c)) $(addprefix drmq-bench/,load.c plan.c report.c samples.c))
 
-.PHONY: bench bench-peers
+build/bullmq/installed: $(addprefix tests/bench/bullmq/,package.json package-lock.json .npmrc rate.mjs)
+	@tests/lib/deps.sh bullmq
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
+
+.PHONY: bench bench-jobs bench-peers
+bench-jobs: $(addprefix $(B)/bin/,$(tools))
+	$(quiet)tests/bench/jobs.sh $(BENCH_FLAGS) $(PARTS)
 bench-peers: $(addprefix $(B)/bin/,$(tools)) $(B)/bench/bench-peer
 	$(quiet)tests/bench/peers.sh $(BENCH_FLAGS) $(ROWS)
 bench: all $(filter-out $(optional_benches),$(benches)) soaker

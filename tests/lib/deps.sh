@@ -7,7 +7,7 @@
 #   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
 #   dashboard   what bundles the dashboard        browser   what lints it and tests it
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
-#   java   what fetches and runs Apache Kafka
+#   java   what fetches and runs Apache Kafka   bullmq   the peer of `make bench-jobs`
 #   containers   what `make check-containers` needs in addition to check
 set -euo pipefail
 
@@ -20,6 +20,8 @@ browser=(chromium)
 command -v npm >/dev/null || browser+=(npm)
 kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
 command -v npm >/dev/null || kafka+=(npm)
+bullmq=(redis-server)
+command -v npm >/dev/null || bullmq+=(npm)
 java=(default-jdk-headless maven)
 interop=(postgresql python3-venv)
 deb=(build-essential debhelper "${dashboard[@]}")
@@ -39,6 +41,7 @@ for arg in "$@"; do
         dashboard) packages+=("${dashboard[@]}") ;;
         browser) packages+=("${browser[@]}") ;;
         kafka) packages+=("${kafka[@]}") ;;
+        bullmq) packages+=("${bullmq[@]}") ;;
         java) packages+=("${java[@]}") ;;
         interop) packages+=("${interop[@]}") ;;
         deb) packages+=("${deb[@]}") ;;
@@ -47,7 +50,7 @@ for arg in "$@"; do
         systemd) packages+=("${systemd[@]}") ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|java|interop|systemd|containers..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|bullmq|java|interop|systemd|containers..." >&2
                 exit 2
                 ;;
         esac
