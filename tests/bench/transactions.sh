@@ -48,7 +48,7 @@ client() {
 
 # start_kafka N starts brokers with Kafka's default settings and heap, and sets $kafka_address and $kafka_pids.
 start_kafka() {
-        local n=$1 i ports voters='' directory
+        local n=$1 i ports voters='' directory deadline=$((SECONDS + 300))
 
         mapfile -t ports < <(cluster_ports $((2 * n)))
         for ((i = 0; i < n; i++)); do voters+=${voters:+,}$i@127.0.0.1:${ports[n + i]}; done
@@ -62,6 +62,7 @@ controller.quorum.voters=$voters
 listeners=PLAINTEXT://127.0.0.1:${ports[i]},CONTROLLER://127.0.0.1:${ports[n + i]}
 controller.listener.names=CONTROLLER
 log.dirs=$directory
+initial.broker.registration.timeout.ms=300000
 default.replication.factor=$n
 min.insync.replicas=$((n / 2 + 1))
 offsets.topic.replication.factor=$n
@@ -75,7 +76,14 @@ END
                 kafka_pids+=("$!") started+=("$!")
                 disown
         done
-        for ((i = 0; i < n; i++)); do wait_for is_listening "${ports[i]}"; done
+        for ((i = 0; i < n; i++)); do
+                until is_listening "${ports[i]}"; do
+                        if [ ! -e "/proc/${kafka_pids[i]}" ] || [ "$SECONDS" -ge "$deadline" ]; then
+                                die "Kafka does not start: $(tail -n 20 "$work/kafka-$n-$i.log")"
+                        fi
+                        sleep 0.2
+                done
+        done
 }
 is_listening() { (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
