@@ -74,7 +74,7 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         drmq-send "$topic" keyless
         drmq-send "$topic" -K : b:2
         run_timeout drmq-recv "$topic" -g copy --ordered --exec cat --to "$topic-out" -e --tries 1
-        [[ $output == *"has no key"* ]]
+        says "has no key"
         shows "$topic-out" "1 2"
 }
 
@@ -113,6 +113,7 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         # Other users of the tools have the same rule.
         open_transaction "$topic"
         [ -z "$(as_app drmqctl transactions list)" ]
+        end_transaction
 }
 
 @test "each limit names its setting" {
