@@ -54,24 +54,54 @@ static void warn_of_conflicts(drmq_client *c,
                                      count_shards(c, &config->topics));
 }
 
-int group_options_apply(drmq_client *c,
-                        const struct share_config *config,
-                        const struct drmq_group_setting wanted[static DRMQ_GROUP_KEYS]) {
-        struct drmq_group_setting limits[DRMQ_GROUP_KEYS];
+/* A change needs the manage right, so a worker requests none that would have no effect. */
+static bool would_change(const struct drmq_group_setting *wanted,
+                         const struct drmq_group_setting *stored) {
+        if (stored->source == DRMQ_GROUP_BY_ADMIN)
+                return false;
+        if (stored->source == DRMQ_GROUP_NOT_SET)
+                return wanted->value != DRMQ_GROUP_OFF;
+        return wanted->value != stored->value || wanted->second != stored->second;
+}
+
+static int set_limits(drmq_client *c, const char *group, const struct drmq_group_setting *wanted) {
+        struct drmq_group_setting stored[DRMQ_GROUP_KEYS], limits[DRMQ_GROUP_KEYS];
         bool has_any = false;
         size_t n = 0;
         int r;
 
-        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
+        for (enum drmq_group_key key = DRMQ_GROUP_PER_KEY; key < DRMQ_GROUP_KEYS; key++)
                 has_any = has_any || wanted[key].value > 0;
-                if (key >= DRMQ_GROUP_PER_KEY && wanted[key].value > 0)
+        if (!has_any)
+                return 0;
+
+        r = drmq_group_settings(c, group, stored, ELEMENTSOF(stored));
+        for (enum drmq_group_key key = DRMQ_GROUP_PER_KEY; r >= 0 && key < DRMQ_GROUP_KEYS; key++)
+                if (wanted[key].value > 0 && would_change(wanted + key, stored + key))
                         limits[n++] = wanted[key];
-        }
-        r = n > 0 ? drmq_group_alter(c, config->group, DRMQ_GROUP_BY_WORKER, limits, n) : 0;
-        if (r == -ECANCELED && interrupt_count() > 0)
+        if (n > 0)
+                r = drmq_group_alter(c, group, DRMQ_GROUP_BY_WORKER, limits, n);
+        if (r >= 0 || (r == -ECANCELED && interrupt_count() > 0))
                 return r;
+
+        (void) connect_error(c, r, "Cannot set the limits of group %s", group);
+        if (r == -EPERM && n > 0)
+                log_error("An administrator can set the limits with drmqctl groups alter, or grant "
+                          "the right with: drmqctl acl allow USER manage --group %s",
+                          group);
+        return r;
+}
+
+int group_options_apply(drmq_client *c,
+                        const struct share_config *config,
+                        const struct drmq_group_setting wanted[static DRMQ_GROUP_KEYS]) {
+        const int r = set_limits(c, config->group, wanted);
+        bool has_any = false;
+
         if (r < 0)
-                return connect_error(c, r, "Cannot set the limits of group %s", config->group);
+                return r;
+        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++)
+                has_any = has_any || wanted[key].value > 0;
         if (has_any)
                 warn_of_conflicts(c, config, wanted);
         return 0;

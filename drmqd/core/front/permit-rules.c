@@ -311,12 +311,11 @@ void check_group_change(struct check *k, const void *message) {
         }
 }
 
-/* A worker sets limits with the right that lets it set the tries when it joins. */
+/* A worker needs the manage right too: a limit covers all topics of the group, and outlives the worker. */
 void check_group_alter(struct check *k, const void *message) {
         const Drmq__Proto__GroupAlterRequest *q = message;
-        const unsigned to_change = q->is_worker ? RIGHT_READ : RIGHT_MANAGE;
 
-        need(k, q->n_setting > 0 ? to_change : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+        need(k, q->n_setting > 0 ? RIGHT_MANAGE : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
 }
 
 void check_transaction(struct check *k, const void *message) {

@@ -133,7 +133,7 @@ static size_t write_changes(struct byte_writer *w,
                 const Drmq__Proto__GroupStoredSetting *v = q->setting[i];
                 const struct stored old = stored_by(s, q->group, v->key, source);
 
-                /* Every worker repeats its limits when it starts. */
+                /* A worker may repeat its limits whenever it starts. */
                 if (q->is_worker && old.value == v->value && old.second == v->second)
                         continue;
                 n_new += old.value == 0 && v->value > 0;

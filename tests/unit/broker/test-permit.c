@@ -164,7 +164,7 @@ static const struct operation operations[] = {
         { &native, FRAME_GROUP_ALTER, ROLE_USER, 0, D, REQUEST(GroupAlter, group_alter, .group = "g") },
         { &native, FRAME_GROUP_ALTER, ROLE_USER, 0, M, REQUEST(GroupAlter, group_alter, .group = "g",
           ONE(setting, GroupStoredSetting, group_stored_setting, .key = 1, .value = 5)) },
-        { &native, FRAME_GROUP_ALTER, ROLE_USER, 0, R, REQUEST(GroupAlter, group_alter, .group = "g", .is_worker = true,
+        { &native, FRAME_GROUP_ALTER, ROLE_USER, 0, M, REQUEST(GroupAlter, group_alter, .group = "g", .is_worker = true,
           ONE(setting, GroupStoredSetting, group_stored_setting, .key = 6, .value = 5)) },
         { &native, FRAME_GROUP_WHY, ROLE_USER, D, D, REQUEST(GroupWhy, group_why, .group = "g", .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_JOB_LIST, ROLE_USER, R, D, REQUEST(JobList, job_list, .group = "g", .partition_id = ACCESS_PARTITION) },
