@@ -840,6 +840,11 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                         log_warning("%" PRIu64 " partition(s) are empty: their shards had no "
                                     "replica on that node",
                                     sums.n_anew);
+                if (sums.n_forgotten_ids > 0)
+                        log_warning("%" PRIu64 " de-duplication id(s) and idempotency key(s) of "
+                                    "corrupt shards were not kept: a message that is sent again "
+                                    "may be stored twice",
+                                    sums.n_forgotten_ids);
                 if (sums.has_lost_compacted)
                         log_warning("A compacted topic has lost messages, so it may now show an "
                                     "older value of a key, or a deleted key");

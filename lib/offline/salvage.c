@@ -1165,6 +1165,38 @@ static int salvage_groups(struct writer_log *l, const struct state *messages) {
         return r;
 }
 
+/* The id of a deleted partition may be given again in the copy, so its keys are left out. */
+static bool has_partitions(const struct writer_log *l, const struct key *k) {
+        for (uint32_t i = 0; i < k->n_results; i++)
+                if (!state_partition(l->state, k->results[i].partition_id))
+                        return false;
+        return true;
+}
+
+/* The keys get the time of the last entry, because time never goes back in a log. */
+static int append_keys(struct writer_log *l, const struct keys *keys) {
+        struct byte_writer w = {};
+
+        /* The new shard 0 has a time of its own, so any of its settings must count as newer. */
+        if (keys->window.as_of_ms > 0)
+                key_window_write(&w,
+                                 &(struct key_window){ keys->window.n_max,
+                                                       keys->window.age_ms,
+                                                       /* as_of_ms= */ 1 });
+        LIST_FOREACH(&keys->by_age, k, struct key, by_age) {
+                if (!has_partitions(l, k))
+                        continue;
+                l->time_ms = MAX(l->time_ms, k->time_ms);
+                key_write(&w, k);
+
+                const int r = w.size < POSITIONS_BYTES ? 0 : append_operations(l, &w);
+
+                if (r < 0)
+                        return r;
+        }
+        return w.size > 0 || w.failed ? append_operations(l, &w) : 0;
+}
+
 /* The next message of a partition gets @offset, or a higher one: what was before is lost. */
 static int fill_up(struct writer_log *l, const struct course *c, uint64_t id, uint64_t offset) {
         const struct partition *p = state_partition(l->state, id);
@@ -1179,6 +1211,7 @@ static int fill_up(struct writer_log *l, const struct course *c, uint64_t id, ui
 static int salvage_messages(struct salvage *s, uint64_t number, const struct state *messages) {
         _cleanup_(writer_log_done) struct writer_log l = {};
         _cleanup_(course_done) struct course c = {};
+        const uint64_t n_lost_before = s->sums.n_lost_places;
         struct entry e;
         int r;
 
@@ -1236,6 +1269,11 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 r = append_schedule_statuses(&l, messages);
         if (r >= 0)
                 r = salvage_groups(&l, messages);
+        /* The id of a lost message would keep its sender from storing it again. */
+        if (s->sums.n_lost_places > n_lost_before)
+                s->sums.n_forgotten_ids += messages->keys.by_hash.n_nodes;
+        else if (r >= 0)
+                r = append_keys(&l, &messages->keys);
         return r < 0 ? r : writer_log_finish(&l);
 }
 

@@ -41,7 +41,8 @@ struct salvage_sums {
         uint64_t n_anew;         /* partitions that the node had no replica of: they are empty */
         bool has_lost_compacted; /* some of the lost offsets are in a compacted topic */
         struct transaction_sums transactions;
-        uint64_t n_undecided; /* messages that are hidden because their outcome is lost */
+        uint64_t n_undecided;     /* messages that are hidden because their outcome is lost */
+        uint64_t n_forgotten_ids; /* and idempotency keys, of shards that have lost something */
         uint64_t n_users;
         bool had_other_nodes;
         enum review review;

@@ -611,3 +611,32 @@ serve() {
         expect 0
         says 'The loss is accepted'
 }
+
+@test "salvage: an intact shard keeps its de-duplication ids, and a corrupt one keeps none" {
+        local name=own-$BATS_TEST_NUMBER dir file
+        dir=$(drmqd_dir "$name")
+        export DRMQ_BROKERS=unix:$dir/socket
+        start_drmqd_as "$name"
+        drmq-send t --id i1 first-message
+        drmq-send t --id i2 second-message
+        drmq-send t third-message
+        stop_drmqd "$name"
+        mv "$dir/data" old
+
+        drmqctl log salvage old --to "$dir/data"
+        start_drmqd_as "$name"
+        drmq-send t --id i1 first-message
+        [ "$(drmq-recv t -e | xargs)" = 'first-message second-message third-message' ]
+        stop_drmqd "$name"
+        rm -r "$dir/data"
+
+        file=$(grep -rl second-message old)
+        printf X | dd of="$file" bs=1 conv=notrunc status=none seek="$(grep -abo second-message "$file" | cut -d: -f1)"
+        run_timeout drmqctl log salvage old --to "$dir/data"
+        expect 7
+        says 'de-duplication id.* not kept'
+        start_drmqd_as "$name"
+        drmq-send t --id i2 second-message
+        drmq-recv t -e | grep -x second-message
+        stop_drmqd "$name"
+}
