@@ -116,7 +116,7 @@ static int read_timing(struct http_request *q, struct drmq_schedule *s) {
 static int add_schedule(struct http_request *q, drmq_client *c) {
         static const struct drmq_outgoing defaults = { .partition = DRMQ_PARTITION_ANY,
                                                        .value = "" };
-        _cleanup_(json_message_done) struct json_message m = {};
+        _cleanup_(json_message_done) struct json_message m = { .is_value_optional = true };
         struct drmq_schedule s = { .name = http_param(q, "schedule") };
         const char *begin;
         int64_t next_ms;

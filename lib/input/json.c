@@ -581,7 +581,7 @@ static int read_fields(struct json_message *m, const struct fields *f, bool igno
         struct drmq_outgoing *out = &m->outgoing;
         int r;
 
-        if (!f->of[f->value].p && !f->of[FIELD_VALUE_BASE64].p)
+        if (!f->of[f->value].p && !f->of[FIELD_VALUE_BASE64].p && !m->is_value_optional)
                 return reject(m,
                               "the \"value\" field is missing. To send whole lines, omit --json");
 

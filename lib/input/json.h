@@ -30,6 +30,7 @@ struct json_message {
         struct message_times default_times; /* may be set: for an object without its own */
         unsigned default_priority;          /* likewise */
         bool tolerates_bad_priority;        /* may be set: use the default instead of failing */
+        bool is_value_optional;             /* may be set: use the default if it is missing */
         struct drmq_outgoing outgoing;
         struct message_times times; /* the caller applies them to outgoing */
         unsigned priority;

@@ -48,3 +48,10 @@ END
         http POST '/schedules/a%20b' -d '{"topic":"t","every":"1h","value":"v"}'
         problem 400 'schedule name'
 }
+
+@test "the value is empty by default" {
+        http POST /schedules/bare -d '{"topic":"t","every":"1h"}'
+        replies 201
+        http GET /schedules/bare
+        replies 200 '.value == ""'
+}
