@@ -130,10 +130,12 @@ static struct lane *lane_of(const struct ordered *o, const struct drmq_lease *le
                           (uint32_t) lease->partition_id);
 }
 
-static int
-on_output(void *userdata, const struct drmq_lease *lease, const struct drmq_outgoing *m) {
+static int on_output(void *userdata,
+                     const struct drmq_lease *lease,
+                     const struct drmq_outgoing *m,
+                     unsigned priority) {
         struct ordered *o = userdata;
-        const int r = lane_of(o, lease)->is_abandoned ? 0 : pipeline_add(&o->pipeline, m);
+        const int r = lane_of(o, lease)->is_abandoned ? 0 : pipeline_add(&o->pipeline, m, priority);
 
         if (r >= 0)
                 on_outcome(o, lease, DRMQ_OUTCOME_ACK); /* I1 */

@@ -19,6 +19,7 @@
 /* The names and values of the headers, the key and the value follow. */
 struct output {
         struct drmq_outgoing message;
+        unsigned priority;
         size_t n_bytes; /* of the allocation */
         struct drmq_header headers[];
 };
@@ -148,7 +149,7 @@ static const void *copy_to(char **at, const void *data, size_t size) {
         return copy;
 }
 
-int pipeline_add(struct pipeline *p, const struct drmq_outgoing *m) {
+int pipeline_add(struct pipeline *p, const struct drmq_outgoing *m, unsigned priority) {
         size_t n_bytes = m->key_size + m->value_size, n_encoded;
         struct output *o;
         char *at;
@@ -172,7 +173,7 @@ int pipeline_add(struct pipeline *p, const struct drmq_outgoing *m) {
         o = mem_alloc(n_bytes);
         if (!o)
                 return -ENOMEM;
-        *o = (struct output){ .message = *m, .n_bytes = n_bytes };
+        *o = (struct output){ .message = *m, .priority = priority, .n_bytes = n_bytes };
         at = (char *) (o->headers + m->n_headers);
         for (size_t i = 0; i < m->n_headers; i++) {
                 const struct drmq_header *h = m->headers + i;
@@ -239,8 +240,10 @@ static int attempt(struct pipeline *p,
                 (void) drmq_producer_abort(p->producer);
                 return -ESTALE;
         }
-        for (size_t i = 0; r >= 0 && i < p->n; i++)
+        for (size_t i = 0; r >= 0 && i < p->n; i++) {
+                (void) drmq_producer_set_priority(p->producer, p->outputs[i]->priority);
                 r = drmq_producer_send(p->producer, &p->outputs[i]->message);
+        }
         return finish(p, p->n);
 }
 

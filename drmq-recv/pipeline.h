@@ -41,7 +41,7 @@ int pipeline_init(struct pipeline *p,
 void pipeline_done(struct pipeline *p);
 
 /* Copies @m, whose partition is that of its input. Return: 0; -EMSGSIZE; -ENOMEM. */
-int pipeline_add(struct pipeline *p, const struct drmq_outgoing *m);
+int pipeline_add(struct pipeline *p, const struct drmq_outgoing *m, unsigned priority);
 /* Whether no further command should be started. */
 bool pipeline_is_full(const struct pipeline *p);
 /* Whether it is time to commit. @is_busy: more output is about to come. */

@@ -78,6 +78,7 @@ struct job {
         bool is_overdue;       /* it has exceeded the time limit */
         bool is_busy;
         bool has_printed;
+        unsigned priority;
         bool is_tombstone;
         bool is_empty;     /* its value has no bytes, or it is a tombstone */
         bool is_too_large; /* to be a message */
@@ -368,8 +369,13 @@ static int ack_with_output(struct worker *w, struct job *j) {
         };
         int r;
 
-        r = w->config->on_output ? w->config->on_output(w->config->userdata, &j->lease, &m)
-                                 : drmq_member_ack_with(w->member, &j->lease, &m, 1);
+        if (w->config->on_output)
+                r = w->config->on_output(w->config->userdata, &j->lease, &m, j->priority);
+        else {
+                r = drmq_member_set_priority(w->member, j->priority);
+                if (r >= 0)
+                        r = drmq_member_ack_with(w->member, &j->lease, &m, 1);
+        }
         if (r == -ENOMEM)
                 return log_oom();
         if (r == -ESTALE) {
@@ -837,6 +843,7 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         j->is_busy = true;
         j->lease = *lease;
         j->partition = m->partition;
+        j->priority = m->priority;
         j->is_tombstone = !m->value;
         j->is_empty = m->n_value == 0;
         (void) snprintf(j->topic, sizeof(j->topic), "%s", m->topic);

@@ -52,7 +52,8 @@ struct worker_config {
          * Return: 0; -EMSGSIZE; -ENOMEM. */
         int (*on_output)(void *userdata,
                          const struct drmq_lease *lease,
-                         const struct drmq_outgoing *m);
+                         const struct drmq_outgoing *m,
+                         unsigned priority);
         void *userdata;
 };
 

@@ -128,3 +128,13 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
         [[ $(why 70000 .text) == *"whose key has a backlog"* ]]
         [ "$(metric key_stalled_partitions)" = 1 ]
 }
+
+@test "--to keeps the priority, in lease and ordered groups" {
+        for priority in 0 3 1 0; do drmq-send "$topic" --priority "$priority" "$priority"; done
+        receive -n 4 --exec cat --to "$topic-leased"
+        timeout 60 drmq-recv "$topic" -g "$group-ordered" --ordered -e --exec cat --to "$topic-ordered"
+        for copy in leased ordered; do
+                drmq-recv "$topic-$copy" -e --json |
+                        jq -es 'length == 4 and all((.priority // 0) == (.value | tonumber))'
+        done
+}
