@@ -5,14 +5,14 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --transactional-id --expires --label --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
+        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --reason --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --transactional-id --expires --label --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
 
         case $prev in
         --breaker)
                 _drmq_offer on off default
                 return
                 ;;
-        --concurrency | --per-key | --lease | --tries | --backoff | --partitions | --partition | --shard | --from | --replicas | --delay | --rate | --interval | -n | --count | --timeout)
+        --concurrency | --per-key | --lease | --tries | --backoff | --partitions | --partition | --shard | --from | --replicas | --delay | --reason | --rate | --interval | -n | --count | --timeout)
                 return
                 ;;
         --before)
@@ -78,7 +78,7 @@ _drmqctl() {
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --min-compaction-lag= --max-compaction-lag= --max-message-bytes= --timestamps= --timestamp-before= --timestamp-after= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
+                        --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --reason= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --transactional-id= --expires= --label= \
                         --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
                         --produce= --consume= --requests= --connections= \

@@ -11,7 +11,7 @@ _arguments -C -s -S \
         '--json[print JSON, one object per line]' \
         '--table[print headers and units, even in a pipe]' \
         '--partitions=[topics create, alter\: number of partitions]:n: ' \
-        '--if-not-exists[topics create\: succeed if the topic already exists]' \
+        '--if-not-exists[topics create, users add, schedules add\: allow a repeat]' \
         '--with=[topics create\: use the same shards as TOPIC]:topic:_drmq_topics' \
         '--retention=[topics create, alter\: keep messages for TIME, or forever]:time:(forever default)' \
         '--retention-bytes=[topics create, alter\: trim each partition to SIZE]:size:(default)' \
@@ -33,6 +33,7 @@ _arguments -C -s -S \
         '--auto[transfer-leader\: let the balancer choose the leader again]' \
         '--partition=[topics purge, groups why, commit, reset\: the partition]:n: ' \
         '--delay=[groups nack\: redeliver after TIME]:time: ' \
+        '--reason=[groups nack\: why the attempt failed]:text: ' \
         '--rate=[dlq redrive, groups alter\: maximum message rate]:rate: ' \
         '--concurrency=[groups alter\: lease up to N messages at a time, or none]:value: ' \
         '--per-key=[groups alter\: lease up to N messages of one key, or none]:value: ' \

@@ -764,6 +764,52 @@ int groups_delete(char **args, size_t n_args, void *userdata) {
 
 /* ---- Messages that members have ---- */
 
+static bool
+find_shard(const struct drmq_topic_info *topics, size_t n, struct drmq_receipt *receipt) {
+        for (const struct drmq_topic_info *t = topics; t < topics + n; t++)
+                for (size_t i = 0; i < t->n_partitions; i++)
+                        if (t->partitions[i].id == receipt->lease.partition_id) {
+                                receipt->shard = t->partitions[i].shard;
+                                return true;
+                        }
+        return false;
+}
+
+/* Like drmq_leases_settle(), which takes no reason. */
+static int
+nack_with_reason(const struct view *v, const struct drmq_lease *leases, size_t n, int *results) {
+        const struct drmq_topic_info *topics;
+        _cleanup_(mem_freep) struct drmq_receipt *receipts = new (struct drmq_receipt, n);
+        size_t n_topics;
+        int r = receipts ? drmq_topics_list(v->client, &topics, &n_topics) : -ENOMEM;
+
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++) {
+                receipts[i].lease = leases[i];
+                results[i] = find_shard(topics, n_topics, receipts + i) ? 0 : -ENXIO;
+        }
+        for (size_t i = 0; i < n; i++) {
+                drmq_operation *op = NULL;
+
+                if (results[i] < 0)
+                        continue;
+                if (r >= 0)
+                        r = drmq_receipts_nack_with_reason(v->client,
+                                                           receipts + i,
+                                                           1,
+                                                           /* reject= */ false,
+                                                           v->delay_usec,
+                                                           v->reason,
+                                                           &op);
+                if (r >= 0)
+                        r = drmq_operation_wait(op);
+                results[i] = r < 0 ? r : drmq_operation_receipt_result(op, 0);
+                drmq_operation_free(op);
+        }
+        return r;
+}
+
 static int settle(const struct view *v, enum drmq_outcome outcome, char **args, size_t n) {
         _cleanup_(mem_freep) struct drmq_lease *leases = new (struct drmq_lease, n);
         _cleanup_(mem_freep) int *results = new (int, n);
@@ -780,7 +826,8 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
 
         for (size_t i = 0; i < n; i++)
                 results[i] = 1;
-        r = drmq_leases_settle(v->client, outcome, leases, n, v->delay_usec, results);
+        r = v->reason ? nack_with_reason(v, leases, n, results)
+                      : drmq_leases_settle(v->client, outcome, leases, n, v->delay_usec, results);
         if (r < 0 && results[0] == 1)
                 return connect_error(v->client, r, "Cannot acknowledge or nack the messages");
         for (size_t i = 0; i < n; i++) {

@@ -41,6 +41,7 @@ enum {
         ARG_WITH,
         ARG_PARTITION,
         ARG_DELAY,
+        ARG_REASON,
         ARG_RATE,
         ARG_INTERVAL,
         ARG_RETENTION,
@@ -75,7 +76,7 @@ static const struct option_spec options[] = {
         { ARG_IF_NOT_EXISTS,
           "if-not-exists",
           NULL,
-          "topics create, users add: succeed if it already exists",
+          "topics create, users add, schedules add: allow a repeat",
           true },
         { ARG_WITH, "with", "TOPIC", "topics create: use the same shards as TOPIC", true },
         { ARG_RETENTION,
@@ -160,6 +161,7 @@ static const struct option_spec options[] = {
           "topics purge, groups why, commit, reset: the partition",
           true },
         { ARG_DELAY, "delay", "TIME", "groups nack: redeliver after TIME", true },
+        { ARG_REASON, "reason", "TEXT", "groups nack: why the attempt failed", true },
         { ARG_RATE,
           "rate",
           "N[/s|/min|/h]",
@@ -327,18 +329,18 @@ static const int group_alter_options[] = { ARG_RATE,          ARG_GROUP_CONCURRE
                                            ARG_GROUP_PER_KEY, ARG_GROUP_LEASE,
                                            ARG_GROUP_TRIES,   ARG_GROUP_BACKOFF,
                                            ARG_GROUP_BREAKER, 0 };
-static const int schedule_options[] = {
-        ARG_SCHEDULE_CRON,     ARG_SCHEDULE_ZONE,  ARG_SCHEDULE_EVERY,
-        ARG_SCHEDULE_KEY,      ARG_SCHEDULE_VALUE, ARG_SCHEDULE_HEADER,
-        ARG_SCHEDULE_PRIORITY, ARG_PARTITION,      0
-};
+static const int schedule_options[] = { ARG_SCHEDULE_CRON,     ARG_SCHEDULE_ZONE,
+                                        ARG_SCHEDULE_EVERY,    ARG_SCHEDULE_KEY,
+                                        ARG_SCHEDULE_VALUE,    ARG_SCHEDULE_HEADER,
+                                        ARG_SCHEDULE_PRIORITY, ARG_PARTITION,
+                                        ARG_IF_NOT_EXISTS,     0 };
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
 static const int recover_options[] = { ARG_DATA_DIR, ARG_SHARD, ARG_ACCEPT_LOSS, 0 };
 static const int why_options[] = { ARG_PARTITION, 0 };
 static const int reset_options[] = { ARG_TO, ARG_PARTITION, ARG_YES, 0 };
-static const int nack_options[] = { ARG_DELAY, 0 };
+static const int nack_options[] = { ARG_DELAY, ARG_REASON, 0 };
 static const int top_options[] = { ARG_INTERVAL, 'n', 0 };
 static const int redrive_options[] = { ARG_RATE, 0 };
 static const int jobs_options[] = { ARG_STATE, ARG_LIMIT, ARG_CURSOR, 0 };
@@ -1201,6 +1203,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 if (r >= 0)
                         arg_view.partition = (uint32_t) v;
                 return r;
+        case ARG_REASON:
+                arg_view.reason = value;
+                return 0;
         case ARG_DELAY:
                 return options_delay(o, value, &arg_view.delay_usec);
         case ARG_RATE:

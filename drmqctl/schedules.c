@@ -75,6 +75,76 @@ static int fail(const struct view *v, int r, const char *verb) {
         return r == -EINVAL ? EXIT_USAGE : r;
 }
 
+static bool bytes_differ(const void *a, size_t n_a, const void *b, size_t n_b) {
+        return a && b ? n_a != n_b || memcmp(a, b, n_a) != 0 : a != b;
+}
+
+static bool headers_differ(const struct drmq_schedule *a, const struct drmq_schedule *b) {
+        if (a->n_headers != b->n_headers)
+                return true;
+        for (size_t i = 0; i < a->n_headers; i++) {
+                const struct drmq_header *x = a->headers + i, *y = b->headers + i;
+
+                if (!streq(x->name, y->name) ||
+                    bytes_differ(x->value, x->value_size, y->value, y->value_size))
+                        return true;
+        }
+        return false;
+}
+
+/* Names the first part of @old that is not as @wanted, or returns NULL. */
+static const char *find_difference(const struct drmq_schedule *old,
+                                   const struct drmq_schedule *wanted) {
+        if (!streq(old->topic, wanted->topic))
+                return "topic";
+        if (wanted->partition != DRMQ_PARTITION_ANY && old->partition != wanted->partition)
+                return "partition";
+        if (!streq(old->cron ?: "", wanted->cron ?: "") ||
+            old->every_usec / USEC_PER_MSEC != wanted->every_usec / USEC_PER_MSEC)
+                return "cron expression or interval";
+        if (!streq(old->zone ?: "UTC", wanted->zone ?: "UTC"))
+                return "zone";
+        if (old->priority != wanted->priority)
+                return "priority";
+        if (bytes_differ(old->key, old->key_size, wanted->key, wanted->key_size))
+                return "key";
+        if (bytes_differ(old->value, old->value_size, wanted->value, wanted->value_size))
+                return "value";
+        return headers_differ(old, wanted) ? "list of headers" : NULL;
+}
+
+/* Return: 0 the existing schedule is the wanted one; negative errno, logged. */
+static int check_existing(const struct view *v, int64_t *ret_next_ms) {
+        const struct drmq_schedule_info *info;
+        const char *difference;
+        size_t n;
+        const int r = drmq_schedules_list(v->client, arg_schedule.name, &info, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot compare with the existing schedule");
+        if (info->is_message_hidden)
+                return log_error_errno(
+                        -EEXIST,
+                        "Schedule %s already exists and belongs to %s. Comparing its message needs the read right on topic %s",
+                        arg_schedule.name,
+                        info->owner,
+                        info->schedule.topic);
+        difference = find_difference(&info->schedule, &arg_schedule);
+        if (difference)
+                return log_error_errno(
+                        -EEXIST,
+                        "Schedule %s already exists with a different %s. To change it, remove it and add it again",
+                        arg_schedule.name,
+                        difference);
+        if (info->problem)
+                log_warning("Schedule %s is %s: %s",
+                            arg_schedule.name,
+                            schedule_state_name(info->state),
+                            info->problem);
+        *ret_next_ms = info->next_ms;
+        return 0;
+}
+
 int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "SCHEDULE", "name", OUTPUT_TEXT },
@@ -82,7 +152,7 @@ int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
-        int64_t next_ms;
+        int64_t next_ms = 0;
         int r;
 
         if (!arg_schedule.cron == (arg_schedule.every_usec == 0)) {
@@ -93,7 +163,11 @@ int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         arg_schedule.topic = args[1];
         arg_schedule.partition = v->has_partition ? v->partition : DRMQ_PARTITION_ANY;
         r = drmq_schedule_add(v->client, &arg_schedule, &next_ms);
-        if (r < 0)
+        if (r == -EEXIST && v->if_not_exists) {
+                r = check_existing(v, &next_ms);
+                if (r < 0)
+                        return r;
+        } else if (r < 0)
                 return fail(v, r, "add");
 
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)

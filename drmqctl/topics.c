@@ -464,6 +464,32 @@ int topics_create(char **args, size_t n_args, void *userdata) {
         return tally_status(&t, "created");
 }
 
+/* A limit per key counts each partition separately. */
+static void warn_of_moved_keys(drmq_client *c, const char *topic) {
+        const struct drmq_group_info *infos;
+        const char *previous = "";
+        size_t n = 0;
+        int r = drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &infos, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
+
+                if (!streq(infos[i].topic, topic) || streq(infos[i].group, previous))
+                        continue;
+                previous = infos[i].group;
+                r = drmq_group_settings(c, previous, settings, ELEMENTSOF(settings));
+                if (r >= 0 && settings[DRMQ_GROUP_PER_KEY].value > 0 &&
+                    settings[DRMQ_GROUP_PER_KEY].value != DRMQ_GROUP_OFF)
+                        log_warning(
+                                "Group %s has a limit per key, and most keys now map to another partition. New messages of a key can run before or beside its older ones until the group has finished those",
+                                previous);
+        }
+        /* A node that is too old for the request has no such limits. */
+        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM && r != -ENOENT)
+                log_warning("Cannot check whether a group relies on the order of keys: %s",
+                            drmq_client_error(c));
+}
+
 int topics_alter(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const struct drmq_topic_info *t;
@@ -488,6 +514,8 @@ int topics_alter(char **args, size_t n_args, void *userdata) {
                 log_warning(
                         "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
                         args[0]);
+        if (grows)
+                warn_of_moved_keys(v->client, args[0]);
         return EXIT_DONE;
 }
 

@@ -19,6 +19,7 @@ struct view {
         const char *to;                 /* --to; NULL: not given */
         const char *data_dir;           /* --data-dir; NULL: not given */
         const char *with;               /* --with; NULL: not given */
+        const char *reason;             /* --reason; NULL: not given */
         usec_t timeout_usec;            /* --timeout */
         uint32_t n_replicas;            /* --replicas; 0: not given */
         bool is_rack_aware;             /* --rack-aware */

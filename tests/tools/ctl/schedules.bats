@@ -100,6 +100,20 @@ END
         drmqctl schedules remove big
 }
 
+@test "--if-not-exists accepts the same definition, and no other" {
+        local add=(drmqctl schedules add again "$topic" --if-not-exists --cron @yearly --key k --value v --header a=b)
+        first=$("${add[@]}")
+        [ "$("${add[@]}" --zone UTC --partition 0)" = "$first" ]
+        for option in cron=@monthly zone=Asia/Tokyo key=x value=x header=c=d priority=1; do
+                run_timeout "${add[@]}" "--$option"
+                expect 1
+                says "already exists with a different .*${option%%=*}"
+        done
+        drmqctl schedules remove again
+        for _ in 1 2; do drmqctl schedules add again "$topic" --if-not-exists --every 1h; done
+        drmqctl schedules remove again
+}
+
 @test "a schedule needs the right to write, and is suspended if its owner loses it" {
         for user in ann bob eve; do add_user "$user"; done
         drmqctl acl allow ann write --topic "$topic"

@@ -65,6 +65,17 @@ give_up() {
         says 'there is no group nobody'
 }
 
+@test "nack stores a reason" {
+        seq 2 | drmq-send "$topic"
+        hold 2
+        drmqctl groups nack "${leases[@]}" --delay 1h --reason 'card declined'
+        [ "$(drmqctl jobs list "$group" "$topic" --state retrying | grep -c 'card declined')" = 2 ]
+        run_timeout drmqctl groups nack "${leases[0]}" "9999-${leases[1]#*-}" --reason again
+        expect 1
+        says 'has ended'
+        says 'does not belong to an existing group'
+}
+
 @test "ack and nack by the lease that drmq-recv prints; one that has ended changes nothing" {
         seq 4 | drmq-send "$topic"
         hold 4

@@ -4,6 +4,7 @@
 # drmqctl groups alter, and the limits of drmq-recv. Rates are so low that no test depends on timing.
 
 load ../../lib/drmq
+load ../../lib/access
 topic=t$BATS_TEST_NUMBER
 group=g$BATS_TEST_NUMBER
 
@@ -80,4 +81,35 @@ take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
         run -2 drmq-recv "$topic" --rate 1/s
         run -2 drmq-recv "$topic" -g "$group" --ordered --concurrency 1
         run -1 drmqctl groups describe "$group"
+}
+
+@test "a worker needs the manage right to change a limit, but not to repeat it" {
+        TCP=$(cat "$(drmqd_dir)/address")
+        export TCP
+        fill "$topic" 1
+        add_user eve
+        drmqctl acl allow eve read --topic "$topic" --group "$group"
+        for limit in rate=1/24h concurrency=1 per-key=1; do
+                denied eve "acl allow USER manage --group $group" drmq-recv "$topic" -g "$group" -n 1 "--$limit"
+        done
+        run -1 drmqctl groups describe "$group"
+
+        timeout 30 drmq-recv "$topic" -g "$group" -n 1 --rate 100/s
+        drmqctl groups alter "$group" --concurrency 8
+        as eve drmq-recv "$topic" -g "$group" -n 1 --rate 100/s --concurrency 1 --per-key none
+        denied eve 'may not manage' drmq-recv "$topic" -g "$group" -n 1 --rate none
+
+        drmqctl acl allow eve manage --group "$group"
+        as eve drmq-recv "$topic" -g "$group" -n 1 --rate 200/s
+        [[ $(settings) == *'rate 200/s'* ]]
+}
+
+@test "adding partitions warns of each group that has a limit per key" {
+        fill "$topic" 2
+        timeout 30 drmq-recv "$topic" -g "$group" -n 1 --per-key 1
+        timeout 30 drmq-recv "$topic" -g plain -n 1
+        run -0 drmqctl topics alter "$topic" --partitions 3
+        [[ ${#lines[@]} == 1 && $output == *"Group $group has a limit per key"* ]]
+        run -0 drmqctl topics alter "$topic" --partitions 3
+        [ -z "$output" ]
 }
