@@ -311,6 +311,7 @@ has_messages() { # TOPIC N
                 ! read -r so target <"$page" || [ "$so" != .so ] || page=$root/usr/share/man/$target
                 grep -qx "\.Nm $name\( ,\)\?" "$page"
         done
-        [ "$(find "$man3" -name 'drmq_*.3' -printf '%f\n' | sed 's/\.3$//' | grep -vxE 'drmq_(client|producer|consumer|member|message|operation|ordered|admin|access)' |
+        [ "$(find "$man3" -name 'drmq_*.3' -printf '%f\n' | sed 's/\.3$//' |
+                grep -vxE 'drmq_(access|admin|client|consumer|jobs|member|message|operation|ordered|producer|schedule|transaction)' |
                 sort)" = "$(functions)" ]
 }
