@@ -2,14 +2,18 @@
 
 #include "drmq-recv/peek.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/dead-letter-name.h"
 #include "base/logging.h"
+#include "base/plural.h"
 #include "base/time.h"
 #include "cli/connect.h"
 #include "cli/interrupt.h"
 #include "drmq-recv/subscription.h"
+#include "state/offsets.h"
 
 /* What is fewer is read and dropped: it is at hand mostly. */
 #define PASS_MESSAGES_MIN 10000u
@@ -42,6 +46,9 @@ struct place {
         uint64_t first, end;
         enum standing standing;
         uint32_t n_deliveries;
+        uint64_t next_offset,
+                end_offset;  /* after the last message that was read; of the partition */
+        struct offsets gaps; /* below next_offset, where no message was read */
 };
 
 struct peek {
@@ -72,6 +79,7 @@ static bool is_wanted(const struct peek_config *c, const char *topic, uint32_t p
         return is_topic && is_partition;
 }
 
+/* Return: 1; 0 the partition is not wanted; negative errno, logged. */
 static int add_place(struct peek *p,
                      const char *topic,
                      uint32_t partition,
@@ -90,11 +98,13 @@ static int add_place(struct peek *p,
                 .partition = partition,
                 .first_offset = first_offset,
                 .is_single = is_single,
+                .next_offset = first_offset,
         };
         if (!place->topic)
                 return log_oom();
+        offsets_init(&place->gaps); /* an empty set may be moved */
         p->n_places++;
-        return 0;
+        return 1;
 }
 
 static int find_places(struct peek *p) {
@@ -126,6 +136,8 @@ static int find_places(struct peek *p) {
                 r = add_place(p, g->topic, g->partition, g->first_offset, /* is_single= */ false);
                 if (r < 0)
                         return r;
+                if (r > 0)
+                        p->places[p->n_places - 1].end_offset = g->end_offset;
         }
         if (p->n_places > 0)
                 qsort(p->places, p->n_places, sizeof(*p->places), place_compare);
@@ -211,8 +223,10 @@ int peek_new(const struct peek_config *config,
 struct peek *peek_free(struct peek *p) {
         if (!p)
                 return NULL;
-        for (size_t i = 0; i < p->n_places; i++)
+        for (size_t i = 0; i < p->n_places; i++) {
                 mem_free(p->places[i].topic);
+                offsets_done(&p->places[i].gaps);
+        }
         mem_free(p->places);
         return mem_free(p);
 }
@@ -238,6 +252,13 @@ static int ask(struct peek *p, struct place *place, uint64_t offset) {
         return 0;
 }
 
+/* Notes that no message lies between the last one and @end. Return: 0; negative errno, logged. */
+static int add_gap(struct place *place, uint64_t end) {
+        if (end > place->next_offset && offsets_add(&place->gaps, place->next_offset, end - 1) < 0)
+                return log_oom();
+        return 0;
+}
+
 int peek_look(struct peek *p, const drmq_message *m, struct shown *shown) {
         struct place key = { .topic = (char *) shown->topic, .partition = shown->partition };
         struct place *place;
@@ -247,6 +268,10 @@ int peek_look(struct peek *p, const drmq_message *m, struct shown *shown) {
         /* A partition that the group does not know yet is new to it as a whole. */
         place = bsearch(&key, p->places, p->n_places, sizeof(*p->places), place_compare);
         if (place && !place->is_single) {
+                r = add_gap(place, shown->offset);
+                if (r < 0)
+                        return r;
+                place->next_offset = shown->offset + 1;
                 if (shown->offset < place->first || shown->offset >= place->end) {
                         r = ask(p, place, shown->offset);
                         if (r < 0)
@@ -285,6 +310,64 @@ int peek_pass(struct peek *p) {
                                 p->consumer, place->topic, place->partition, place->end);
                 if (r < 0)
                         return connect_error(p->client, r, "Cannot receive from %s", place->topic);
+        }
+        return 0;
+}
+
+/* Counts the jobs in the partition's gaps. Return: 0; an error of drmq_jobs_list(). */
+static int
+count_hidden(struct peek *p, struct place *place, enum drmq_job_state state, uint64_t *n_hidden) {
+        struct drmq_job_cursor cursor = { .partition = place->partition };
+        int r = 1;
+
+        while (r > 0 && cursor.partition == place->partition) {
+                const struct drmq_job *jobs;
+                size_t n;
+
+                r = drmq_jobs_list(p->client,
+                                   p->config.group,
+                                   place->topic,
+                                   state,
+                                   &cursor,
+                                   DRMQ_JOBS_PAGE_MAX,
+                                   &jobs,
+                                   &n);
+                for (size_t i = 0; r >= 0 && i < n; i++)
+                        *n_hidden += jobs[i].id.partition == place->partition &&
+                                     offsets_has(&place->gaps, jobs[i].id.offset);
+        }
+        return MIN(r, 0);
+}
+
+int peek_finish(struct peek *p) {
+        for (struct place *place = p->places; place < p->places + p->n_places; place++) {
+                const struct drmq_topic_info *letters;
+                char name[DEAD_LETTER_NAME_SIZE];
+                uint64_t n = 0;
+                int r = drmq_consumer_is_at_end(p->consumer) ? add_gap(place, place->end_offset)
+                                                             : 0;
+
+                if (r < 0)
+                        return r;
+                if (offsets_next(&place->gaps, 0) == UINT64_MAX ||
+                    drmq_topic_describe(p->client,
+                                        dead_letter_name(p->config.group, place->topic, name),
+                                        &letters) < 0)
+                        continue;
+                for (enum drmq_job_state state = DRMQ_JOB_READY;
+                     r >= 0 && state <= DRMQ_JOB_RUNNING;
+                     state++)
+                        r = count_hidden(p, place, state, &n);
+                if (r < 0 && r != -EOPNOTSUPP)
+                        log_warning("Cannot look for retried jobs: %s",
+                                    drmq_client_error(p->client));
+                if (n > 0)
+                        log_warning("%" PRIu64 " retried %s not shown for partition %" PRIu32
+                                    " of %s; see drmqctl jobs list",
+                                    n,
+                                    plural(n, "job is", "jobs are"),
+                                    place->partition,
+                                    place->topic);
         }
         return 0;
 }

@@ -35,3 +35,5 @@ int peek_look(struct peek *p, const drmq_message *m, struct shown *shown);
 /* Passes over what the group is known to be done with. Messages of the last poll are gone then. Return: 0;
  * negative errno, logged. */
 int peek_pass(struct peek *p);
+/* Warns of retried jobs, which only a member of the group can read. Return: 0; negative errno, logged. */
+int peek_finish(struct peek *p);

@@ -260,6 +260,8 @@ static int finish(struct receiver *rc) {
         int r;
 
         r = write_out(rc);
+        if (r >= 0 && rc->config->peek && interrupt_count() == 0)
+                r = peek_finish(rc->config->peek);
         if (r < 0)
                 return r;
         return commit(rc);

@@ -178,7 +178,7 @@ int dead_letters_find(drmq_client *c,
                       const char *topic,
                       uint32_t partition,
                       uint64_t offset,
-                      uint64_t *ret_n) {
+                      struct dead_match *ret) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         int r;
 
@@ -186,12 +186,12 @@ int dead_letters_find(drmq_client *c,
         if (r < 0)
                 return r;
         r = dead_topic_look(c, &t);
-        *ret_n = 0;
+        *ret = (struct dead_match){};
         if (r == -ENOENT)
                 return 0; /* there are none, or no more */
         if (r < 0)
                 return connect_error(c, r, "Cannot search for the message in %s", t.name);
-        return read_result(c, &t, dead_letters_search(c, &t, partition, offset, UINT64_MAX, ret_n));
+        return read_result(c, &t, dead_letters_search(c, &t, partition, offset, UINT64_MAX, ret));
 }
 
 /* ---- Show ---- */

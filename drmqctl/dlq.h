@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The parts of dlq.c that jobs.c uses too. */
+/* The parts of dlq.c that jobs.c and groups.c use too. */
 
+#include "dlq/letters.h"
 #include "drmqctl/view.h"
 
 /* For a group without dead letters: checks that it exists, and reads @topic unless that is NULL.
@@ -12,3 +13,10 @@ int none_there(const struct view *v, const char *group, const char *topic);
  * ran out. */
 bool put_bytes(struct output *o, const void *p, size_t n);
 bool put_base64(struct output *o, const void *p, size_t n);
+/* Whether a message is among the dead letters of a group. Return: 0 no; 1 yes; a negative errno, logged. */
+int dead_letters_find(drmq_client *c,
+                      const char *group,
+                      const char *topic,
+                      uint32_t partition,
+                      uint64_t offset,
+                      struct dead_match *ret);

@@ -12,6 +12,7 @@
 #include "base/parse.h"
 #include "batch/batch.h"
 #include "drmqctl/schedule-text.h"
+#include "state/jobs-moved.h"
 #include "state/topic-configs.h"
 #include "state/group.h"
 
@@ -651,6 +652,18 @@ static void describe_job(unsigned op, struct byte_reader *b, char *line, size_t 
                                                  : "is a retried dead letter");
 }
 
+static void describe_moved(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
+        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
+
+        (void) snprintf(line,
+                        n_line,
+                        "partition %" PRIu64 ": %" PRIu64 " has moved for group %s",
+                        id,
+                        offset,
+                        group ?: "?");
+}
+
 static void describe_hold(struct byte_reader *b, char *line, size_t n_line) {
         const uint64_t group_id = byte_reader_uleb(b), n_resets = byte_reader_uleb(b);
         const uint64_t offset = byte_reader_uleb(b), delivery = byte_reader_uleb(b);
@@ -759,6 +772,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         case GROUP_OP_DISCARD:
         case GROUP_OP_RETRIED:
                 describe_job(op, b, line, n_line);
+                break;
+        case GROUP_OP_MOVED:
+                describe_moved(b, line, n_line);
                 break;
         case GROUP_OP_HOLD:
                 describe_hold(b, line, n_line);

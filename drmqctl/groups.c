@@ -16,7 +16,8 @@
 #include "cli/where.h"
 #include "drmqctl/groups-alter.h"
 #include "drmqctl/groups-ordered.h"
-#include "dlq/letters.h"
+#include "dlq/job-text.h"
+#include "drmqctl/dlq.h"
 #include "drmqctl/transactions.h"
 #include "drmqctl/view.h"
 
@@ -469,15 +470,57 @@ static int find_end(const struct view *v,
                     char **names,
                     uint32_t partition,
                     uint64_t offset,
-                    struct drmq_group_why *why) {
-        uint64_t n_dead = 0;
-        int r;
+                    struct drmq_group_why *why,
+                    struct dead_match *dead) {
+        const int r = dead_letters_find(v->client, names[0], names[1], partition, offset, dead);
 
-        *why = (struct drmq_group_why){ .state = "dead", .member_name = "" };
-        r = dead_letters_find(v->client, names[0], names[1], partition, offset, &n_dead);
+        *why = (struct drmq_group_why){ .state = "dead",
+                                        .n_deliveries = dead->n_deliveries,
+                                        .n_failures = dead->n_failures,
+                                        .member_name = "" };
         if (r != 0)
                 return MIN(r, 0);
-        return find_end_by_sums(v, names, partition, offset, n_dead, &why->state);
+        return find_end_by_sums(v, names, partition, offset, dead->n_seen, &why->state);
+}
+
+/* Only a listing reads the batch, so only it can tell a job from a marker or an aborted message. If the listing
+ * fails, the offset counts as a job. */
+static bool is_listed(const struct view *v, char **names, uint32_t partition, uint64_t offset) {
+        /* A job that becomes due between the two listings is in one of them. */
+        static const enum drmq_job_state states[] = { DRMQ_JOB_DELAYED, DRMQ_JOB_READY };
+
+        for (size_t i = 0; i < ELEMENTSOF(states); i++) {
+                struct drmq_job_cursor cursor = { .partition = partition, .offset = offset };
+                const struct drmq_job *jobs;
+                size_t n;
+
+                if (drmq_jobs_list(
+                            v->client, names[0], names[1], states[i], &cursor, 1, &jobs, &n) < 0 ||
+                    (n > 0 && jobs->id.partition == partition && jobs->id.offset == offset))
+                        return true;
+        }
+        return false;
+}
+
+/* Parses [PARTITION:]OFFSET. Return: 0; EXIT_USAGE or a negative errno, logged. */
+static int
+parse_job(const struct view *v, char **args, uint32_t *ret_partition, uint64_t *ret_offset) {
+        struct drmq_job_id id;
+
+        if (!strchr(args[2], ':'))
+                return parse_offset(args[2], ret_offset)
+                               ?: find_partition(v, args[1], ret_partition);
+        if (job_id_parse(args[2], &id) < 0) {
+                log_error("'%.64s' is not a job: expected OFFSET or PARTITION:OFFSET", args[2]);
+                return EXIT_USAGE;
+        }
+        if (v->has_partition && v->partition != id.partition) {
+                log_error("Job %s is not in the partition that --partition names", args[2]);
+                return EXIT_USAGE;
+        }
+        *ret_partition = id.partition;
+        *ret_offset = id.offset;
+        return 0;
 }
 
 /* For a group that reads alone. Return: 1; 0 it does not, there; a negative errno, logged. */
@@ -531,9 +574,11 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         char limit[GROUP_SETTING_TEXT_MAX] = "";
         char transaction[BLOCKING_TEXT_MAX];
+        struct dead_match dead = {};
         struct drmq_group_why why;
-        uint32_t partition;
-        uint64_t offset;
+        uint32_t partition = 0;
+        uint64_t offset = 0;
+        bool is_job = true;
         int r;
 
         (void) n_args;
@@ -541,15 +586,18 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         if (!group_name_is_valid(args[0]))
                 return log_error_errno(
                         -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, args[0]);
-        r = parse_offset(args[2], &offset);
-        if (r == 0)
-                r = find_partition(v, args[1], &partition);
+        r = parse_job(v, args, &partition, &offset);
         if (r == 0)
                 r = transactions_explain_blocking(
                         v->client, args[1], partition, offset, transaction);
         if (r != 0)
                 return r;
         r = drmq_group_why_with_order(v->client, args[0], args[1], partition, offset, &why, &order);
+        if (r >= 0 && streq(why.state, "new") && !transaction[0]) {
+                is_job = is_listed(v, args, partition, offset);
+                r = drmq_group_why_with_order(
+                        v->client, args[0], args[1], partition, offset, &why, &order);
+        }
         if (r == -ENOENT) {
                 r = find_by_position(v, args, partition, offset, &why);
                 if (r == 0)
@@ -560,9 +608,12 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 return connect_error(
                         v->client, r, "Cannot get the state of the message in group %s", args[0]);
         else if (streq(why.state, "done")) {
-                r = find_end(v, args, partition, offset, &why);
+                r = find_end(v, args, partition, offset, &why, &dead);
                 if (r < 0)
                         return r;
+        } else if (!is_job && streq(why.state, "new")) {
+                why.state = "no-job";
+                order = (struct drmq_message_order){};
         } else {
                 r = group_explain_throttle(v->client, args[0], args[1], partition, &why, limit);
                 if (r < 0)
@@ -578,7 +629,9 @@ int groups_why(char **args, size_t n_args, void *userdata) {
         output_number(o, partition);
         output_number(o, offset);
         output_text(o, why.state);
-        output_text(o, message_order_text(why.state, &order, text));
+        output_text(o,
+                    dead.is_removed ? DEAD_REMOVED_TEXT
+                                    : message_order_text(why.state, &order, text));
         if (why.n_deliveries > 0) {
                 output_number(o, why.n_deliveries);
                 output_number(o, why.n_failures);
@@ -597,7 +650,10 @@ int groups_why(char **args, size_t n_args, void *userdata) {
                 output_number(o, order.blocking_offset);
         else
                 output_none(o);
-        output_text(o, order.last_error[0] ? order.last_error : NULL);
+        output_text(o,
+                    dead.last_error[0]    ? dead.last_error
+                    : order.last_error[0] ? order.last_error
+                                          : NULL);
         output_text(o, transaction[0] ? transaction : NULL);
         return view_show(v, o);
 }

@@ -90,14 +90,6 @@ int dlq_list(char **args, size_t n_args, void *userdata);
 int dlq_show(char **args, size_t n_args, void *userdata);
 int dlq_redrive(char **args, size_t n_args, void *userdata);
 int dlq_purge(char **args, size_t n_args, void *userdata);
-/* Whether a message is among the dead letters of a group. @ret_n: so many there are of its partition; fewer
- * than it gave up where some were purged. Return: 0 no; 1 yes; a negative errno, logged. */
-int dead_letters_find(drmq_client *c,
-                      const char *group,
-                      const char *topic,
-                      uint32_t partition,
-                      uint64_t offset,
-                      uint64_t *ret_n);
 
 int offsets_show(char **args, size_t n_args, void *userdata);
 

@@ -271,14 +271,13 @@ static int resume_group(struct http_request *q, drmq_client *c) {
 /* ---- Why ---- */
 
 /* Returns 1 if the finished message is a dead letter, or was one before a redrive. */
-static int is_dead(struct http_request *q, drmq_client *c, uint64_t offset) {
+static int
+is_dead(struct http_request *q, drmq_client *c, uint64_t offset, struct dead_match *ret) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         const int r = find_letters(q, c, &t);
-        uint64_t n_seen;
 
         return r <= 0 ? r
-                      : dead_letters_search(
-                                c, &t, q->partition, offset, SEARCH_LETTERS_MAX, &n_seen);
+                      : dead_letters_search(c, &t, q->partition, offset, SEARCH_LETTERS_MAX, ret);
 }
 
 static json_t *number_or_null(bool is_known, uint64_t v) {
@@ -290,6 +289,7 @@ static int explain_message(struct http_request *q, drmq_client *c) {
         struct drmq_group_why why;
         struct drmq_message_order order;
         char text[MESSAGE_ORDER_TEXT_MAX];
+        struct dead_match dead = {};
         bool has_member;
         uint64_t offset;
         int r;
@@ -301,8 +301,10 @@ static int explain_message(struct http_request *q, drmq_client *c) {
                         q, 400, "The offset must be an integer from 0 to %" PRId64 ".", INT64_MAX);
         r = drmq_group_why_with_order(c, q->group, q->topic, q->partition, offset, &why, &order);
         if (r >= 0 && streq(why.state, "done")) {
-                r = is_dead(q, c, offset); /* this invalidates the strings of why */
+                r = is_dead(q, c, offset, &dead); /* this invalidates the strings of why */
                 why = (struct drmq_group_why){ .state = r > 0 ? "dead" : "done",
+                                               .n_deliveries = dead.n_deliveries,
+                                               .n_failures = dead.n_failures,
                                                .member_name = "" };
         }
         if (r >= 0)
@@ -316,7 +318,9 @@ static int explain_message(struct http_request *q, drmq_client *c) {
                 200,
                 json_pack("{ss? ss? ss ss sI sI ss ss? sI so so so ss? so}",
                           "last_error",
-                          order.last_error[0] ? order.last_error : NULL,
+                          dead.last_error[0]    ? dead.last_error
+                          : order.last_error[0] ? order.last_error
+                                                : NULL,
                           "limited_by",
                           limit[0] ? limit : NULL,
                           "group",
@@ -330,7 +334,8 @@ static int explain_message(struct http_request *q, drmq_client *c) {
                           "state",
                           why.state,
                           "explanation",
-                          message_order_text(why.state, &order, text),
+                          dead.is_removed ? DEAD_REMOVED_TEXT
+                                          : message_order_text(why.state, &order, text),
                           "priority",
                           (json_int_t) order.priority,
                           "blocking_offset",

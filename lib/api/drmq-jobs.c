@@ -211,7 +211,7 @@ struct change {
 
         struct drmq_job_id *wanted; /* sorted, each once */
         bool *is_found;             /* of each wanted one, among the dead letters */
-        size_t n_wanted, n_found;
+        size_t n_wanted;
 
         /* The next request: offsets in one partition, and the jobs that they stand for. */
         uint64_t offsets[JOB_CHANGE_MAX];
@@ -346,17 +346,16 @@ struct scan {
         uint64_t next, end;
 };
 
-/* Whether the letter's job is wanted, and has not been seen before. */
+/* Whether the letter's job is wanted. A job that died again after a reset has several letters. */
 static bool take_wanted(struct change *x, const struct drmq_job_id *id) {
         const struct drmq_job_id *found;
 
         if (x->n_wanted == 0)
                 return true;
         found = bsearch(id, x->wanted, x->n_wanted, sizeof(*id), id_compare);
-        if (!found || x->is_found[found - x->wanted])
+        if (!found)
                 return false;
         x->is_found[found - x->wanted] = true;
-        x->n_found++;
         return true;
 }
 
@@ -387,8 +386,7 @@ static int change_letters_of(struct change *x, const struct drmq_partition_info 
         struct scan s = { .change = x, .next = p->first_offset, .end = p->next_offset };
         int r = 0;
 
-        while (r >= 0 && !x->is_stopped && s.next < s.end &&
-               (x->n_wanted == 0 || x->n_found < x->n_wanted)) {
+        while (r >= 0 && !x->is_stopped && s.next < s.end) {
                 Drmq__Proto__JobListRequest q = DRMQ__PROTO__JOB_LIST_REQUEST__INIT;
 
                 q.partition_id = p->id;
@@ -402,6 +400,14 @@ static int change_letters_of(struct change *x, const struct drmq_partition_info 
         return r;
 }
 
+/* Returns the outcome for a job that has no dead letter. */
+static const char *why_not_dead(struct change *x, const char *topic, struct drmq_job_id id) {
+        struct drmq_group_why why;
+        const int r = drmq_group_why(x->client, x->group, topic, id.partition, id.offset, &why);
+
+        return r >= 0 && streq(why.state, "moved") ? "moved" : "not-dead";
+}
+
 static int change_letters(struct change *x, const char *topic) {
         const struct drmq_topic_info *t;
         int r;
@@ -412,9 +418,10 @@ static int change_letters(struct change *x, const char *topic) {
         for (size_t i = 0; r >= 0 && !x->is_stopped && i < x->n_wanted; i++)
                 if (!x->is_found[i])
                         report(x,
-                               (struct drmq_job_result){ .id = x->wanted[i],
-                                                         .group = x->group,
-                                                         .outcome = "not-dead" });
+                               (struct drmq_job_result){
+                                       .id = x->wanted[i],
+                                       .group = x->group,
+                                       .outcome = why_not_dead(x, topic, x->wanted[i]) });
         return r;
 }
 

@@ -85,15 +85,16 @@ const char *job_outcome_text(const char *outcome) {
                 { "already", "the dead letter was retried or deleted in the meantime" },
                 { "running", "a worker already has it" },
                 { "finished", "the group has already finished it" },
+                { "moved", "it was retried, and has a new id since then; see jobs list" },
                 { "unaffected", "this group reads by offset, and receives cancelled messages too" },
                 { "not-found", "there is no such job, or its message was deleted" },
                 { "not-dead",
-                  "it is not a dead letter of the group, or was already retried or deleted" },
+                  "no dead letter of the group has this id; a job that was retried has a new one" },
                 { "unreadable",
                   "the dead letter is corrupt, or holds a batch that cannot be decoded" },
                 { "no-partition", "its topic was re-created on other shards; use dlq redrive" },
                 { "limit",
-                  "the shard has too many cancelled or advanced jobs; purge old messages" },
+                  "the shard has too many cancelled, advanced or retried jobs; purge old messages" },
         };
 
         for (size_t i = 0; i < ELEMENTSOF(texts); i++)

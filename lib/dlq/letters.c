@@ -211,42 +211,88 @@ int dead_letters_read(drmq_client *c,
 }
 
 struct search {
+        drmq_client *client;
+        const struct dead_topic *topic;
         uint64_t partition, offset;
-        uint64_t n_left; /* letters that may still be examined */
-        uint64_t n_seen; /* of the partition */
+        uint64_t partition_id; /* 0: unknown */
+        uint64_t n_left;       /* letters that may still be examined */
+        struct dead_match *match;
         bool is_found;
 };
 
+static void describe_letter(const drmq_message *m, struct dead_match *match) {
+        uint64_t v = 0;
+        const bool has_status = dead_header_number(m, DEAD_HEADER_EXIT_STATUS, &v);
+        _cleanup_(mem_freep) char *text =
+                dead_header_text(m, has_status ? DEAD_HEADER_STDERR : DEAD_HEADER_REASON);
+        const struct failure failure = {
+                .kind = has_status ? FAILURE_EXIT : FAILURE_REASON,
+                .exit_status = (uint32_t) v,
+                .n_text = text ? strnlen(text, FAILURE_BYTES_MAX) : 0,
+                .text = (const uint8_t *) text,
+        };
+
+        (void) failure_text(&failure, match->last_error);
+        match->n_deliveries = dead_header_number(m, DEAD_HEADER_DELIVERIES, &v) ? (uint32_t) v : 0;
+        match->n_failures = dead_header_number(m, DEAD_HEADER_FAILURES, &v) ? (uint32_t) v : 0;
+}
+
+/* It stops at a letter of the message that is left. */
 static int search_letter(const drmq_message *m, void *userdata) {
+        const uint32_t place = drmq_message_partition(m);
         struct search *s = userdata;
-        uint64_t partition, offset, last;
+        uint64_t partition, id, offset, last;
+        struct known_run run = {};
+        int r = 0;
 
         if (s->n_left-- == 0)
                 return 1;
-        if (!dead_header_number(m, DEAD_HEADER_PARTITION, &partition) || partition != s->partition)
+        if (!dead_header_number(m, DEAD_HEADER_PARTITION, &partition) ||
+            partition != s->partition ||
+            (s->partition_id > 0 && dead_header_number(m, DEAD_HEADER_PARTITION_ID, &id) &&
+             id != s->partition_id))
                 return 0;
-        s->n_seen++;
+        s->match->n_seen++;
         if (!dead_header_number(m, DEAD_HEADER_OFFSET, &offset))
                 return 0;
         if (!dead_header_number(m, DEAD_HEADER_LAST_OFFSET, &last))
                 last = offset;
-        s->is_found = s->offset >= offset && s->offset <= last;
-        return s->is_found;
+        if (s->offset < offset || s->offset > last)
+                return 0;
+
+        s->is_found = true;
+        describe_letter(m, s->match);
+        if (place >= s->topic->n_partitions || drmq_message_offset(m) >= s->topic->first[place])
+                r = is_left(s->client, s->topic, m, &run);
+        s->match->is_removed = r == 0;
+        return r;
 }
 
 int dead_letters_search(drmq_client *c,
-                        struct dead_topic *t,
+                        const struct dead_topic *t,
                         uint32_t partition,
                         uint64_t offset,
                         uint64_t n_max,
-                        uint64_t *ret_n) {
-        struct search s = { .partition = partition, .offset = offset, .n_left = n_max };
+                        struct dead_match *ret) {
+        _cleanup_(mem_freep) uint64_t *first = new0(uint64_t, t->n_partitions);
+        const struct dead_topic whole = { .name = t->name,
+                                          .first = first,
+                                          .n_partitions = t->n_partitions };
+        struct search s = { .client = c,
+                            .topic = t,
+                            .partition = partition,
+                            .offset = offset,
+                            .n_left = n_max,
+                            .match = ret };
+        const struct drmq_topic_info *source;
         int r;
 
-        memset(t->first, 0, t->n_partitions * sizeof(t->first[0]));
-        t->mixed_end = mem_free(t->mixed_end);
-        r = dead_letters_read(c, t, search_letter, &s);
-        *ret_n = s.n_seen;
+        *ret = (struct dead_match){};
+        if (!first)
+                return -ENOMEM;
+        if (drmq_topic_describe(c, t->topic, &source) >= 0 && partition < source->n_partitions)
+                s.partition_id = source->partitions[partition].id;
+        r = dead_letters_read(c, &whole, search_letter, &s);
         return r < 0 ? r : s.is_found;
 }
 
@@ -268,6 +314,9 @@ const char *message_state_text(const char *state) {
                 { "expired", "the message's time to live expired" },
                 { "dead", "the message is in the dead-letter topic" },
                 { "cancelled", "the job was cancelled and will not be delivered" },
+                { "moved", "the job died and was retried, and has a new id since then" },
+                { "no-job",
+                  "the offset holds no job for this group, but for example a transaction marker, or an aborted or expired message" },
                 { "gone", "the message was deleted by retention" },
         };
 

@@ -10,6 +10,7 @@
 #include "base/macro.h"
 #include "drmq.h"
 #include "state/dead-letter.h"
+#include "state/failure-text.h"
 
 struct dead_topic {
         char *name; /* dlq.GROUP.TOPIC */
@@ -49,14 +50,26 @@ int dead_letters_read(drmq_client *c,
                       const struct dead_topic *t,
                       dead_letter_visitor_t each,
                       void *userdata);
-/* Searches up to @n_max letters, including redriven ones, for a message of the source topic. It overwrites
- * @t->first and @t->mixed_end. @ret_n: the letters of that partition that were seen. Return: 1 found; 0 not found; an error. */
+
+/* What dead_letters_search() has found. */
+struct dead_match {
+        uint64_t n_seen; /* letters of the partition */
+        bool is_removed; /* the message's letters were all retried, redriven or deleted */
+        uint32_t n_deliveries, n_failures;
+        char last_error[FAILURE_SUMMARY_SIZE];
+};
+
+#define DEAD_REMOVED_TEXT                                                                          \
+        "the message died, and its dead letter was since retried, redriven or deleted"
+
+/* Searches up to @n_max letters, including redriven ones, for a message of the source topic.
+ * Return: 1 found; 0 not found; an error. */
 int dead_letters_search(drmq_client *c,
-                        struct dead_topic *t,
+                        const struct dead_topic *t,
                         uint32_t partition,
                         uint64_t offset,
                         uint64_t n_max,
-                        uint64_t *ret_n);
+                        struct dead_match *ret);
 
 /* Describes a state of drmq_group_why(), or "acknowledged", "expired" or "dead". NULL: it is unknown. */
 const char *message_state_text(const char *state);

@@ -22,6 +22,7 @@
 #include "offline/recover.h"
 #include "offline/store-walk.h"
 #include "offline/walk.h"
+#include "state/jobs-moved.h"
 #include "state/state.h"
 #include "state/topic-configs.h"
 
@@ -1141,6 +1142,28 @@ static int salvage_early(struct writer_log *l, const struct group *was) {
         return r < 0 || (w.size == 0 && !w.failed) ? r : append_operations(l, &w);
 }
 
+struct moved_jobs {
+        struct writer_log *log;
+        struct byte_writer operations;
+};
+
+static int append_moved(uint64_t partition_id, uint64_t offset, const char *group, void *userdata) {
+        struct moved_jobs *m = userdata;
+
+        jobs_write_moved(&m->operations, partition_id, offset, group);
+        return m->operations.size < (size_t) 1 << 20 ? 0
+                                                     : append_operations(m->log, &m->operations);
+}
+
+static int salvage_moved(struct writer_log *l, const struct state *messages) {
+        struct moved_jobs m = { .log = l };
+        const int r = jobs_each_moved(&messages->groups.jobs, append_moved, &m);
+
+        return r < 0 || (m.operations.size == 0 && !m.operations.failed)
+                       ? r
+                       : append_operations(l, &m.operations);
+}
+
 static int salvage_groups(struct writer_log *l, const struct state *messages) {
         int r = salvage_cancelled(l, messages, /* are_late= */ false);
 
@@ -1149,6 +1172,8 @@ static int salvage_groups(struct writer_log *l, const struct state *messages) {
                         r = salvage_group(l, CONTAINER_OF(n, struct group, by_id));
         if (r >= 0)
                 r = salvage_cancelled(l, messages, /* are_late= */ true);
+        if (r >= 0)
+                r = salvage_moved(l, messages);
         MAP_FOREACH(&messages->groups.by_id, n)
                 if (r >= 0)
                         r = salvage_early(l, CONTAINER_OF(n, struct group, by_id));

@@ -20,6 +20,8 @@
 #define DEAD_HEADER_GROUP "drmq-dead-group"
 #define DEAD_HEADER_TOPIC "drmq-dead-topic"
 #define DEAD_HEADER_PARTITION "drmq-dead-partition"
+/* Tells the topic from an earlier one of the same name. Letters of versions before 0.4 lack it. */
+#define DEAD_HEADER_PARTITION_ID "drmq-dead-partition-id"
 #define DEAD_HEADER_OFFSET "drmq-dead-offset"
 #define DEAD_HEADER_LAST_OFFSET "drmq-dead-last-offset" /* only with DEAD_WHY_UNDECODABLE */
 /* Set by a redrive if an undecodable batch is too large to copy: the offset of the letter that holds the raw

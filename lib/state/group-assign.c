@@ -5,6 +5,7 @@
 
 #include "base/bug.h"
 #include "state/group-keys.h"
+#include "state/jobs-moved.h"
 #include "state/state.h"
 
 /* A group that was created or reset below a dead range is done with that range when it gets there. */
@@ -15,12 +16,9 @@ static int group_skip_dead(struct group *g) {
         return g->next_offset > first ? group_finish(g, first, g->next_offset - 1) : 0;
 }
 
-/* Returns the first cancelled offset from the group's next one on, or UINT64_MAX. */
+/* Returns the first offset from the group's next one on that is cancelled or has moved, or UINT64_MAX. */
 static uint64_t group_next_cancelled(const struct group *g) {
-        struct offsets *cancelled =
-                g->groups->jobs.n_marks > 0 ? jobs_marks(g, MARK_CANCELLED) : NULL;
-
-        return cancelled ? offsets_next(cancelled, g->next_offset) : UINT64_MAX;
+        return g->groups->jobs.n_marks > 0 ? jobs_next_skipped(g, g->next_offset) : UINT64_MAX;
 }
 
 /* Moves the group past the offsets that it must not lease now: dead, cancelled and pending ones. */
@@ -30,7 +28,7 @@ static int group_skip(struct group *g, struct offsets *pending) {
                 const uint64_t first = g->next_offset, cancelled = group_next_cancelled(g);
 
                 if (r >= 0 && cancelled == first) {
-                        g->next_offset = offsets_next_gap(jobs_marks(g, MARK_CANCELLED), first);
+                        g->next_offset = jobs_skipped_end(g, first);
                         if (group_finish(g, first, g->next_offset - 1) < 0)
                                 return -ENOMEM;
                         continue;

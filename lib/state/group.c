@@ -6,6 +6,7 @@
 #include "base/bug.h"
 #include "base/parse.h"
 #include "state/group-keys.h"
+#include "state/jobs-moved.h"
 #include "state/position-metadata.h"
 #include "state/state.h"
 #include "state/timer-clock.h"
@@ -1372,6 +1373,7 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
         case GROUP_OP_RUN:
         case GROUP_OP_DISCARD:
         case GROUP_OP_RETRIED:
+        case GROUP_OP_MOVED:
                 return groups_tell_or_fail(&s->groups, jobs_apply_op(s, op, b));
         case GROUP_OP_METADATA:
                 return position_metadata_apply(s, b);

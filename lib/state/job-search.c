@@ -5,6 +5,7 @@
 
 #include "state/dead-letter.h"
 #include "state/group-internal.h"
+#include "state/jobs-moved.h"
 #include "state/state.h"
 
 /* A search looks at this many offsets or runs, so that it does not hold up the event loop. */
@@ -23,7 +24,7 @@ enum job_state job_state(struct group *g, uint64_t offset) {
                 return JOBS_NONE;
         if (group_lease(g, offset))
                 return JOBS_RUNNING;
-        if (job_has_mark(g, MARK_CANCELLED, offset) || (w && w->state == WAITING_DYING))
+        if (jobs_next_skipped(g, offset) == offset || (w && w->state == WAITING_DYING))
                 return JOBS_NONE;
         if (w && w->state == WAITING_DELAYED)
                 return w->n_failures > 0 ? JOBS_RETRYING : JOBS_DELAYED;
@@ -99,12 +100,10 @@ static uint64_t next_candidate(struct job_search *search, uint64_t offset) {
 
 /* Moves past a run of offsets that are deleted, finished, or cancelled before they were reached. */
 static uint64_t skip_ended(const struct partition *p, struct group *g, uint64_t offset) {
-        struct offsets *cancelled = g ? jobs_marks(g, MARK_CANCELLED) : NULL;
-
         offset = partition_next_live(p, offset);
         if (g)
                 offset = offsets_next_gap(&g->done, MAX(offset, g->first_offset));
-        return cancelled && offset >= g->next_offset ? offsets_next_gap(cancelled, offset) : offset;
+        return g && offset >= g->next_offset ? jobs_skipped_end(g, offset) : offset;
 }
 
 static bool next_by_offset(struct job_search *search, struct job_cursor *ret) {

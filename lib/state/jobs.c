@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "state/dead-letter.h"
 #include "state/group-internal.h"
+#include "state/jobs-moved.h"
 #include "state/state.h"
 
 /* ---- Marks ---- */
@@ -13,12 +14,14 @@ struct set_key {
         uint64_t partition_id;
         enum job_mark kind;
         uint64_t group_id;
+        const char *group_name; /* only with MARK_MOVED */
 };
 
 struct mark_set {
         struct map_node by_key;
         struct set_key key;
         struct offsets offsets;
+        char group_name[];
 };
 
 static struct mark_set *set_of(const struct map_node *n) {
@@ -30,22 +33,29 @@ static int set_compare(const void *key, const struct map_node *n) {
 
         if (a->partition_id != b->partition_id)
                 return CMP(a->partition_id, b->partition_id);
-        return a->kind != b->kind ? CMP(a->kind, b->kind) : CMP(a->group_id, b->group_id);
+        if (a->kind != b->kind)
+                return CMP(a->kind, b->kind);
+        return a->group_name ? strcmp(a->group_name, b->group_name) : CMP(a->group_id, b->group_id);
 }
 
 static struct set_key key_of(const struct group *g, enum job_mark kind) {
-        return (struct set_key){ g->partition->id, kind, kind == MARK_CANCELLED ? 0 : g->id };
+        if (kind == MARK_MOVED)
+                return (struct set_key){ g->partition->id, kind, 0, g->name };
+        return (struct set_key){ g->partition->id, kind, kind == MARK_CANCELLED ? 0 : g->id, NULL };
 }
 
 static struct mark_set *set_get(struct jobs *js, struct set_key key) {
+        const size_t name_size = key.group_name ? strlen(key.group_name) + 1 : 0;
         struct mark_set *set = set_of(map_find(&js->sets, &key));
 
         if (set)
                 return set;
-        set = new0(struct mark_set, 1);
+        set = mem_alloc0(sizeof(*set) + name_size);
         if (!set)
                 return NULL;
         set->key = key;
+        if (key.group_name)
+                set->key.group_name = memcpy(set->group_name, key.group_name, name_size);
         offsets_init(&set->offsets);
         (void) map_insert(&js->sets, &key, &set->by_key, NULL); /* it was not found */
         return set;
@@ -120,10 +130,48 @@ bool job_is_cancelled(const struct group *g, uint64_t offset) {
         return job_has_mark(g, MARK_CANCELLED, offset) && !job_has_mark(g, MARK_LATE, offset);
 }
 
-uint64_t group_n_cancelled_ahead(const struct group *g) {
-        struct offsets *cancelled = jobs_marks(g, MARK_CANCELLED);
+static uint64_t count_ahead(const struct group *g, enum job_mark kind) {
+        struct offsets *marks = jobs_marks(g, kind);
 
-        return cancelled ? offsets_count(cancelled, g->next_offset, OFFSET_MAX) : 0;
+        return marks ? offsets_count(marks, g->next_offset, OFFSET_MAX) : 0;
+}
+
+/* The two sets may overlap, and a lag must not be too low. */
+uint64_t group_n_cancelled_ahead(const struct group *g) {
+        return MAX(count_ahead(g, MARK_CANCELLED), count_ahead(g, MARK_MOVED));
+}
+
+uint64_t jobs_next_skipped(const struct group *g, uint64_t offset) {
+        struct offsets *cancelled = jobs_marks(g, MARK_CANCELLED),
+                       *moved = jobs_marks(g, MARK_MOVED);
+
+        return MIN(cancelled ? offsets_next(cancelled, offset) : UINT64_MAX,
+                   moved ? offsets_next(moved, offset) : UINT64_MAX);
+}
+
+uint64_t jobs_skipped_end(const struct group *g, uint64_t offset) {
+        struct offsets *cancelled = jobs_marks(g, MARK_CANCELLED),
+                       *moved = jobs_marks(g, MARK_MOVED);
+
+        return MAX(cancelled ? offsets_next_gap(cancelled, offset) : offset,
+                   moved ? offsets_next_gap(moved, offset) : offset);
+}
+
+int jobs_each_moved(
+        const struct jobs *js,
+        int (*each)(uint64_t partition_id, uint64_t offset, const char *group, void *userdata),
+        void *userdata) {
+        int r = 0;
+
+        MAP_FOREACH(&js->sets, n) {
+                struct mark_set *set = set_of(n);
+
+                for (uint64_t at = 0; r >= 0 && set->key.kind == MARK_MOVED &&
+                                      (at = offsets_next(&set->offsets, at)) != UINT64_MAX;
+                     at++)
+                        r = each(set->key.partition_id, at, set->group_name, userdata);
+        }
+        return r;
 }
 
 void jobs_forget(const struct group *g, enum job_mark kind) {
@@ -182,9 +230,7 @@ static int reach(struct group *g, uint64_t offset) {
 }
 
 int jobs_sweep(struct group *g, uint64_t first, uint64_t end) {
-        struct offsets *cancelled = jobs_marks(g, MARK_CANCELLED);
-
-        for (uint64_t at = first; cancelled && (at = offsets_next(cancelled, at)) < end; at++)
+        for (uint64_t at = first; (at = jobs_next_skipped(g, at)) < end; at++)
                 if (!is_done(g, at) && !is_dying(g, at) &&
                     (drop(g, at) < 0 || unmark(g, MARK_LATE, at, at + 1) < 0))
                         return -ENOMEM;
@@ -325,6 +371,45 @@ static int apply_retried(const struct group *g, uint64_t offset) {
         return GROUP_DONE;
 }
 
+/* Returns false if the name is invalid. */
+static bool read_group_name(struct byte_reader *b, char name[static TOPIC_NAME_MAX + 1]) {
+        const uint64_t n = byte_reader_uleb(b);
+
+        if (n == 0 || n > TOPIC_NAME_MAX)
+                return false;
+        for (uint64_t i = 0; i < n; i++)
+                name[i] = (char) byte_reader_u8(b);
+        name[n] = '\0';
+        return !b->failed && strlen(name) == n;
+}
+
+static void write_group_name(struct byte_writer *w, const char *name) {
+        byte_writer_uleb(w, strlen(name));
+        for (; *name; name++)
+                byte_writer_u8(w, (uint8_t) *name);
+}
+
+/* The copy is in the same entry, so the leader has checked I3 before. */
+static int
+apply_moved(struct state *s, uint64_t partition_id, uint64_t offset, struct byte_reader *b) {
+        char name[TOPIC_NAME_MAX + 1];
+        struct group *g;
+
+        if (!read_group_name(b, name))
+                return -EBADMSG;
+        if (!is_visible(state_partition(s, partition_id), offset))
+                return GROUP_UNKNOWN;
+        if (mark(&s->groups.jobs, (struct set_key){ partition_id, MARK_MOVED, 0, name }, offset) <
+            0)
+                return -ENOMEM;
+
+        g = groups_find(&s->groups, partition_id, name);
+        if (g && offset < g->next_offset && !group_lease(g, offset) &&
+            jobs_sweep(g, offset, offset + 1) < 0)
+                return -ENOMEM;
+        return GROUP_DONE;
+}
+
 int jobs_apply_op(struct state *s, unsigned op, struct byte_reader *b) {
         const uint64_t id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
 
@@ -337,6 +422,8 @@ int jobs_apply_op(struct state *s, unsigned op, struct byte_reader *b) {
                 return apply_run(groups_find_id(&s->groups, id), offset);
         case GROUP_OP_DISCARD:
                 return apply_discard(s, id, offset);
+        case GROUP_OP_MOVED:
+                return apply_moved(s, id, offset, b);
         default:
                 return apply_retried(groups_find_id(&s->groups, id), offset);
         }
@@ -347,6 +434,14 @@ void jobs_write(struct byte_writer *w, unsigned op, uint64_t id, uint64_t offset
         byte_writer_u8(w, (uint8_t) op);
         byte_writer_uleb(w, id);
         byte_writer_uleb(w, offset);
+}
+
+void jobs_write_moved(struct byte_writer *w,
+                      uint64_t partition_id,
+                      uint64_t offset,
+                      const char *group) {
+        jobs_write(w, GROUP_OP_MOVED, partition_id, offset);
+        write_group_name(w, group);
 }
 
 /* ---- Checkpoint ---- */
@@ -363,6 +458,8 @@ void jobs_encode(const struct state *s, struct byte_writer *w) {
                 byte_writer_uleb(w, set->key.partition_id);
                 byte_writer_uleb(w, set->key.kind);
                 byte_writer_uleb(w, set->key.group_id);
+                if (set->key.kind == MARK_MOVED)
+                        write_group_name(w, set->group_name);
                 offsets_encode(&set->offsets, 0, w);
         }
 }
@@ -373,13 +470,19 @@ static int decode_set(struct state *s, struct byte_reader *b) {
         const struct group *g = groups_find_id(&s->groups, group_id);
         struct jobs *js = &s->groups.jobs;
         const size_t n_sets = js->sets.n_nodes;
+        char name[TOPIC_NAME_MAX + 1];
         struct mark_set *set;
         int r;
 
-        if (b->failed || !p || kind > MARK_EARLY ||
-            (kind == MARK_CANCELLED ? group_id != 0 : !g || g->partition != p))
+        if (b->failed || !p || kind > MARK_MOVED ||
+            (kind == MARK_CANCELLED || kind == MARK_MOVED ? group_id != 0
+                                                          : !g || g->partition != p) ||
+            (kind == MARK_MOVED && !read_group_name(b, name)))
                 return -EBADMSG;
-        set = set_get(js, (struct set_key){ p->id, (enum job_mark) kind, group_id });
+        set = set_get(
+                js,
+                (struct set_key){
+                        p->id, (enum job_mark) kind, group_id, kind == MARK_MOVED ? name : NULL });
         if (!set)
                 return -ENOMEM;
         if (js->sets.n_nodes == n_sets)

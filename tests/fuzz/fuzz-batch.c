@@ -13,6 +13,7 @@
 #include "batch/envelope.h"
 #include "batch/excerpt.h"
 #include "batch/plain.h"
+#include "drmqd/core/groups/letter.h"
 
 /* A few bytes can ask for any number; more of them show nothing new. */
 #define DECOMPRESSED_MAX ((size_t) 1 << 14)
@@ -120,6 +121,15 @@ static void cut_batch(const struct batch_view *v) {
         assert(first <= offset && offset <= (uint64_t) batch_last_offset(&excerpt));
 }
 
+/* Any record can be sent to a dead-letter topic. */
+static void read_as_letter(const struct record *record) {
+        struct letter_contents letter;
+
+        letter_parse(record, /* partition= */ 0, &letter);
+        assert(letter.n_own_headers <= record->n_headers && letter.priority < PRIORITY_LEVELS);
+        touch(letter.text, letter.n_text);
+}
+
 static void read_batch(const struct batch_view *v) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         _cleanup_(builder_done) struct builder b = {};
@@ -141,6 +151,7 @@ static void read_batch(const struct batch_view *v) {
                 assert(record.offset >= v->base_offset && record.offset <= batch_last_offset(v));
                 touch(record.key, record.key_size);
                 touch(record.value, record.value_size);
+                read_as_letter(&record);
                 whole = whole && copy(&b, &record);
                 n++;
         }

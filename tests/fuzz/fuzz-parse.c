@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * Any bytes as a size, a time, a position, a list of addresses and a secret. A rejected text leaves
+ * Any bytes as a size, a time, a position, a list of addresses, a job and a secret. A rejected text leaves
  * the result alone, and an accepted address can be printed in a form that is read back the same.
  */
 
@@ -10,6 +10,7 @@
 #include "base/format.h"
 #include "base/parse.h"
 #include "cli/where.h"
+#include "dlq/job-text.h"
 
 #define UNTOUCHED 0x5ca1ab1e
 
@@ -82,6 +83,22 @@ static void fuzz_addresses(const char *text) {
         address_array_free(list, n);
 }
 
+static void fuzz_jobs(const char *text) {
+        struct drmq_job_cursor cursor, same_cursor;
+        struct drmq_job_id id, same_id;
+        char printed[JOB_CURSOR_SIZE];
+
+        if (job_id_parse(text, &id) == 0 && id.partition != DRMQ_PARTITION_ANY) {
+                assert(job_id_parse(job_id_format(id, printed), &same_id) == 0);
+                assert(same_id.partition == id.partition && same_id.offset == id.offset);
+        }
+        if (job_cursor_parse(text, &cursor) == 0) {
+                assert(job_cursor_parse(job_cursor_format(&cursor, printed), &same_cursor) == 0);
+                assert(same_cursor.partition == cursor.partition &&
+                       same_cursor.due_ms == cursor.due_ms && same_cursor.offset == cursor.offset);
+        }
+}
+
 static void fuzz_secret(const uint8_t *data, size_t n) {
         size_t offset;
         const size_t n_trimmed = auth_secret_trim(data, n, &offset);
@@ -97,6 +114,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         assert(text);
         fuzz_numbers(text);
         fuzz_addresses(text);
+        fuzz_jobs(text);
         fuzz_secret(data, n);
         mem_free(text);
         assert(mem_bytes() == before);

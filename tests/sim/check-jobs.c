@@ -8,6 +8,7 @@
 #include "batch/envelope.h"
 #include "state/dead-letter.h"
 #include "state/group-keys.h"
+#include "state/jobs-moved.h"
 #include "state/observer.h"
 #include "state/state.h"
 #include "state/timer-clock.h"
@@ -54,7 +55,7 @@ struct group_model {
         uint32_t n_resets, rate;
         int64_t credit;
         struct progress jobs[OFFSETS_MAX];
-        bool may_be_early[OFFSETS_MAX], is_cancelled[OFFSETS_MAX];
+        bool may_be_early[OFFSETS_MAX], is_cancelled[OFFSETS_MAX], has_died[OFFSETS_MAX];
         struct letter letters[OFFSETS_MAX];
         unsigned n_retries_left[SIM_JOB_IDS]; /* letters minus retries */
 };
@@ -162,7 +163,7 @@ add_letter(struct sim_jobs *c, unsigned group, uint64_t partition_id, const stru
             (!reason[0] || streq(why, "rejected") || strncmp(reason, "attempt ", 8) == 0))
                 violation(c, "reason", group, offset, "\"%s\" instead of \"%s\"", reason, expected);
 
-        m->jobs[offset].has_letter = true;
+        m->jobs[offset].has_letter = m->has_died[offset] = true;
         m->n_retries_left[id]++;
         m->letters[c->progress.n_letters[group]++].id = id;
         c->progress.letters_id[group] = partition_id;
@@ -215,10 +216,16 @@ static bool is_foreign(const struct sim_jobs *c, unsigned group, uint64_t offset
         return c->jobs[offset].owner != EVERY_GROUP && c->jobs[offset].owner != group;
 }
 
+/* Whether a retry of its dead letter has replaced the job. */
+static bool has_moved(const struct view *v, uint64_t offset) {
+        return v->m->has_died[offset] && job_has_mark(v->g, MARK_MOVED, offset);
+}
+
 /* Whether a job is unfinished, not leased, and certain to need a lease. */
 static bool is_queued(const struct view *v, uint64_t offset) {
         return !v->m->jobs[offset].is_done && v->m->jobs[offset].delivery == 0 &&
-               !v->c->jobs[offset].may_be_cancelled && !is_foreign(v->c, v->number, offset);
+               !v->c->jobs[offset].may_be_cancelled && !is_foreign(v->c, v->number, offset) &&
+               !has_moved(v, offset);
 }
 
 static bool is_unread(const struct view *v, uint64_t offset) {
@@ -303,7 +310,7 @@ static void follow_job(const struct view *v, uint64_t offset) {
                 p->is_received = false;
         }
         if (p->is_done && !p->may_be_acked && !p->has_letter && !job->may_be_cancelled &&
-            !job->may_expire && !is_foreign(v->c, v->number, offset) &&
+            !job->may_expire && !is_foreign(v->c, v->number, offset) && !has_moved(v, offset) &&
             offset >= v->c->progress.first_offset)
                 violation(v->c, "dropped", v->number, offset, "it is finished without a cause");
 }

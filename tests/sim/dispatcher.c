@@ -133,6 +133,10 @@ static void end_send(struct sim_dispatcher *d, struct send *s) {
 /* ---- Responses ---- */
 
 static void on_changed(const struct control *c, const Drmq__Proto__JobChangeResponse *m) {
+        bool is_cancelled = false; /* a request is about one job */
+
+        for (size_t i = 0; i < m->n_result; i++)
+                is_cancelled |= streq(m->result[i]->outcome, "cancelled");
         for (size_t i = 0; i < m->n_result; i++) {
                 const Drmq__Proto__JobResult *r = m->result[i];
                 const unsigned group = !streq(r->group, sim_job_groups[0]);
@@ -145,7 +149,7 @@ static void on_changed(const struct control *c, const Drmq__Proto__JobChangeResp
                           r->outcome);
                 if (streq(r->outcome, "retried"))
                         sim_jobs_on_retried(c->d->check, c->group, r->offset, r->new_offset);
-                else if (c->action == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL && r->group[0])
+                else if (is_cancelled && r->group[0])
                         sim_jobs_on_cancelled(
                                 c->d->check, group, r->offset, streq(r->outcome, "cancelled"));
         }

@@ -8,7 +8,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "proto/frame.h"
 
-#define HEADERS_MAX 13u
+#define HEADERS_MAX 14u
 /* Of those that it had: nobody sends so many, and a letter is made at once. */
 #define KEPT_HEADERS_MAX 10000u
 /* A message may be as long as a batch that is unpacked; what is added has room beside it. */
@@ -64,6 +64,8 @@ letter_fill(struct letter *l, const struct letter_facts *f, const struct record 
         letter_add_number(l, DEAD_HEADER_DELIVERIES, f->n_deliveries);
         letter_add_number(l, DEAD_HEADER_FAILURES, f->n_failures);
         letter_add_number(l, DEAD_HEADER_TIME, (uint64_t) f->time_ms);
+        if (f->partition_id > 0)
+                letter_add_number(l, DEAD_HEADER_PARTITION_ID, f->partition_id);
         if (f->source->expires_at_ms > 0)
                 letter_add_number(l, DEAD_HEADER_TTL, ttl_ms(f));
         if (f->source->priority > 0)
@@ -137,6 +139,8 @@ static void parse_header(const struct record_header *h, struct letter_contents *
 
         if (is_number(h, DEAD_HEADER_PARTITION, PARTITIONS_PER_TOPIC_MAX, &v))
                 c->partition = (uint32_t) v;
+        else if (is_number(h, DEAD_HEADER_PARTITION_ID, UINT64_MAX, &v))
+                c->partition_id = v;
         else if (is_number(h, DEAD_HEADER_OFFSET, OFFSET_MAX, &v))
                 c->offset = v;
         else if (is_number(h, DEAD_HEADER_DELIVERIES, UINT32_MAX, &v))

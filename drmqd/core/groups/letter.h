@@ -13,8 +13,9 @@
 struct letter_facts {
         const char *why, *group, *topic;
         uint32_t partition;
-        bool is_raw;          /* the record's value is a batch that cannot be decoded */
-        uint64_t last_offset; /* of that batch */
+        uint64_t partition_id; /* optional */
+        bool is_raw;           /* the record's value is a batch that cannot be decoded */
+        uint64_t last_offset;  /* of that batch */
         uint32_t n_deliveries, n_failures;
         int64_t time_ms;
         const struct log_read_slice *source; /* the batch that holds the message */
@@ -28,6 +29,7 @@ int letter_pack(const struct letter_facts *facts, const struct record *record, s
 /* What the headers of a dead letter say. It borrows from the record. */
 struct letter_contents {
         uint32_t partition;
+        uint64_t partition_id; /* 0: unknown */
         uint64_t offset;
         uint32_t n_deliveries, n_failures;
         int64_t time_ms;

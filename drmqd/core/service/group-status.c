@@ -16,6 +16,7 @@
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/group-keys.h"
+#include "state/jobs-moved.h"
 
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */
@@ -554,7 +555,6 @@ static void explain(struct shard *s,
                     Drmq__Proto__GroupWhyResponse *answer) {
         const struct lease *l = group_lease(g, offset);
         const struct waiting *w = group_waiting(g, offset);
-        struct offsets *cancelled = offset < OFFSET_MAX ? jobs_marks(g, MARK_CANCELLED) : NULL;
         uint64_t first, last;
 
         answer->last_offset = offset;
@@ -563,7 +563,9 @@ static void explain(struct shard *s,
         else if (offset < g->partition->first_offset) {
                 answer->state = (char *) "gone";
                 answer->last_offset = g->partition->first_offset - 1;
-        } else if (job_is_cancelled(g, offset))
+        } else if (job_has_mark(g, MARK_MOVED, offset) && job_state(g, offset) == JOBS_NONE)
+                answer->state = (char *) "moved";
+        else if (job_is_cancelled(g, offset))
                 answer->state = (char *) "cancelled";
         else if (offset >= g->next_offset) {
                 answer->state = (char *) "new";
@@ -592,9 +594,9 @@ static void explain(struct shard *s,
                 if (indexed.due_ms == 0 && !g->keys)
                         (void) group_next_ready(g, offset, &first, &answer->last_offset);
         }
-        if (cancelled)
+        if (offset < OFFSET_MAX)
                 answer->last_offset =
-                        MIN(answer->last_offset, offsets_next(cancelled, offset + 1) - 1);
+                        MIN(answer->last_offset, jobs_next_skipped(g, offset + 1) - 1);
 }
 
 static const char *const throttle_names[] = {

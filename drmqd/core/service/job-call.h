@@ -31,10 +31,13 @@ struct job_item {
         char *owner;             /* of a retried dead letter: the only group that receives it */
         struct slice bytes;      /* what the visitor keeps */
 
-        Drmq__Proto__Job row;        /* job-list.c */
-        struct job_cursor position;  /* job-list.c */
-        const char *outcome;         /* job-change.c */
-        uint32_t partition;          /* job-change.c, of a retry: where it goes */
+        Drmq__Proto__Job row;       /* job-list.c */
+        struct job_cursor position; /* job-list.c */
+        const char *outcome;        /* job-change.c */
+        uint32_t partition;         /* job-change.c, of a retry: where it goes */
+        uint64_t origin_id,
+                origin; /* of a dead letter: its message's partition id or 0, and offset */
+        bool is_repeat; /* job-change.c, of a retry: another letter has queued the job */
         uint64_t ttl_ms, new_offset; /* job-change.c, of a retry */
 };
 

@@ -16,6 +16,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/job-call.h"
 #include "proto/table.h"
+#include "state/jobs-moved.h"
 
 /* The result of a cancellation names this many groups. The others are reported without a name. */
 #define NAMED_GROUPS_MAX 100u
@@ -66,20 +67,35 @@ shown_name(const struct job_call *call, const struct results *rs, const char *gr
                        : "";
 }
 
-/* Adds a row for each group that the cancelled job was meant for. */
+static bool is_marked_cancelled(const struct job_call *call, const struct job_item *item) {
+        struct offsets *marks =
+                jobs_cancelled(&call->shard->state->groups.jobs, call->partition_id);
+
+        return marks && offsets_has(marks, item->offset);
+}
+
+static const char *cancel_outcome(struct group *g, uint64_t offset) {
+        if (job_state(g, offset) == JOBS_RUNNING)
+                return "running";
+        if (job_has_mark(g, MARK_MOVED, offset))
+                return "moved";
+        return job_is_cancelled(g, offset) ? "cancelled" : "finished";
+}
+
+/* Adds a row for each group that the job was meant for. If the job is cancelled, some row says so. */
 static void
 results_add_groups(struct results *rs, struct job_call *call, const struct job_item *item) {
         struct state *s = call->shard->state;
         const struct partition *p = state_partition(s, call->partition_id);
+        bool is_said = false;
 
         for (struct group *g = groups_first_of(&s->groups, p); g; g = group_next_of(g))
-                if (!item->owner || streq(item->owner, g->name))
-                        results_add(rs,
-                                    item,
-                                    shown_name(call, rs, g->name),
-                                    job_is_cancelled(g, item->offset)            ? "cancelled"
-                                    : job_state(g, item->offset) == JOBS_RUNNING ? "running"
-                                                                                 : "finished");
+                if (!item->owner || streq(item->owner, g->name)) {
+                        const char *outcome = cancel_outcome(g, item->offset);
+
+                        is_said |= streq(outcome, "cancelled");
+                        results_add(rs, item, shown_name(call, rs, g->name), outcome);
+                }
         for (struct map_node *n = item->owner ? NULL : state_position_from(s, p->id, ""); n;
              n = map_next(n)) {
                 const struct position *position = CONTAINER_OF(n, struct position, by_key);
@@ -88,8 +104,10 @@ results_add_groups(struct results *rs, struct job_call *call, const struct job_i
                         break;
                 results_add(rs, item, shown_name(call, rs, position->group), "unaffected");
         }
-        if (rs->n == rs->first)
+        if (!is_said && is_marked_cancelled(call, item))
                 results_add(rs, item, "", "cancelled");
+        else if (rs->n == rs->first)
+                results_add(rs, item, "", "not-found");
 }
 
 /* Reports the first n_read items, and frees the call. */
@@ -169,6 +187,23 @@ static void on_applied(struct group_ask *ask, int error, const uint8_t *results)
         respond(call);
 }
 
+/* Whether the topic has readers, and none of them can be kept from the job. A cancellation then stores nothing. */
+static bool is_too_late(const struct job_call *call, const struct job_item *item) {
+        struct state *s = call->shard->state;
+        const struct partition *p = state_partition(s, call->partition_id);
+        const struct map_node *n = item->owner ? NULL : state_position_from(s, p->id, "");
+        bool has_readers = n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id;
+
+        for (struct group *g = groups_first_of(&s->groups, p); g; g = group_next_of(g)) {
+                if (item->owner && !streq(item->owner, g->name))
+                        continue;
+                if (job_state(g, item->offset) != JOBS_NONE)
+                        return false;
+                has_readers = true;
+        }
+        return has_readers;
+}
+
 static void write_operations(struct job_call *call) {
         struct coordinator *c = call->shard->coordinator;
         struct group *g = NULL;
@@ -185,6 +220,15 @@ static void write_operations(struct job_call *call) {
         for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
                 if (item->presence == JOB_ABSENT) {
                         item->outcome = "not-found";
+                        continue;
+                }
+                if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL &&
+                    is_too_late(call, item)) {
+                        item->outcome = "cancelled"; /* results_add_groups() finds the real ones */
+                        continue;
+                }
+                if (g && job_has_mark(g, MARK_MOVED, item->offset)) {
+                        item->outcome = "moved";
                         continue;
                 }
                 if (g && item->presence == JOB_PRESENT && item->not_before_ms == 0 &&
@@ -220,6 +264,8 @@ static int pack_retry(struct job_call *call, struct job_item *item, const struct
 
         letter_parse(record, call->partition, &letter);
         item->partition = letter.partition;
+        item->origin_id = letter.partition_id;
+        item->origin = letter.offset;
         item->ttl_ms = letter.ttl_ms;
         item->priority = letter.priority;
         r = letter.is_raw ? -EBADMSG : letter_restore(record, &letter, &message);
@@ -239,6 +285,25 @@ static uint64_t source_of(const struct job_call *call, const struct job_item *it
                                t->partitions[item->partition]->shard == call->shard->number
                        ? t->partitions[item->partition]->id
                        : 0;
+}
+
+/* Whether the message that died may still be in its topic. */
+static bool has_original(const struct job_call *call, const struct job_item *item) {
+        const struct partition *p = state_partition(call->shard->state, source_of(call, item));
+
+        return p && p->id == item->origin_id && item->origin >= p->first_offset;
+}
+
+/* A job that died again after a reset has several letters. Only the first one that is retried queues it. */
+static bool is_repeat(const struct job_call *call, const struct job_item *item) {
+        const struct group *g =
+                groups_find(&call->shard->state->groups, source_of(call, item), call->group);
+
+        for (const struct job_item *other = call->items; other < item; other++)
+                if (!other->outcome && item->origin_id > 0 && other->origin_id == item->origin_id &&
+                    other->origin == item->origin)
+                        return true;
+        return has_original(call, item) && job_has_mark(g, MARK_MOVED, item->origin);
 }
 
 /* I2. Return: 1; 0 a redrive is sending the letter; -ENOMEM. */
@@ -273,6 +338,9 @@ static int check_letters(struct job_call *call) {
                         item->outcome = "unreadable";
                 else if (source_of(call, item) == 0)
                         item->outcome = "no-partition";
+                else if (call->shard->state->groups.jobs.n_marks + (unsigned) n >= JOB_MARKS_MAX &&
+                         has_original(call, item))
+                        item->outcome = "limit";
                 else if (
                         !job_call_group(
                                 call,
@@ -296,10 +364,14 @@ static int fill_proposal(struct job_call *call, struct proposal *p, int64_t time
 
         for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
                 const uint64_t target = source_of(call, item);
+                const struct group *g = groups_find(&s->state->groups, target, call->group);
                 struct batch_view v;
                 int r;
 
                 if (item->outcome)
+                        continue;
+                jobs_write(&operations, GROUP_OP_DISCARD, call->partition_id, item->offset);
+                if (item->is_repeat)
                         continue;
                 item->new_offset = head_next_offset(&s->head, target);
                 p->slices[n++] = (struct entry_slice){
@@ -316,13 +388,12 @@ static int fill_proposal(struct job_call *call, struct proposal *p, int64_t time
                 r = head_add(&s->head, ticket, target, &v, item->new_offset, time_ms);
                 if (r < 0)
                         return r;
-                jobs_write(&operations, GROUP_OP_DISCARD, call->partition_id, item->offset);
-                jobs_write(&operations,
-                           GROUP_OP_RETRIED,
-                           groups_find(&s->state->groups, target, call->group)->id,
-                           item->new_offset);
+                jobs_write(&operations, GROUP_OP_RETRIED, g->id, item->new_offset);
+                if (has_original(call, item))
+                        jobs_write_moved(&operations, target, item->origin, call->group);
         }
-        return outcomes_add(p, n, s, &operations, ticket, time_ms);
+        return n > 0 ? outcomes_add(p, n, s, &operations, ticket, time_ms)
+                     : proposal_take_body(p, &operations);
 }
 
 static void on_retried(struct waiter *w, int error) {
@@ -333,7 +404,9 @@ static void on_retried(struct waiter *w, int error) {
                 return;
         }
         for (struct job_item *item = call->items; item < call->items + call->n_read; item++)
-                if (!item->outcome) {
+                if (item->is_repeat)
+                        item->outcome = "already";
+                else if (!item->outcome) {
                         item->outcome = "retried";
                         count_change(call);
                 }
@@ -370,8 +443,12 @@ static void on_barrier(struct group_barrier *barrier, int error) {
                 return;
         }
 
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                item->is_repeat = !item->outcome && is_repeat(call, item);
+                n -= item->is_repeat;
+        }
         time_ms = shard_append_time_ms(call->shard);
-        p = proposal_new(ENTRY_PRODUCE, (unsigned) n + 1);
+        p = n > 0 ? proposal_new(ENTRY_PRODUCE, (unsigned) n + 1) : proposal_new(ENTRY_GROUP, 0);
         if (!p || fill_proposal(call, p, time_ms) < 0) {
                 proposal_free(p);
                 shard_forget_head(call->shard);

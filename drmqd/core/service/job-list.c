@@ -3,6 +3,8 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/groups/letter.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/service/job-call.h"
 #include "proto/table.h"
 
@@ -12,6 +14,11 @@ static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&
                       (int) DRMQ__PROTO__JOB_STATE__JOB_RUNNING == (int) JOBS_RUNNING &&
                       (int) DRMQ__PROTO__JOB_STATE__JOB_DEAD == (int) JOBS_DEAD,
               "the protocol has the numbers of the state");
+
+/* The offsets of a deleted topic mean nothing in its successor, so its dead letters get ids that no message has:
+ * partition 0, and an offset from this one on that is made of the letter's own partition and offset. */
+#define ORPHAN_FIRST UINT64_C(1000000000000000)
+#define ORPHANS_PER_PARTITION UINT64_C(10000000000)
 
 static bool lists_dead(const struct job_call *call) {
         return ((const Drmq__Proto__JobListRequest *) call->message)->state ==
@@ -39,6 +46,7 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
                 row->partition = letter.partition;
                 item->priority = letter.priority;
                 row->offset = letter.offset;
+                item->origin_id = letter.partition_id;
                 row->n_deliveries = letter.n_deliveries;
                 row->n_failures = letter.n_failures;
                 row->time_ms = letter.time_ms;
@@ -91,6 +99,21 @@ static bool describe(struct job_call *call, struct group *g, struct job_item *it
         return true;
 }
 
+static void name_orphan(const struct job_call *call, struct job_item *item) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+        Drmq__Proto__Job *row = &item->row;
+
+        if (!t ||
+            (item->origin_id > 0 ? row->partition < t->n_partitions &&
+                                           t->partitions[row->partition]->id == item->origin_id
+                                 : row->time_ms == 0 || row->time_ms >= t->created_ms))
+                return;
+        row->partition = 0;
+        row->offset = ORPHAN_FIRST + call->partition * ORPHANS_PER_PARTITION +
+                      item->offset % ORPHANS_PER_PARTITION;
+}
+
 static void on_read(struct job_call *owned) {
         _cleanup_(job_call_freep) struct job_call *call = owned;
         _cleanup_(mem_freep) Drmq__Proto__Job **rows = new (Drmq__Proto__Job *, call->n_read + 1);
@@ -106,6 +129,8 @@ static void on_read(struct job_call *owned) {
         for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
                 item->row.priority = MIN(item->priority, PRIORITY_LEVELS - 1);
                 item->row.is_unreadable = item->presence == JOB_UNREADABLE;
+                if (lists_dead(call))
+                        name_orphan(call, item);
                 if (item->presence != JOB_ABSENT &&
                     (lists_dead(call) || (g && describe(call, g, item))))
                         rows[answer.n_job++] = &item->row;

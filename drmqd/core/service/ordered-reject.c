@@ -160,6 +160,7 @@ pack(struct reject *j, const struct log_read_slice *source, const struct record 
                 .group = q->group,
                 .topic = j->topic,
                 .partition = j->partition,
+                .partition_id = q->partition_id,
                 .n_deliveries = q->n_deliveries,
                 .n_failures = q->n_failures,
                 .time_ms = j->time_ms,

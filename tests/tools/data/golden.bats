@@ -330,6 +330,19 @@ serves_store() { # NODE
         done
 }
 
+@test "a directory with a job that has moved is read, and salvaged" {
+        mkdir "$(drmqd_dir moved)" "$(drmqd_dir kept)"
+        tar -C "$(drmqd_dir moved)" -xzf "$golden/jobs-moved/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir moved)/data" --shard 1 | grep '0 has moved for group send'
+        drmqctl log salvage "$(drmqd_dir moved)/data" --to "$(drmqd_dir kept)/data"
+        for node in moved kept; do
+                start_drmqd_as $node
+                state=$(drmqctl -b "unix:$(drmqd_dir $node)/socket" groups why send mail 0 --json | jq -r .state)
+                stop_drmqd $node
+                [ "$state" = moved ]
+        done
+}
+
 @test "a directory with schedules is read" {
         local data socket
         data=$(drmqd_dir schedules)/data

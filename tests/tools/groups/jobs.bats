@@ -122,8 +122,8 @@ kill_all() { # N
         start_worker "$topic" --backoff 1ms --exec 'echo run; read -r _ <"$dir/go"; exit 1'
         wait_until has_lines out 1
         run_timeout drmqctl jobs cancel "$topic" 0
-        expect 1
-        [ "$(results)" = "0:0 g running" ]
+        expect 7
+        [ "$(results)" = "0:0 g running 0:0 - cancelled" ]
         timeout 30 sh -c 'echo >go'
         is_cancelled() { [ "$(state_of g 0)" = cancelled ]; }
         wait_until is_cancelled
@@ -186,6 +186,84 @@ kill_all() { # N
         expect 0
         says "use: drmqctl dlq retry g $topic"
         [ "$(take g -e)" = "a c" ]
+}
+
+@test "a cancellation that is too late for every group changes nothing" {
+        drmq-send "$topic" a
+        [ "$(take g -e)" = a ]
+        run_timeout drmqctl jobs cancel "$topic" 0
+        expect 1
+        [ "$(results)" = "0:0 g finished" ]
+        drmqctl groups reset g "$topic" --to beginning --yes
+        [ "$(take g -e)/$(take new -e)" = a/a ]
+}
+
+@test "dead letters of a deleted topic have ids of their own" {
+        drmq-send "$topic" old
+        kill_all 1
+        drmqctl topics delete "$topic" --yes
+        drmq-send "$topic" new
+        kill_all 2
+        [ "$(field dead '"\(.job)=\(.value)"')" = "0:1000000000000000=old 0:0=new" ]
+        drmqctl dlq retry g "$topic" 0
+        [ "$(field dead .value)/$(take g -e)" = old/new ]
+        drmqctl dlq retry g "$topic" 0:1000000000000000
+        [ "$(take g -e)" = old ]
+}
+
+@test "a retried job runs once, also if it died twice and after a reset, and its old id says so" {
+        drmq-send "$topic" charge
+        kill_all 1
+        drmqctl groups reset g "$topic" --to beginning --yes
+        kill_all 2
+        run_timeout drmqctl dlq retry g "$topic" 0
+        expect 0
+        [ "$(results)/$(field dead .value)" = "0:0 g retried 0:0 g already/" ]
+        for command in "dlq retry g" "jobs run g" "jobs cancel"; do
+                # shellcheck disable=SC2086
+                run_timeout drmqctl $command "$topic" 0
+                expect 1
+                [ "$(results)" = "0:0 g moved" ]
+        done
+        run_timeout drmq-recv "$topic" -g g --peek
+        says '1 retried job is not shown'
+
+        drmqctl groups reset g "$topic" --to beginning --yes
+        [ "$(state_of g 0:0)/$(lag_of g)/$(take g -e)" = moved/1/charge ]
+        drmqctl groups delete g --yes
+        [ "$(take g -e)/$(take other -e)" = charge/charge ]
+}
+
+@test "a dead letter of a job that is already queued again is only removed" {
+        drmq-send "$topic" a
+        kill_all 1
+        drmqctl groups reset g "$topic" --to beginning --yes
+        mkfifo go
+        start_worker "$topic" -n 1 --exec 'read -r _ <"$dir/go"; exit 100'
+        wait_until has_jobs running 1
+        drmqctl groups pause g "$topic"
+        drmqctl dlq retry g "$topic" 0
+        timeout 30 sh -c 'echo >go'
+        wait_until has_jobs dead 1
+        stop_workers
+        run_timeout drmqctl dlq retry g "$topic"
+        [ "$(results)/$(field dead .value)/$(field ready .job)" = "0:0 g already//0:1" ]
+}
+
+@test "groups why describes a dead job, and an offset without a job" {
+        why() { drmqctl groups why g "$topic" 0:0 --json | jq -e "$1"; }
+        make_queue idle
+        drmq-send "$topic" a
+        kill_all 1
+        why '[.state, .deliveries, .failures, .last_error] == ["dead", 1, 1, "exit status 100: no luck"]'
+        why '.text | test("is in the dead-letter topic")'
+        drmqctl dlq delete g "$topic" 0
+        why '.text | test("since retried, redriven or deleted")'
+
+        drmq-send "$topic" b
+        kill_all 1
+        drmqctl dlq retry g "$topic"
+        [ "$(state_of idle 1)/$(state_of idle 2)/$(state_of g 2)" = new/no-job/new ]
 }
 
 @test "with a limit per key, a retry waits for its key and a cancellation frees it" {
@@ -301,5 +379,5 @@ kill_all() { # N
         drmqctl acl allow worker write --topic "$topic"
         as worker drmqctl dlq retry g "$topic"
         run --separate-stderr as worker drmqctl jobs cancel "$topic" 0 1
-        [ "$(results)" = "0:0 g finished 0:0 - cancelled 0:1 g cancelled" ]
+        [ "$(results)" = "0:0 g moved 0:0 - cancelled 0:1 g cancelled" ]
 }
