@@ -308,6 +308,31 @@ struct log_read *log_read_of_slice(const struct log_read_slice *slice,
         return r;
 }
 
+struct log_read *
+log_read_of_copies(const struct log_read_slice *slices, size_t n, uint64_t next_offset) {
+        _cleanup_(log_read_freep) struct log_read *r = new0(struct log_read, 1);
+
+        if (!r)
+                return NULL;
+        for (size_t i = 0; i < n; i++)
+                r->n_held_bytes += slices[i].batch.size;
+        r->gather = buf_new(r->n_held_bytes);
+        r->slices = mem_dup(slices, n * sizeof(*slices));
+        if (!r->gather || !r->slices)
+                return NULL;
+
+        for (size_t i = 0; i < n; i++) {
+                uint8_t *to = r->gather->data + r->n_gather_bytes;
+
+                memcpy(to, slices[i].batch.data, slices[i].batch.size);
+                r->slices[i].batch = slice_of(r->gather, to, slices[i].batch.size);
+                r->n_gather_bytes += slices[i].batch.size;
+        }
+        r->n_slices = r->n_slices_allocated = n;
+        r->position.offset = next_offset;
+        return TAKE_PTR(r);
+}
+
 static void drop_slices(struct log_read *r) {
         for (size_t i = 0; i < r->n_slices; i++)
                 slice_done(&r->slices[i].batch);

@@ -87,6 +87,9 @@ int shard_log_read(struct shard_log *l,
  * It must not be run. */
 struct log_read *log_read_of_slice(const struct log_read_slice *slice,
                                    const struct log_position *position);
+/* The same for @n slices, whose batches it copies. Its position has only @next_offset. */
+struct log_read *
+log_read_of_copies(const struct log_read_slice *slices, size_t n, uint64_t next_offset);
 struct log_read *log_read_free(struct log_read *r);
 DEFINE_CLEANUP(struct log_read *, log_read_free)
 

@@ -13,10 +13,15 @@
 
 struct cached {
         struct list link;
-        uint64_t partition_id, next_offset;
+        uint64_t partition_id, first_offset, next_offset;
+        size_t n_bytes;
+        /* Either one large batch, */
         struct log_read_slice slice; /* without its batch */
         struct log_position position;
         struct excerpt_source *source;
+        /* or a span. */
+        size_t n_slices;
+        struct log_read_slice slices[];
 };
 
 struct excerpts {
@@ -27,17 +32,34 @@ struct excerpts {
 
 static void cached_free(struct excerpts *e, struct cached *c) {
         e->n--;
-        e->n_bytes -= excerpt_source_bytes(c->source);
+        e->n_bytes -= c->n_bytes;
         list_remove(&c->link);
+        for (size_t i = 0; i < c->n_slices; i++)
+                slice_done(&c->slices[i].batch);
         excerpt_source_free(c->source);
         mem_free(c);
 }
 
-static struct cached *cached_find(struct excerpts *e, uint64_t partition_id, uint64_t offset) {
+static void cached_insert(struct excerpts *e, struct cached *c) {
+        list_prepend(&e->batches, &c->link);
+        e->n++;
+        e->n_bytes += c->n_bytes;
+        while ((e->n > CACHED_MAX || e->n_bytes > EXCERPTS_BYTES_MAX) && /* I1 */
+               (c = list_last(&e->batches, struct cached, link)))
+                cached_free(e, c);
+}
+
+static void cached_touch(struct excerpts *e, struct cached *c) {
+        list_remove(&c->link);
+        list_prepend(&e->batches, &c->link);
+}
+
+static struct cached *
+cached_find(struct excerpts *e, uint64_t partition_id, uint64_t offset, bool is_span) {
         if (e)
                 LIST_FOREACH(&e->batches, c, struct cached, link)
-                        if (c->partition_id == partition_id && offset >= c->slice.base_offset &&
-                            offset < c->next_offset)
+                        if (c->partition_id == partition_id && offset >= c->first_offset &&
+                            offset < c->next_offset && is_span == !c->source)
                                 return c;
         return NULL;
 }
@@ -92,7 +114,8 @@ bool excerpts_add(struct broker *b,
         last = MIN(last, (uint64_t) batch_last_offset(&v));
         if (first < slice->base_offset || first > last ||
             last - first >= (uint64_t) v.n_records / 2 ||
-            cached_find(b->excerpts, partition_id, first) || excerpt_source_new(&v, &source) < 0)
+            cached_find(b->excerpts, partition_id, first, /* is_span= */ false) ||
+            excerpt_source_new(&v, &source) < 0)
                 return false;
 
         e = excerpts_get(b);
@@ -101,24 +124,21 @@ bool excerpts_add(struct broker *b,
                 return false;
         *c = (struct cached){
                 .partition_id = partition_id,
+                .first_offset = slice->base_offset,
                 .next_offset = (uint64_t) batch_next_offset(&v),
                 .slice = *slice,
                 .source = TAKE_PTR(source),
         };
         c->slice.batch = (struct slice){};
         log_read_position(read, &c->position);
-        list_prepend(&e->batches, &c->link);
-        e->n++;
-        e->n_bytes += excerpt_source_bytes(c->source);
-        while ((e->n > CACHED_MAX || e->n_bytes > EXCERPTS_BYTES_MAX) && /* I1 */
-               (c = list_last(&e->batches, struct cached, link)))
-                cached_free(e, c);
+        c->n_bytes = excerpt_source_bytes(c->source);
+        cached_insert(e, c);
         return true;
 }
 
 struct log_read *
 excerpts_read(struct broker *b, uint64_t partition_id, uint64_t first, uint64_t last) {
-        struct cached *c = cached_find(b->excerpts, partition_id, first);
+        struct cached *c = cached_find(b->excerpts, partition_id, first, /* is_span= */ false);
         struct log_read_slice slice;
         struct log_read *read;
 
@@ -131,9 +151,90 @@ excerpts_read(struct broker *b, uint64_t partition_id, uint64_t first, uint64_t 
                 cached_free(b->excerpts, c);
                 return NULL;
         }
-        list_remove(&c->link);
-        list_prepend(&b->excerpts->batches, &c->link);
+        cached_touch(b->excerpts, c);
         read = log_read_of_slice(&slice, &c->position);
         slice_done(&slice.batch);
         return read;
+}
+
+/* ---- Spans ---- */
+
+/* The batch was verified when it was read. */
+static uint64_t slice_end(const struct log_read_slice *slice) {
+        const struct batch_header *h = (const struct batch_header *) slice->batch.data;
+
+        return slice->base_offset + be32_get(h->last_offset_delta) + 1;
+}
+
+/* Copies batches, starting with the one that holds @first. */
+static struct log_read *span_cut(const struct log_read_slice *slices,
+                                 size_t n,
+                                 uint64_t first,
+                                 uint64_t last,
+                                 size_t max_bytes) {
+        size_t from = 0, to, n_bytes = 0;
+
+        for (size_t high = n; high - from > 1;) {
+                const size_t middle = from + (high - from) / 2;
+
+                if (slices[middle].base_offset <= first)
+                        from = middle;
+                else
+                        high = middle;
+        }
+        to = from;
+        do
+                n_bytes += slices[to++].batch.size;
+        while (to < n && slices[to].base_offset <= last && n_bytes < max_bytes);
+        return log_read_of_copies(slices + from, to - from, slice_end(slices + to - 1));
+}
+
+struct log_read *excerpts_read_span(
+        struct broker *b, uint64_t partition_id, uint64_t first, uint64_t last, size_t max_bytes) {
+        struct cached *c = cached_find(b->excerpts, partition_id, first, /* is_span= */ true);
+
+        if (!c)
+                return NULL;
+        cached_touch(b->excerpts, c);
+        return span_cut(c->slices, c->n_slices, first, last, max_bytes);
+}
+
+struct log_read *excerpts_add_span(struct broker *b,
+                                   uint64_t partition_id,
+                                   uint64_t first,
+                                   uint64_t last,
+                                   size_t max_bytes,
+                                   const struct log_read *read) {
+        size_t n;
+        const struct log_read_slice *slices = log_read_slices(read, &n);
+        struct excerpts *e =
+                n > 1 && log_read_bytes(read) <= CACHED_BYTES_MAX ? excerpts_get(b) : NULL;
+        struct cached *c = e ? mem_alloc(sizeof(*c) + n * sizeof(*slices)) : NULL;
+
+        if (c) {
+                *c = (struct cached){
+                        .partition_id = partition_id,
+                        .first_offset = slices[0].base_offset,
+                        .next_offset = slice_end(slices + n - 1),
+                        .n_bytes = log_read_bytes(read),
+                        .n_slices = n,
+                };
+                for (size_t i = 0; i < n; i++) {
+                        c->slices[i] = slices[i];
+                        c->slices[i].batch = slice_ref(slices[i].batch);
+                }
+                cached_insert(e, c);
+        }
+        return span_cut(slices, n, first, last, max_bytes);
+}
+
+uint64_t excerpts_next_span(const struct broker *b, uint64_t partition_id, uint64_t offset) {
+        uint64_t next = UINT64_MAX;
+
+        if (b->excerpts)
+                LIST_FOREACH(&b->excerpts->batches, c, struct cached, link)
+                        if (c->partition_id == partition_id && !c->source &&
+                            c->first_offset > offset)
+                                next = MIN(next, c->first_offset);
+        return next;
 }

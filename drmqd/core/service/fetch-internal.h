@@ -31,6 +31,7 @@ struct fetch_item {
         int64_t time_ms; /* when it was begun: what is due then is sent, however long the rest takes */
         int64_t wall_ms; /* the same by the clock: what has expired then is not; 0: that is in doubt */
         bool skips_empty; /* empty batches count as expired */
+        bool reads_span;  /* its read goes beyond the run, to be cached (excerpts.h) */
         bool has_removed; /* the group has removed messages to report */
         bool looks_ahead; /* the last that was read was not to be sent: what follows may not be either */
 };
@@ -75,7 +76,8 @@ static inline struct conn *fetch_conn(const struct fetch *f) {
 
 struct group_want;
 
-/* Returns the number of a member's unsent leases if the group has priorities or a limit per key, otherwise 0. */
+/* Returns how many runs a member's fetch should have room for, if the group has priorities or a limit per key,
+ * otherwise 0. Messages that were sent count too: the fetch often arrives just before they are replaced. */
 size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want, uint64_t member);
 /* Whether a slice that was read goes into the answer; of who reads by offsets all do. */
 bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *slice);
@@ -84,8 +86,15 @@ bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *s
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item);
 /* Returns the name of the item's lease group, or NULL if it has none. */
 const char *fetch_member_group(const struct fetch *f, const struct fetch_item *item);
-/* Makes an excerpt of a cached batch the item's read, if the fetch accepts one. Returns whether it did. */
-bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item);
+/* Takes the item's read from the cache of batches, if that has the run. Returns whether it did. */
+bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item, size_t max_bytes);
+/* Sets item->reads_span if the member's next run is close to this one, and then adjusts the read's limits. */
+void fetch_member_plan_span(struct fetch *f,
+                            struct fetch_item *item,
+                            uint64_t *limit,
+                            size_t *max_bytes);
+/* Caches the span that the item has read, and leaves it only the batches of its run. Returns 1 or -ENOMEM. */
+int fetch_member_cache_span(struct fetch *f, struct fetch_item *item);
 /* If the item has read a batch that is much larger than its run, caches the batch and takes an excerpt. */
 void fetch_member_cache(struct fetch *f, struct fetch_item *item);
 /* It was read: notes what is sent, and logs what is not to be; also of what nobody has been given yet, or

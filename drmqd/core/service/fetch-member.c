@@ -11,6 +11,13 @@
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/service.h"
 
+/* A span is read if the member's next run begins within about this many bytes. A read of its own would scan
+ * nearly as much, from the nearest point of the index. */
+#define SPAN_GAP_BYTES (UINT64_C(16) << 10)
+#define SPAN_BYTES ((size_t) 256 << 10)
+/* A span has at most this many offsets for each message that the member holds, so slow members read little. */
+#define SPAN_OFFSETS_PER_LEASED 32u
+
 /* Whoever sent it said so by the clock. The log's time may be far ahead of that: it never goes back. */
 static int64_t expiry_ms(const struct shard *s) {
         return MAX(!s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0,
@@ -71,7 +78,7 @@ const char *fetch_member_group(const struct fetch *f, const struct fetch_item *i
         return g ? g->name : NULL;
 }
 
-bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item) {
+static bool read_excerpt(struct fetch *f, struct fetch_item *item) {
         _cleanup_(log_read_freep) struct log_read *read = NULL;
 
         if (!f->accepts_excerpts)
@@ -88,7 +95,18 @@ bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item) {
 void fetch_member_cache(struct fetch *f, struct fetch_item *item) {
         if (f->accepts_excerpts && !starts_withheld(item, item->read) &&
             excerpts_add(f->broker, item->partition_id, item->offset, item->last, item->read))
-                (void) fetch_member_read_cached(f, item); /* else the whole batch is sent */
+                (void) read_excerpt(f, item); /* else the whole batch is sent */
+}
+
+bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item, size_t max_bytes) {
+        item->reads_span = false;
+        if (read_excerpt(f, item))
+                return true;
+        if (f->member == 0 || item->looks_ahead)
+                return false;
+        item->read = excerpts_read_span(
+                f->broker, item->partition_id, item->offset, item->last, max_bytes);
+        return item->read;
 }
 
 /* What an item reads of, as long as that is to be sent to the member, over this connection. NULL: it has
@@ -110,6 +128,45 @@ member_lease(const struct fetch *f, struct fetch_item *item, struct shard **ret_
                 return NULL;
         item->last = MIN(item->last, last);
         return l;
+}
+
+void fetch_member_plan_span(struct fetch *f,
+                            struct fetch_item *item,
+                            uint64_t *limit,
+                            size_t *max_bytes) {
+        struct shard *s;
+        const struct lease *l =
+                f->member != 0 && !item->looks_ahead ? member_lease(f, item, &s) : NULL;
+        const struct partition *p = l ? l->member->group->partition : NULL;
+        const struct map_node *n =
+                p && p->priorities && l->is_unsent ? map_next(&l->in_unsent) : NULL;
+        const uint64_t next = n ? CONTAINER_OF(n, struct lease, in_unsent)->first : 0;
+        uint64_t end;
+
+        if (next <= item->last ||
+            next - item->offset >
+                    SPAN_GAP_BYTES / (p->n_bytes / (p->next_offset - p->first_offset + 1) + 1))
+                return;
+
+        end = MIN(item->offset + SPAN_OFFSETS_PER_LEASED * l->member->n_leased,
+                  MIN(partition_stable_offset(p),
+                      excerpts_next_span(f->broker, item->partition_id, item->offset)));
+        if (end <= next)
+                return;
+        item->reads_span = true;
+        *limit = end;
+        *max_bytes = MIN(*max_bytes, SPAN_BYTES);
+}
+
+int fetch_member_cache_span(struct fetch *f, struct fetch_item *item) {
+        struct log_read *read = excerpts_add_span(
+                f->broker, item->partition_id, item->offset, item->last, SPAN_BYTES, item->read);
+
+        if (!read)
+                return -ENOMEM;
+        log_read_free(item->read);
+        item->read = read;
+        return 1;
 }
 
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item) {
@@ -347,7 +404,7 @@ size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want
                 return 0;
         g = groups_find_id(&s->state->groups, le64_get(want->group_id));
         m = g && group_moves_ahead(g) ? group_find_member(g, member) : NULL;
-        return m ? m->unsent.n_nodes : 0;
+        return m ? (size_t) m->n_leased : 0;
 }
 
 bool fetch_member_item_check(struct fetch *f,

@@ -55,7 +55,7 @@
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
-/* Priorities and a limit per key cut leases into short runs. This many can be sent at once, if they are waiting. */
+/* Priorities and a limit per key cut leases into short runs. This many can be sent at once. */
 #define MEMBER_SHORT_RUNS_MAX 512u
 /* Unsent bytes of other responses that a member's fetch need not wait for. */
 #define MEMBER_AHEAD_BYTES 4096u
@@ -91,6 +91,8 @@ hint_get(const struct broker *b, uint64_t partition_id, uint64_t offset) {
 
 /* Only a hint: without memory there is none. */
 static void hint_set(struct broker *b, uint64_t partition_id, const struct log_position *position) {
+        if (position->pos == 0)
+                return; /* it was not read from a segment */
         if (!b->hints)
                 b->hints = new0(struct hint, 1u << HINTS_BITS);
         if (b->hints)
@@ -624,14 +626,19 @@ static int fetch_hide_aborted(const struct fetch *f, const struct fetch_item *it
 /* What became of the item at hand. */
 static void fetch_on_read(struct fetch *f, int r) {
         struct fetch_item *item = f->items + f->at;
+        struct log_position position;
         uint64_t index;
 
+        if (r > 0 && item->reads_span) {
+                log_read_position(item->read, &position);
+                hint_set(f->broker, item->partition_id, &position);
+                r = fetch_member_cache_span(f, item);
+        }
         if (r > 0)
                 r = fetch_hide_aborted(f, item);
         if (r > 0)
                 r = envelopes_open(item->read, fetch_member_group(f, item));
         if (r > 0) {
-                struct log_position position;
                 size_t n_slices, n_bytes;
 
                 fetch_member_cache(f, item);
@@ -786,11 +793,12 @@ static void fetch_read(struct fetch *f) {
                         fetch_pass(f);
                         continue;
                 }
-                if (fetch_member_read_cached(f, item)) {
+                if (fetch_member_read_cached(f, item, max_bytes)) {
                         fetch_on_read(f, 1);
                         continue;
                 }
 
+                fetch_member_plan_span(f, item, &limit, &max_bytes);
                 r = shard_log_read(s->log,
                                    item->partition_id,
                                    item->offset,

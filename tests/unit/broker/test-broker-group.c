@@ -3089,6 +3089,74 @@ TEST(a_cached_batch_that_expires_is_not_sent) {
         done(&f, &c);
 }
 
+static void
+produce_with_priority(struct broker_client *c, uint64_t partition_id, uint8_t priority) {
+        Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        _cleanup_(slice_done) struct slice batch = broker_batch(-1, -1, -1, 1, 100);
+        const struct produce_slice row = { .partition_id = le64_of(partition_id),
+                                           .batch_bytes = le32_of((uint32_t) batch.size),
+                                           .priority = priority };
+
+        broker_reply_free(broker_client_wait(
+                c, broker_client_send(c, FRAME_PRODUCE, &q, &row, sizeof(row), &batch, 1)));
+}
+
+TEST(tiny_batches_of_mixed_priorities_are_read_together_and_sent_in_order) {
+        /* Offsets 0 and 1 have level 0, 2 and 3 have level 1, and so on in turn. */
+        enum { N = 320, WINDOW = 40, PER_LEVEL = N / 4 };
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group, poll;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        for (unsigned i = 0; i < N; i++)
+                produce_with_priority(&c, id, i / 2 % 4);
+        ASSERT_EQ(join(&c, "g", id, 7, WINDOW, &group), DRMQ_ERROR_NONE);
+
+        poll = send_fetch(&c, id, group, 7, 0);
+        for (unsigned n = 0; n < N; n += WINDOW) {
+                _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(&c, poll);
+                _cleanup_(log_read_freep) struct log_read *cached = NULL;
+                const struct fetch_slice *rows = (const void *) r->frame.table.data;
+                Drmq__Proto__GroupSettleRequest q = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+                const uint8_t *batch = r->frame.body.data;
+                struct settle_row acks[WINDOW];
+
+                ASSERT_EQ(r->frame.table.size, WINDOW * sizeof(*rows));
+                for (unsigned i = 0; i < WINDOW; i++) {
+                        const unsigned level = 3 - (n + i) / PER_LEVEL, k = (n + i) % PER_LEVEL;
+                        const uint64_t offset = k / 2 * 8 + level * 2 + k % 2;
+                        struct batch_view v;
+
+                        ASSERT_EQ(le64_get(rows[i].base_offset), offset);
+                        ASSERT_EQ(rows[i].priority, level);
+                        ASSERT_EQ(batch_view_init(batch, le32_get(rows[i].batch_bytes), &v), 0);
+                        ASSERT_TRUE(batch_verify(&v) >= 0 && (uint64_t) v.base_offset == offset);
+                        batch += v.size;
+                        acks[i] = (struct settle_row){ .partition_id = le64_of(id),
+                                                       .group_id = le64_of(group),
+                                                       .first_offset = le64_of(offset),
+                                                       .last_offset = le64_of(offset),
+                                                       .delivery = le32_of(1),
+                                                       .kind = SETTLE_ACK };
+                }
+                cached = excerpts_read_span(f.broker, id, N / 2, N / 2, SIZE_MAX);
+                ASSERT_TRUE(cached);
+
+                /* This fetch waits for the next leases, and must have room for all of them. */
+                poll = send_fetch(&c, id, group, 7, 500);
+                broker_reply_free(broker_client_wait(
+                        &c,
+                        broker_client_send(
+                                &c, FRAME_GROUP_SETTLE, &q, acks, sizeof(acks), NULL, 0)));
+        }
+        ASSERT_EQ(take(&c, poll).n, 0);
+        broker_fixture_run(&f, EXCERPTS_USEC);
+        ASSERT_NULL(f.broker->excerpts);
+        done(&f, &c);
+}
+
 static const struct io_ops *plain_ops;
 static size_t first_write_bytes;
 
