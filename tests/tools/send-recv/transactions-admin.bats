@@ -68,14 +68,16 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         wait_until shows "$topic" after
 }
 
-@test "an ordered pipeline dead-letters a message that its compacted target would reject" {
+@test "an ordered pipeline stops at the message that its compacted target would reject" {
         drmqctl topics create "$topic-out" --cleanup compact
         drmq-send "$topic" -K : a:1
         drmq-send "$topic" keyless
         drmq-send "$topic" -K : b:2
         run_timeout drmq-recv "$topic" -g copy --ordered --exec cat --to "$topic-out" -e --tries 1
         says "has no key"
-        shows "$topic-out" "1 2"
+        [ "$status" -ne 0 ]
+        says "Message 1 of"
+        shows "$topic-out" 1
 }
 
 @test "a transaction of a dead producer ends at its timeout" {
