@@ -9,9 +9,11 @@ static size_t n_buckets(const struct id_table *t) {
         return t->buckets ? (size_t) 1 << t->n_bits : 0;
 }
 
-/* Multiplies by 2^64 divided by the golden ratio, which spreads consecutive ids evenly. */
+/* Multiplying by 2^64 divided by the golden ratio spreads blocks of ids evenly. The ids of one block get
+ * neighbouring buckets, so that a walk through consecutive ids stays in the processor's cache. */
 static size_t bucket_of(const struct id_table *t, uint64_t id) {
-        return (size_t) (id * UINT64_C(0x9e3779b97f4a7c15) >> (64 - t->n_bits));
+        return (size_t) (((id >> BITS_MIN) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - t->n_bits)) ^
+                         (id & ((1u << BITS_MIN) - 1)));
 }
 
 static void chain_free(struct id_item *item) {

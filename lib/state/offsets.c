@@ -228,6 +228,20 @@ int offsets_remove(struct offsets *o, uint64_t first, uint64_t last) {
         if (o->chunks.n_nodes == 0)
                 return 0;
 
+        if (first / 64 == last / 64) {
+                const uint64_t mask = word_mask(first - first % 64, 0, first, last);
+                struct offsets_chunk *c = chunk_find(o, first);
+                uint64_t *word = c ? c->words + first % CHUNK_OFFSETS / 64 : NULL;
+
+                if (!word || (*word & mask) == 0)
+                        return 0;
+                /* The usual short range neither splits its chunk nor empties it. */
+                if (c->end - c->base == CHUNK_OFFSETS && (*word & ~mask) != 0) {
+                        *word &= ~mask;
+                        return 0;
+                }
+        }
+
         /* Afterward, a chunk that loses only a part of its offsets is one CHUNK_OFFSETS long. */
         if (offsets_split(o, base_of(first)) < 0 ||
             offsets_split(o, base_of(first) + CHUNK_OFFSETS) < 0 ||
