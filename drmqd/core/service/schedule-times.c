@@ -20,6 +20,9 @@ struct cached_zone {
 struct zone_cache {
         struct map zones;
         usec_t made_usec;
+        /* The expression that was parsed last. Schedules that are due together usually have the same one. */
+        char cron_text[64];
+        struct cron cron;
 };
 
 static int zone_compare(const void *name, const struct map_node *n) {
@@ -39,23 +42,31 @@ struct zone_cache *zone_cache_free(struct zone_cache *c) {
         return mem_free(c);
 }
 
-static int find_zone(struct broker *b, const char *name, const struct zone **ret) {
+/* Returns NULL if there is no memory. */
+static struct zone_cache *zone_cache_get(struct broker *b) {
         const usec_t now = io_now(b->io);
-        struct cached_zone *z;
-        struct map_node *n;
 
-        if (strlen(name) > ZONE_NAME_MAX)
-                return -EINVAL;
         if (b->zones && (usec_sub(now, b->zones->made_usec) > ZONE_CACHE_USEC ||
                          b->zones->zones.n_nodes > ZONE_CACHE_MAX))
                 b->zones = zone_cache_free(b->zones);
         if (!b->zones) {
                 b->zones = new0(struct zone_cache, 1);
                 if (!b->zones)
-                        return -ENOMEM;
+                        return NULL;
                 map_init(&b->zones->zones, zone_compare);
                 b->zones->made_usec = now;
         }
+        return b->zones;
+}
+
+static int find_zone(struct broker *b, const char *name, const struct zone **ret) {
+        struct cached_zone *z;
+        struct map_node *n;
+
+        if (strlen(name) > ZONE_NAME_MAX)
+                return -EINVAL;
+        if (!b->zones)
+                return -ENOMEM;
 
         n = map_find(&b->zones->zones, name);
         z = n ? CONTAINER_OF(n, struct cached_zone, by_name) : new0(struct cached_zone, 1);
@@ -71,13 +82,28 @@ static int find_zone(struct broker *b, const char *name, const struct zone **ret
         return z->error;
 }
 
-int schedule_timing_init(struct broker *b, const struct schedule *x, struct schedule_timing *ret) {
+/* @c may be NULL. */
+static bool parse_cached(struct zone_cache *c, const char *text, struct cron *ret) {
         char error[CRON_ERROR_MAX];
 
+        if (c && text[0] && streq(text, c->cron_text)) {
+                *ret = c->cron;
+                return true;
+        }
+        if (!cron_parse(text, ret, error))
+                return false;
+        if (c && strlen(text) < sizeof(c->cron_text)) {
+                memcpy(c->cron_text, text, strlen(text) + 1);
+                c->cron = *ret;
+        }
+        return true;
+}
+
+int schedule_timing_init(struct broker *b, const struct schedule *x, struct schedule_timing *ret) {
         *ret = (struct schedule_timing){ .every_ms = x->every_ms, .anchor_ms = x->created_ms };
         if (x->every_ms > 0)
                 return 0;
-        if (!cron_parse(x->cron, &ret->cron, error))
+        if (!parse_cached(zone_cache_get(b), x->cron, &ret->cron))
                 return -EBADMSG;
         return x->zone[0] && !streq(x->zone, "UTC") ? find_zone(b, x->zone, &ret->zone) : 0;
 }
