@@ -10,13 +10,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "drmq.h"
 
 #define TIME_HEADER "drmq-schedule-time"
+/* Each addition waits for a commit, so one client may need minutes on a slow disk. */
+#define CRON_ADDERS 32u
 
 static double wall_ms(void) {
         struct timespec t;
@@ -25,7 +29,13 @@ static double wall_ms(void) {
         return (double) t.tv_sec * 1e3 + (double) t.tv_nsec / 1e6;
 }
 
-static int add_all(drmq_client *c, const char *topic, uint64_t n, const char *when) {
+/* Adds the schedules with the numbers @first, @first + @step, and so on, below @n. */
+static int add_some(drmq_client *c,
+                    const char *topic,
+                    const char *when,
+                    uint64_t first,
+                    uint64_t step,
+                    uint64_t n) {
         char name[300];
         struct drmq_schedule s = {
                 .name = name,
@@ -40,11 +50,37 @@ static int add_all(drmq_client *c, const char *topic, uint64_t n, const char *wh
                 s.cron = when;
                 s.zone = "Europe/Berlin";
         }
-        for (uint64_t i = 0; r >= 0 && i < n; i++) {
+        for (uint64_t i = first; r >= 0 && i < n; i += step) {
                 (void) snprintf(name, sizeof(name), "%s-%" PRIu64, topic, i);
                 r = drmq_schedule_add(c, &s, /* ret_next_ms= */ NULL);
         }
         return r;
+}
+
+/* An interval starts when its schedule is added, so those are added by one client, which spreads them. */
+static bool add_all(const char *brokers, const char *topic, uint64_t n, const char *when) {
+        usec_t every_usec;
+        const unsigned n_adders = parse_duration(when, &every_usec) < 0 ? CRON_ADDERS : 1;
+        bool has_failed = false;
+        int status;
+
+        for (unsigned i = 0; i < n_adders; i++) {
+                const pid_t pid = fork();
+                drmq_client *c;
+
+                has_failed |= pid < 0;
+                if (pid != 0)
+                        continue;
+                if (drmq_client_new(brokers, &c) < 0)
+                        _exit(EXIT_FAILURE);
+                if (add_some(c, topic, when, i, n_adders, n) >= 0)
+                        _exit(EXIT_SUCCESS);
+                (void) fprintf(stderr, "bench-schedules: %s\n", drmq_client_error(c));
+                _exit(EXIT_FAILURE);
+        }
+        while (wait(&status) > 0)
+                has_failed |= status != 0;
+        return !has_failed;
 }
 
 /* Returns 0 if the message has no time. */
@@ -105,12 +141,11 @@ int main(int argc, char **argv) {
         }
         n = n_schedules * n_rounds;
         delays = new (double, n);
-        if (!delays || drmq_client_new(argv[1], &c) < 0)
+        if (!delays || !add_all(argv[1], argv[2], n_schedules, argv[5]) ||
+            drmq_client_new(argv[1], &c) < 0)
                 return EXIT_FAILURE;
 
-        r = add_all(c, argv[2], n_schedules, argv[5]);
-        if (r >= 0)
-                r = measure(c, argv[2], delays, n);
+        r = measure(c, argv[2], delays, n);
         if (r >= 0)
                 r = drmq_status(c, &node);
         if (r >= 0) {

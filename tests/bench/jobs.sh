@@ -166,7 +166,8 @@ schedules_turn() { # NAME WHEN DESCRIPTION
         local output
 
         start_node "$1"
-        output=$(timeout 180 bench-schedules "$DRMQ_BROKERS" jobs 10000 1 "$2")
+        output=$(timeout 600 bench-schedules "$DRMQ_BROKERS" jobs 10000 1 "$2") ||
+                die "bench-schedules failed or timed out ($3)"
         figure "10,000 schedules, $3: p99 lateness" "<=100" "$(sed -n 's/.*p99 \([0-9.]*\) ms.*/\1/p' <<<"$output")" ms
         figure "10,000 schedules, $3: peak memory" "<=50" "$(calc "$(memory "$node_pid" VmHWM) * 1024 / 1e6")" MB
         stop_all
