@@ -28,6 +28,7 @@ struct excerpts {
         struct list batches; /* the most recently used first */
         size_t n, n_bytes;
         struct io_timer timer;
+        uint64_t claimed_partition_id, claimed_first, claimed_end; /* see excerpts_claim_span() */
 };
 
 static void cached_free(struct excerpts *e, struct cached *c) {
@@ -211,6 +212,9 @@ struct log_read *excerpts_add_span(struct broker *b,
                 n > 1 && log_read_bytes(read) <= CACHED_BYTES_MAX ? excerpts_get(b) : NULL;
         struct cached *c = e ? mem_alloc(sizeof(*c) + n * sizeof(*slices)) : NULL;
 
+        if (b->excerpts && b->excerpts->claimed_partition_id == partition_id &&
+            b->excerpts->claimed_first == first)
+                b->excerpts->claimed_end = 0;
         if (c) {
                 *c = (struct cached){
                         .partition_id = partition_id,
@@ -237,4 +241,16 @@ uint64_t excerpts_next_span(const struct broker *b, uint64_t partition_id, uint6
                             c->first_offset > offset)
                                 next = MIN(next, c->first_offset);
         return next;
+}
+
+bool excerpts_claim_span(struct broker *b, uint64_t partition_id, uint64_t first, uint64_t end) {
+        struct excerpts *e = excerpts_get(b);
+
+        if (!e || (e->claimed_partition_id == partition_id && first < e->claimed_end &&
+                   end > e->claimed_first))
+                return false;
+        e->claimed_partition_id = partition_id;
+        e->claimed_first = first;
+        e->claimed_end = end;
+        return true;
 }

@@ -45,4 +45,7 @@ struct log_read *excerpts_add_span(struct broker *b,
                                    const struct log_read *read);
 /* Returns the offset at which the next span after @offset begins, or UINT64_MAX. */
 uint64_t excerpts_next_span(const struct broker *b, uint64_t partition_id, uint64_t offset);
+/* Announces that the offsets from @first to before @end are about to be read as a span. Returns false if they
+ * overlap the last span that was announced, and that has not been added yet. */
+bool excerpts_claim_span(struct broker *b, uint64_t partition_id, uint64_t first, uint64_t end);
 void excerpts_clear(struct broker *b);

@@ -153,6 +153,13 @@ void fetch_member_plan_span(struct fetch *f,
                       excerpts_next_span(f->broker, item->partition_id, item->offset)));
         if (end <= next)
                 return;
+        /* Members reach the end of a span together. One reads ahead, and the others read only their own runs. */
+        if (!excerpts_claim_span(f->broker, item->partition_id, item->offset, end)) {
+                const struct lease *last =
+                        CONTAINER_OF(map_last(&l->member->unsent), struct lease, in_unsent);
+
+                end = MIN(end, MAX(last->last, next) + 1);
+        }
         item->reads_span = true;
         *limit = end;
         *max_bytes = MIN(*max_bytes, SPAN_BYTES);
