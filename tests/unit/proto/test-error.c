@@ -30,7 +30,9 @@ TEST(codes_are_what_they_were) {
         ASSERT_EQ(DRMQ_ERROR_KEY_REQUIRED, 41);
         ASSERT_EQ(DRMQ_ERROR_COMPACTED, 42);
         ASSERT_EQ(DRMQ_ERROR_BAD_TIMESTAMP, 48);
-        ASSERT_EQ(_DRMQ_ERROR_MAX, 49);
+        ASSERT_EQ(DRMQ_ERROR_UNKNOWN_TRANSACTION, 49);
+        ASSERT_EQ(DRMQ_ERROR_OFFSET_PENDING, 54);
+        ASSERT_EQ(_DRMQ_ERROR_MAX, 55);
 }
 
 TEST(each_code_has_name_words_and_errno) {
