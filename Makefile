@@ -353,10 +353,11 @@ check: PROVE_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: deps-check tests
 	$(call run_tests,$(sim_suites) $(tool_suites) $(unit_tests) $(replays))
 .PHONY: unit-programs
-unit-programs: $(unit_tests) $(replays)
 # WITHOUT='test-a test-b' leaves these programs out.
+unit_programs := $(filter-out $(addprefix %/,$(WITHOUT)),$(unit_tests) $(replays))
+unit-programs: $(unit_programs)
 check-unit: deps-check unit-programs
-	$(call run_tests,$(filter-out $(addprefix %/,$(WITHOUT)),$(unit_tests)) $(replays))
+	$(call run_tests,$(unit_programs))
 check-raft: deps-check $(filter $(B)/tests/unit/raft/%,$(unit_tests))
 	$(call run_tests,$(filter $(B)/tests/unit/raft/%,$(unit_tests)))
 check-sim: deps-check all
