@@ -25,18 +25,10 @@ else
         echo "# Commit f0783d1 is not here, so the exemption list is not compared with it."
 fi
 
-# tidy_share N JOBS checks every JOBS-th file, starting with file N.
-tidy_share() {
-        local file output
-
-        files '*.[ch]' | grep -vxFf "$exempt" | sed -n "$1~$2p" | while read -r file; do
-                output=$(clang-tidy --quiet "$file" -- -x c "${flags[@]:?}" 2>&1) || grep -E 'error' <<<"$output" || echo "$file: $output"
-        done
-}
-
-jobs=$(nproc)
-for ((i = 1; i <= jobs; i++)); do
-        tidy_share "$i" "$jobs" &
-done | rule "clang-tidy finds nothing in new C files"
+# Each process takes the next file when it is done, so that no core is idle before the end.
+# shellcheck disable=SC2016 # expanded by the inner shell
+tidy='output=$(clang-tidy --quiet "$0" -- -x c "$@" 2>&1) || grep -E error <<<"$output" || echo "$0: $output"'
+files '*.[ch]' | grep -vxFf "$exempt" | xargs -d '\n' -P "$(nproc)" -I '{}' bash -c "$tidy" '{}' "${flags[@]:?}" |
+        rule "clang-tidy finds nothing in new C files"
 
 finish
