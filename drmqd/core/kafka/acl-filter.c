@@ -22,14 +22,13 @@ static int show_rule(struct kafka_call *call,
                      enum access_resource resource,
                      const struct access_rule *rule,
                      struct shown_rule *ret) {
+        static const int8_t types[_RESOURCE_MAX] = { ACL_TOPIC, ACL_GROUP, ACL_TRANSACTION };
         const size_t n = strlen(rule->pattern);
         /* A pattern with another '*' has no equivalent. It is shown as it is, because it must not be hidden. */
         const bool is_prefix = n > 1 && strcspn(rule->pattern, "*") == n - 1;
 
         ret->acl = (struct acl){
-                .resource = resource == RESOURCE_TOPIC   ? ACL_TOPIC
-                            : resource == RESOURCE_GROUP ? ACL_GROUP
-                                                         : ACL_TRANSACTION,
+                .resource = types[resource],
                 .name = arena_string(&call->arena, rule->pattern, n - is_prefix),
                 .pattern = is_prefix ? ACL_PREFIXED : ACL_LITERAL,
                 .principal = principal,

@@ -387,7 +387,7 @@ static void serve_add(const struct change *c) {
         struct transaction_status status;
         enum drmq_error error;
 
-        if (!is_current(c)) {
+        if (!c->t || !is_current(c)) {
                 reject_producer(c);
                 return;
         }
@@ -482,7 +482,7 @@ static void serve_end(const struct change *c) {
                 serve_end_again(c, is_commit);
                 return;
         }
-        if (!is_current(c)) {
+        if (!c->t || !is_current(c)) {
                 reject_producer(c);
                 return;
         }
@@ -525,7 +525,7 @@ static void serve_terminate(const struct change *c) {
 static void serve_forget(const struct change *c) {
         struct byte_writer w = {};
 
-        if (!is_current(c))
+        if (!c->t || !is_current(c))
                 reject_producer(c);
         else if (transaction_is_decided(c->t->status.phase))
                 await_completion(c, /* status= */ NULL);

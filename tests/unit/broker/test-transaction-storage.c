@@ -174,7 +174,7 @@ static const char *contents(struct node *n) {
                 ASSERT_LT(offset, TEXT_BYTES);
                 ASSERT_OK(batch_iterator_init(&it, &v, NULL, BATCH_BYTES_MAX));
                 while (batch_iterator_next(&it, &record) > 0)
-                        text[record.offset] = batch_is_control(&v) ? '|' : (char) record.key[0];
+                        text[record.offset] = (char) (batch_is_control(&v) ? '|' : record.key[0]);
         }
         text[offset] = 0;
         return text;
