@@ -274,7 +274,7 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
 2|no terminal|users add quiet
 1|first line is empty|users add empty --password-file /dev/null
 1|no user nobody|acl allow nobody read --topic x
-2|needs --topic or --group|acl allow billing read
+2|needs --topic, --group or --transactional-id|acl allow billing read
 2|not a list of rights|acl allow billing read,,write --topic x
 1|pattern is not valid|acl allow billing read --topic 'a?'
 1|no such rule|acl revoke billing read --topic orders

@@ -59,6 +59,18 @@ POST /consumer-groups/{group}/topics/{topic}/ack 403 200 {"lease":"LEASE"}
 POST /consumer-groups/{group}/topics/{topic}/nack 403 200 {"lease":"LEASE","reject":true}
 GET /consumer-groups/{group}/topics/{topic}/partitions/{partition}/messages/{offset} 403 200
 GET /consumer-groups/{group}/topics/{topic}/dead-letters 403 200
+POST /consumer-groups/{group}/topics/{topic}/dead-letters/delete 403 200 {"jobs":["0:0"]}
+POST /consumer-groups/{group}/topics/{topic}/dead-letters/retry 403 200 {"jobs":["0:0"]}
+GET /consumer-groups/{group}/topics/{topic}/jobs 403 200
+POST /consumer-groups/{group}/topics/{topic}/jobs/run 403 200 {"jobs":["0:0"]}
+POST /topics/{topic}/jobs/cancel 403 200 {"jobs":["0:0"]}
+POST /schedules/{schedule} 403 201 {"topic":"orders-2","every":"1h"}
+GET /schedules 200 200
+GET /schedules/{schedule} 404 200
+POST /schedules/{schedule}/pause 404 204
+POST /schedules/{schedule}/resume 404 204
+POST /schedules/{schedule}/run 404 200
+DELETE /schedules/{schedule} 404 204
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/redrive 403 200
 POST /consumer-groups/{group}/topics/{topic}/pause 403 200
 POST /consumer-groups/{group}/topics/{topic}/resume 403 200
@@ -107,7 +119,8 @@ is_rejected() { # STATUS PATTERN
 
         while read -r method path without with data; do
                 path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
-                path=${path/'{partition}'/0} path=${path/'{offset}'/0} n=$((n + 1))
+                path=${path/'{partition}'/0} path=${path/'{offset}'/0} path=${path/'{schedule}'/s1} n=$((n + 1))
+                [[ $path != */jobs ]] || path+='?state=ready'
                 if [[ $data == *LEASE* ]]; then
                         call app POST /consumer-groups/g1/topics/orders-2/receive
                         data=${data/LEASE/$(jq -r '.messages[0].lease' "$reply")}
