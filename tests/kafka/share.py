@@ -265,9 +265,11 @@ def busy_partitions():
     assert [r[1] for r in m.fetch(max_records=500)] == list(range(500))
     Connection().call(produce_request("busy", {8: batch([b"x"] * 20), 9: batch([b"x"])}))
     # If the last fetch's window is still open, partition 8 has leased 5 messages already, and the other 15 may follow.
-    assert len(m.fetch({7: [(0, 499, ACCEPT)]}, max_records=500)) in (485, 500)
+    n = len(m.fetch({7: [(0, 499, ACCEPT)]}, max_records=500))
+    assert n in (485, 500), n
     # The member has not taken more than it asked for.
-    assert len(Member("busy").fetch(max_records=500)) == 221
+    rest = len(Member("busy").fetch(max_records=500))
+    assert rest in (221, 721 - n), (n, rest)
 
 
 def max_bytes():
