@@ -182,7 +182,8 @@ keeps() {
         use_node old
         old "$@" | sort -u >before
         use_node new
-        "$@" | sort -u >after
+        # A JSON field that was null, because its value was not known, may have a value now.
+        "$@" | sed -E 'p; s/^([^ ]+): (number|string|boolean)$/\1: null/' | sort -u >after
         [ -s before ] || { echo "The release prints nothing for: $*" >&2 && return 1; }
         ! comm -23 before after | sed "s|^|$*: missing: |" | grep . >&2
 }
