@@ -471,6 +471,21 @@ static bool is_paused(const struct change *c) {
         return true;
 }
 
+/* Kafka's Java client can send a commit just before the transaction's only batch, if its threads race. After
+ * a retriable error it sends the batch first, so only a repeated commit of nothing fails for good. */
+static void reject_empty_commit(const struct change *c) {
+        struct producer_epoch *last =
+                c->broker->transactions->early_commits + transaction_slot(c->t->id);
+        const bool is_repeated = producer_epoch_equal(*last, c->t->status.current);
+
+        if (!is_confirmed(c))
+                return;
+        *last = c->t->status.current;
+        request_fail(c->request,
+                     is_repeated ? DRMQ_ERROR_TRANSACTION_STATE : DRMQ_ERROR_TRANSACTION_BUSY,
+                     "The producer has no open transaction");
+}
+
 static void serve_end(const struct change *c) {
         const bool is_commit = c->q->op == OP(COMMIT), raises = c->q->raises_epoch;
         struct transaction_status status;
@@ -502,7 +517,7 @@ static void serve_end(const struct change *c) {
         else if (transaction_is_decided(status.phase))
                 await_completion(c, /* status= */ NULL);
         else if (is_commit)
-                REJECT(c, DRMQ_ERROR_TRANSACTION_STATE, "The producer has no open transaction");
+                reject_empty_commit(c);
         else {
                 /* A batch may still be on its way. The new epoch keeps it from beginning a transaction. */
                 status.writing = status.current;

@@ -12,6 +12,7 @@ struct transaction_service {
         struct list calls;
         struct map completions;
         unsigned n_queries;
+        struct producer_epoch early_commits[TRANSACTION_SLOTS]; /* the last one of each slot */
         usec_t paused_usec; /* transactions_pause(): until when */
         struct list paused; /* struct home_wait */
         struct io_timer timer;

@@ -94,6 +94,7 @@ def compare_transactions(s):
         topic, p = s.topic(f"t{kip890}", 2), Producer(s, f"x{kip890}", kip890)
         p.init("new")
         p.describe("new")
+        p.end(None)  # DRMQ lets a client retry this once: see docs/kafka.md
         p.end("nothing open")
         produce(s, None, topic, batch([b"before"]))
         p.write("first", topic)

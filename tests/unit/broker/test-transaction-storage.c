@@ -236,6 +236,32 @@ TEST(a_commit_that_raised_the_epoch_can_be_repeated_in_an_older_version) {
         end(&n);
 }
 
+static enum drmq_error commit_error(struct node *n) {
+        Drmq__Proto__TransactionRequest q = DRMQ__PROTO__TRANSACTION_REQUEST__INIT;
+        _cleanup_(broker_reply_freep) struct broker_reply *r = NULL;
+
+        q.op = OP(COMMIT);
+        q.id = n->producer.id;
+        q.producer_id = n->producer.producer_id;
+        q.epoch = n->producer.epoch;
+        q.raises_epoch = true;
+        r = broker_client_wait(&n->c,
+                               broker_client_send(&n->c, FRAME_TRANSACTION, &q, NULL, 0, NULL, 0));
+        return broker_reply_error(r);
+}
+
+TEST(a_commit_that_overtakes_its_only_batch_can_be_retried) {
+        struct node n;
+
+        begin(&n);
+        ASSERT_EQ(commit_error(&n), DRMQ_ERROR_TRANSACTION_BUSY);
+        send_ended(&n, "a", OP(COMMIT));
+        ASSERT_STREQ(contents(&n), "a|");
+        ASSERT_EQ(commit_error(&n), DRMQ_ERROR_TRANSACTION_BUSY);
+        ASSERT_EQ(commit_error(&n), DRMQ_ERROR_TRANSACTION_STATE);
+        end(&n);
+}
+
 TEST(retention_stops_at_an_open_transaction) {
         static const enum policy_setting settings[] = { POLICY_RETENTION_MS,
                                                         POLICY_RETENTION_BYTES };
