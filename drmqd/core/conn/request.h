@@ -74,7 +74,7 @@ struct request {
         struct opened_batch *opened;
         struct byte_writer bad_records; /* produce only: struct bad_record each */
 
-        /* What a transaction's coordinator has granted it: see transactions/transactions.h. */
+        /* The coordinator's permission to write in a transaction: see transactions/transactions.h. */
         struct transaction_grant {
                 uint64_t number; /* 0: nothing */
                 uint64_t partitions_hash;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What a reader of the log does with the envelopes (batch/envelope.h) that hold retried dead letters. */
+/* Handles, for a reader of the log, the envelopes (batch/envelope.h) that hold retried dead letters. */
 
 #include "log/reader.h"
 

@@ -26,7 +26,7 @@ struct letter_facts {
  * Return: 0; -ENOMEM; another error of builder_append() or builder_seal(). */
 int letter_pack(const struct letter_facts *facts, const struct record *record, struct slice *ret);
 
-/* What the headers of a dead letter say. It borrows from the record. */
+/* The parsed headers of a dead letter. They point into the record. */
 struct letter_contents {
         uint32_t partition;
         uint64_t partition_id; /* 0: unknown */

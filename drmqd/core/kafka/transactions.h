@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What the APIs of a transactional producer share. The rules are in drmqd/core/transactions. */
+/* Code shared by the APIs of a transactional producer. The rules are in drmqd/core/transactions. */
 
 #include "drmqd/core/kafka/lookup.h"
 
@@ -9,6 +9,6 @@
 enum kafka_error kafka_transaction_error(const struct kafka_call *call,
                                          const struct kafka_reply *reply);
 
-/* The error of a Produce or TxnOffsetCommit request that the coordinator has rejected for good, or
+/* The error of a Produce or TxnOffsetCommit request that the coordinator has rejected permanently, or
  * KAFKA_NONE if @error is of another kind. */
 enum kafka_error kafka_admission_error(const struct kafka_call *call, enum drmq_error error);

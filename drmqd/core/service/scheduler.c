@@ -20,7 +20,7 @@
 #define STEPS_MAX 50000u
 #define WARNINGS_PER_MINUTE 10u
 
-/* What the leader keeps for a schedule, or for the status of a removed one. */
+/* The leader's state for a schedule, or for the status of a removed one. */
 struct plan {
         struct map_node by_id, by_due;
         uint64_t id;

@@ -472,7 +472,7 @@ static bool is_paused(const struct change *c) {
 }
 
 /* Kafka's Java client can send a commit just before the transaction's only batch, if its threads race. After
- * a retriable error it sends the batch first, so only a repeated commit of nothing fails for good. */
+ * a retriable error it sends the batch first, so only a repeated empty commit fails permanently. */
 static void reject_empty_commit(const struct change *c) {
         struct producer_epoch *last =
                 c->broker->transactions->early_commits + transaction_slot(c->t->id);

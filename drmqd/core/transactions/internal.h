@@ -23,7 +23,7 @@ struct transaction_service {
 /* ---- call.c: a request to the leader of a shard, on this node or another one ---- */
 
 struct transaction_call {
-        /* Set by the owner. What the message points to must outlive the call. If the shard is 0 because the
+        /* Set by the owner. The message's arrays and id must outlive the call. If the shard is 0 because the
          * home is not known here, the call finds it. */
         uint64_t shard;
         Drmq__Proto__TransactionRequest message;
