@@ -1383,7 +1383,7 @@ int drmq_group_why(drmq_client *c,
                    uint32_t partition,
                    uint64_t offset,
                    struct drmq_group_why *ret);
-/* What priorities and the group's limit per key mean for one message, and its last failure. */
+/* The effect of priorities and of the group's limit per key on one message, and its last failure. */
 struct drmq_message_order {
         unsigned priority;
         uint64_t n_higher; /* undelivered messages of the partition that go first */

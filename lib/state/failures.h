@@ -25,7 +25,7 @@
 
 #define FAILURE_BYTES_MAX 1024u /* of one text */
 #define FAILURES_BYTES_MAX (UINT64_C(16) << 20)
-/* What a failure counts for, in addition to its text. */
+/* The bytes charged for a failure, in addition to its text. */
 #define FAILURE_OVERHEAD_BYTES 128u
 #define FAILURE_SUMMARY_SIZE (FAILURE_BYTES_MAX + 32)
 

@@ -51,7 +51,7 @@ void sim_jobs_on_running(struct sim_jobs *c, unsigned group, uint64_t offset);
 void sim_jobs_on_cancelled(struct sim_jobs *c, unsigned group, uint64_t offset, bool is_in_time);
 void sim_jobs_on_retried(struct sim_jobs *c, unsigned group, uint64_t letter, uint64_t offset);
 
-/* What a client needs to choose its next request. */
+/* The state from which a client chooses its next request. */
 struct sim_job_progress {
         uint64_t first_offset, next_offset;
         uint64_t unfinished[SIM_JOB_GROUPS]; /* the first such offset */

@@ -8,7 +8,7 @@
 
 #define SIM_COPIER_GROUP "copiers"
 
-/* What the clients of the transactional topics share. */
+/* Code shared by the clients of the transactional topics. */
 struct sim_transaction_topics {
         struct sim_clients *all;
         struct sim_ledger *ledger;

@@ -154,7 +154,7 @@ static void send_ended(struct node *n, const char *letters, Drmq__Proto__Transac
         request(n, op);
 }
 
-/* What a reader receives: the letters at their offsets, '|' for a marker, and '.' for a gap. */
+/* A reader's view: the letters at their offsets, '|' for a marker, and '.' for a gap. */
 static const char *contents(struct node *n) {
         static char text[TEXT_BYTES];
         uint64_t offset = partition_of(n)->first_offset;
