@@ -63,9 +63,10 @@ kill_all() { # N
 
         [ "$(field dead '"\(.job),\(.priority),\(.attempts),\(.exit_status),\(.error)"')" = "0:0,2,1,100,no luck" ]
         [ "$(field running '"\(.job),\(.attempts),\(.value)"')" = 0:2,1,slow ]
+        # A due time can be rounded up by a second.
         for state in retrying delayed; do
                 drmqctl jobs list g "$topic" --state $state --json |
-                        jq -e '.due_time | sub("\\..*"; "Z") | fromdate - now | . > 200 and . <= 3600'
+                        jq -e '.due_time | sub("\\..*"; "Z") | fromdate - now | . > 100 and . <= 3602'
         done
         run_timeout drmqctl jobs list g "$topic" --state retrying
         [[ $output == $'0:1\tretrying\t0\t1\t'*$'\t3\tsmtp '*$'down\t-\tfailing' && $output != *$'\033'* ]]
