@@ -125,9 +125,6 @@ crash_suites := $(sort $(wildcard tests/crash/*.bats))
 tool_suites := $(sort $(wildcard tests/tools/*/*.bats))
 manager := $(B)/tests/manager/manager
 benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench/*.c)))
-# Only this one needs the library of a peer: quorum.sh asks for it by name.
-optional_benches := $(B)/bench/bench-rabbitmq
-PKG_LIBS_bench-rabbitmq := -lrabbitmq
 
 # ---- Goals ----
 
@@ -330,7 +327,7 @@ bench-jobs: $(addprefix $(B)/bin/,$(tools))
 	$(quiet)tests/bench/jobs.sh $(BENCH_FLAGS) $(PARTS)
 bench-peers: $(addprefix $(B)/bin/,$(tools)) $(B)/bench/bench-peer
 	$(quiet)tests/bench/peers.sh $(BENCH_FLAGS) $(ROWS)
-bench: all $(filter-out $(optional_benches),$(benches)) soaker
+bench: all $(benches)
 
 include drmq-gateway/web/dashboard.mk
 

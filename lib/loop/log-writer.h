@@ -5,7 +5,7 @@
  * IO_LANE_LOG: the jobs of a queue (a shard's group writes) run in order, one at a time, each queue
  * on a thread of its own, or on the loop where that is quicker.
  *
- * A hand-over costs two wake-ups. Measured by tests/bench/bench-log-writer.c, 4 KiB pwrite +
+ * A hand-over costs two wake-ups. Measured with a 4 KiB pwrite +
  * fdatasync over a file that is there, p50 (p99) in us, two cores, virtual disk, other work going
  * on:
  *

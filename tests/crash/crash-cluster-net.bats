@@ -254,7 +254,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
         cluster_until 10 link_is down "$leader" "${others[0]}"
         with=$(acked_in 5)
         echo "# in 5 s $alone messages without, $with with; $before KiB, then $(resident_kib "$leader") KiB" >&3
-        # Whoever is slow costs the others nothing (tests/bench/slow-peers.sh); so much a busy machine may take.
+        # Whoever is slow costs the others nothing; so much a busy machine may take.
         [ $((2 * with)) -gt "$alone" ]
         [ "$(($(resident_kib "$leader") - before))" -lt 65536 ]
         [ "$(term "$leader")" = "$term" ]

@@ -3,7 +3,7 @@
 #
 # Nodes are restarted, and upgraded, one after the other under load: no send fails, nothing is lost. How long senders wait
 # meanwhile is shown, and bounded: nobody waits in silence for a leader that has gone. Closer bounds are held by
-# tests/bench/failover.sh, on a machine that does nothing else.
+# tests/bench/peers.sh, on a machine that does nothing else.
 
 load ../lib/drmq
 load ../lib/cluster

@@ -6,7 +6,7 @@
  * whose log is empty, or damaged. Both ends are here; the bytes go over the bulk lane (core/peer/peer.h).
  *
  * Whoever was only away is sent entries, however many. Files were no faster, and syncs of what
- * arrived in them held up everybody else's on the same disk (tests/bench/behind.sh, catch-up.sh); and
+ * arrived in them held up everybody else's on the same disk; and
  * where the log grows nearly as fast as files are sent, they never end.
  *
  *     leader                                     replica

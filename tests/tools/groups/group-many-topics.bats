@@ -1,8 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The cost of a group is proportional to the number of its topics. The tests count the bytes written to the log;
-# tests/bench/pattern.sh measures the time.
+# The cost of a group is proportional to the number of its topics. The tests count the bytes written to the log.
 
 load ../../lib/drmq
 topic=t$BATS_TEST_NUMBER
