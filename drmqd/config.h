@@ -88,8 +88,9 @@ struct config {
         struct address listen[LISTEN_MAX];
         size_t n_listen;    /* 0: 127.0.0.1, DEFAULT_PORT */
         uint64_t log_level; /* LOG_ERR … LOG_DEBUG */
-        char *peers;        /* "2:host:port,3:host:port" */
-        char *join;         /* "host:port,host:port" */
+        uint64_t n_io_threads;
+        char *peers; /* "2:host:port,3:host:port" */
+        char *join;  /* "host:port,host:port" */
         char *secret_file;
         char *admin_user, *admin_password_file, *metrics_token_file;
         struct {

@@ -243,6 +243,18 @@ int io_stream_encrypt(struct io_stream *s) {
         return s->io->ops->encrypt ? s->io->ops->encrypt(s) : -EOPNOTSUPP;
 }
 
+bool io_stream_offload(struct io_stream *s) {
+        return s->io->ops->offload && s->io->ops->offload(s);
+}
+
+void io_stream_expect(struct io_stream *s, void *p, size_t n) {
+        s->io->ops->expect(s, p, n);
+}
+
+void io_stream_recall(struct io_stream *s) {
+        s->io->ops->recall(s);
+}
+
 struct io_stream *io_stream_close(struct io_stream *s) {
         if (s)
                 s->io->ops->close_stream(s);

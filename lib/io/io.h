@@ -194,6 +194,10 @@ struct io_ops {
         void (*finish)(struct io_stream *s);
         void (*hurry)(struct io_stream *s);  /* may be NULL: there is nothing to do */
         int (*encrypt)(struct io_stream *s); /* may be NULL: not supported */
+        /* All three are NULL if there are no I/O threads. */
+        bool (*offload)(struct io_stream *s);
+        void (*expect)(struct io_stream *s, void *p, size_t n);
+        void (*recall)(struct io_stream *s);
         void (*close_stream)(struct io_stream *s);
 };
 
@@ -300,6 +304,17 @@ void io_stream_hurry(struct io_stream *s);
  * writable. The other end is not authenticated: it has to prove that it has the same binding.
  * Return: 0; -EOPNOTSUPP; -ENOMEM. */
 int io_stream_encrypt(struct io_stream *s);
+/* Moves the system calls and the encryption of an open stream to an I/O thread, if there is one. Returns
+ * whether it did. The stream can then not be passed to io_stream_encrypt(), and a write that returns
+ * -EAGAIN may borrow its bytes: they must stay in place, and be the start of every later write, until
+ * a write has counted them or the stream is recalled or closed. */
+bool io_stream_offload(struct io_stream *s);
+/* A hint for an offloaded stream, which saves a copy: the next @n bytes will be read to @p. The stream
+ * may borrow that memory until a read has returned bytes, or the stream is recalled or closed. */
+void io_stream_expect(struct io_stream *s, void *p, size_t n);
+/* Takes an offloaded stream from its thread, so that the last writes go straight to the socket. Only
+ * io_stream_writev() and io_stream_close() may follow. */
+void io_stream_recall(struct io_stream *s);
 /* Ends and frees; no call of the handler follows. Takes NULL, returns NULL. What the peer has not
  * read may be lost to it. */
 struct io_stream *io_stream_close(struct io_stream *s);

@@ -118,6 +118,7 @@ struct conn {
         bool is_finished;  /* the last response is written; the client is expected to close */
         bool has_ended;    /* an HTTP client sends no more; its answer is not out yet */
         bool is_greeted;
+        bool is_offloaded; /* an I/O thread may be using the memory of in and out */
         enum conn_end end; /* why, where is_closing */
         bool is_closing;   /* freed once nothing of this connection is on the call stack */
         bool is_blocked;   /* the socket takes no more for now */

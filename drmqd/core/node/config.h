@@ -165,6 +165,7 @@ struct broker_usage {
         uint64_t received_bytes, sent_bytes; /* on all connections */
         int64_t certificate_expiry;          /* seconds since the Unix epoch; 0: there is none */
         uint64_t n_failed_handshakes;
+        uint64_t n_offloaded, n_ever_offloaded; /* connections on I/O threads */
 };
 
 enum broker_condition {
