@@ -75,7 +75,7 @@ audit(const struct http_request *q, const char *user, const char *host, const ch
                 unsigned n;
         } windows[2];
         struct window *w = &windows[q != NULL];
-        char name[CREDENTIAL_USER_MAX + 1], path[400], operation[416] = "login";
+        char name[CREDENTIAL_USER_MAX + 1], path[400], operation[448] = "login";
         const usec_t now = now_monotonic_usec();
 
         if (now >= w->end_usec)
@@ -84,11 +84,12 @@ audit(const struct http_request *q, const char *user, const char *host, const ch
                 return;
         (void) printable(name, sizeof(name), user[0] ? user : "unknown");
         if (q)
-                (void) snprintf(operation,
-                                sizeof(operation),
-                                "%s %s",
-                                q->route->method,
-                                printable(path, sizeof(path), q->path));
+                (void) snprintf(
+                        operation,
+                        sizeof(operation),
+                        "%s %s",
+                        q->action ?: q->route->method,
+                        printable(path, sizeof(path), q->action && q->topic ? q->topic : q->path));
         log_event(q ? LOG_NOTICE : LOG_WARNING,
                   q ? DRMQ_MESSAGE_ACCESS_DENIED : DRMQ_MESSAGE_LOGIN_FAILED,
                   FIELDS(FIELD_USER(name), FIELD_PEER(host), FIELD_OPERATION(operation)),
@@ -234,6 +235,9 @@ int caller_identify(struct http_request *q) {
         const char *cookies = http_header(q, "Cookie");
         _cleanup_(credential_forget) struct credential credential = {};
 
+        if (q->route->takes_aws_credentials &&
+            credential_from_aws(authorization, http_header(q, "X-Amz-Security-Token"), &credential))
+                return caller_log_in(q, &credential, routes_run);
         if (authorization && credential_from_authorization(authorization, &credential) < 0)
                 return http_fail(
                         q,

@@ -13,6 +13,7 @@
 
 /* Room for both fields with every byte escaped. */
 #define JSON_BYTES_MAX 8192u
+#define TOKEN_PREFIX "drmq_" /* auth/token.h */
 
 static bool copy_field(char *dest, size_t n_max, const char *text, size_t n) {
         if (n == 0 || n > n_max || memchr(text, '\0', n))
@@ -87,6 +88,15 @@ int credential_from_cookies(const char *text, struct credential *ret) {
                 text += n;
         }
         return 0;
+}
+
+bool credential_from_aws(const char *authorization, const char *token, struct credential *ret) {
+        if (authorization ? strncmp(authorization, "AWS", 3) != 0 : !token)
+                return false;
+        if (!token || strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) != 0 ||
+            set_token(ret, token, strlen(token)) < 0)
+                *ret = (struct credential){};
+        return true;
 }
 
 int credential_from_json(const char *text, size_t n, struct credential *ret) {

@@ -30,6 +30,10 @@ struct credential {
 int credential_from_authorization(const char *text, struct credential *ret);
 /* The value of a Cookie header. Return: 1; 0 it has no well-formed session cookie. */
 int credential_from_cookies(const char *text, struct credential *ret);
+/* The Authorization and X-Amz-Security-Token headers of an AWS SDK; either may be NULL. The signature is
+ * ignored. A session token that is not a DRMQ token is a placeholder, and makes the caller anonymous. Returns
+ * false if the request has other credentials. */
+bool credential_from_aws(const char *authorization, const char *token, struct credential *ret);
 /* {"user": ..., "password": ...}. Return: 0; -EINVAL. */
 int credential_from_json(const char *text, size_t n, struct credential *ret);
 

@@ -25,6 +25,7 @@
         X(jobs) \
         X(consumer_groups) \
         X(schedules) \
+        X(sqs) \
         X(openapi) \
         /* end */
 /* clang-format on */

@@ -45,6 +45,9 @@ struct route {
         bool is_undocumented;       /* not part of the API, so not in the OpenAPI document */
         bool is_open;               /* credentials are ignored, and the request has no backend */
         bool works_without_brokers; /* it also runs if the brokers cannot verify the login */
+        bool takes_aws_credentials; /* see credential_from_aws() */
+        /* Optional. Replies with an error in another format than application/problem+json. */
+        void (*reply_problem)(struct http_request *q, unsigned status, const char *detail);
 };
 
 /* One area of the API. routes.c lists them; openapi/ has a file for each. */
@@ -53,6 +56,8 @@ struct area {
         int (*start)(struct gateway *g); /* optional; logs its errors */
         /* Optional. Called when the gateway begins to stop: close upgraded connections here. */
         void (*stop)(struct gateway *g);
+        /* Optional. Returns the route for a request that is recognized by its headers, or NULL. */
+        const struct route *(*claim)(const struct http_request *q);
 };
 
 enum http_wakeup {
@@ -68,6 +73,7 @@ struct http_request {
         const char *method, *path;
         const char *topic, *group; /* from the path, or NULL */
         uint32_t partition;        /* from the path, or DRMQ_PARTITION_ANY */
+        const char *action;        /* of an SQS request, or NULL */
         char *body;                /* NULL if it is empty */
         size_t body_size;
 

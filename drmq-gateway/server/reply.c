@@ -120,9 +120,16 @@ json_t *http_problem(unsigned status, const char *detail) {
 int http_reply_problem(struct http_request *q, json_t *problem) {
         unsigned status = (unsigned) json_integer_value(json_object_get(problem, "status")) ?: 500;
         bool is_retriable = json_is_true(json_object_get(problem, "retriable"));
-        struct MHD_Response *response = response_from_json(q, "application/problem+json", problem);
+        struct MHD_Response *response;
         char seconds[24];
 
+        if (q->route && q->route->reply_problem) {
+                q->route->reply_problem(
+                        q, status, json_string_value(json_object_get(problem, "detail")) ?: "");
+                json_decref(problem);
+                return -EINVAL;
+        }
+        response = response_from_json(q, "application/problem+json", problem);
         (void) snprintf(seconds,
                         sizeof(seconds),
                         "%" PRIu64,

@@ -125,9 +125,17 @@ static int reply_without_route(struct http_request *q) {
         return http_reply_response(q, 405, response);
 }
 
+void routes_claim(struct http_request *q) {
+        for (size_t i = 0; !q->route && i < ELEMENTSOF(areas); i++)
+                if (areas[i]->claim)
+                        q->route = areas[i]->claim(q);
+}
+
 int routes_dispatch(struct http_request *q) {
         const char *method = streq(q->method, "HEAD") ? "GET" : q->method;
 
+        if (q->route)
+                return caller_identify(q);
         if (q->has_bad_path)
                 return http_fail(q, 400, "The path contains an escaped slash or NUL.");
         FOREACH_ROUTE(route)

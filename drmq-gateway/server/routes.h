@@ -5,6 +5,8 @@
 
 #include "drmq-gateway/server/http.h"
 
+/* Sets q->route if an area recognizes the request by its headers. */
+void routes_claim(struct http_request *q);
 /* Calls the handler, or replies with 400, 404 or 405. */
 int routes_dispatch(struct http_request *q);
 /* Calls the handler of q->route, once the caller is known. */

@@ -467,6 +467,7 @@ static enum MHD_Result on_request(_unused_ void *userdata,
         if (!q->is_dispatched) {
                 q->is_dispatched = true;
                 q->gateway->n_requests++;
+                routes_claim(q);
                 if (q->gateway->is_stopping)
                         (void) http_fail(q, 503, "The gateway is stopping.");
                 else if (guard_check(q) >= 0)

@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The SQS front end: recognizes requests, calls their handlers, and formats responses and errors. */
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdio.h>
+
+#include "drmq-gateway/server/areas.h"
+#include "drmq-gateway/server/server.h"
+#include "drmq-gateway/sqs/sqs.h"
+
+#define TARGET_HEADER "X-Amz-Target"
+#define LEGACY "AWS.SimpleQueueService."
+
+/* ---- Responses ---- */
+
+/* SDKs show applications the code that an error has in the older query protocol. These differ. */
+static const struct {
+        const char *code, *query_code;
+} query_codes[] = {
+        { "BatchEntryIdsNotDistinct", LEGACY "BatchEntryIdsNotDistinct" },
+        { "BatchRequestTooLong", LEGACY "BatchRequestTooLong" },
+        { "EmptyBatchRequest", LEGACY "EmptyBatchRequest" },
+        { "InvalidBatchEntryId", LEGACY "InvalidBatchEntryId" },
+        { "MessageNotInflight", LEGACY "MessageNotInflight" },
+        { "PurgeQueueInProgress", LEGACY "PurgeQueueInProgress" },
+        { "QueueDeletedRecently", LEGACY "QueueDeletedRecently" },
+        { "QueueDoesNotExist", LEGACY "NonExistentQueue" },
+        { "QueueNameExists", "QueueAlreadyExists" },
+        { "TooManyEntriesInBatchRequest", LEGACY "TooManyEntriesInBatchRequest" },
+        { "UnsupportedOperation", LEGACY "UnsupportedOperation" },
+};
+
+static const char *query_code_of(const char *code) {
+        for (size_t i = 0; i < ELEMENTSOF(query_codes); i++)
+                if (streq(query_codes[i].code, code))
+                        return query_codes[i].query_code;
+        return code;
+}
+
+const char *sqs_code_of_status(unsigned status) {
+        switch (status) {
+        case 401:
+        case 403:
+                return "AccessDenied";
+        case 404:
+                return "QueueDoesNotExist";
+        case 409:
+        case 501:
+                return "UnsupportedOperation";
+        case 429:
+                return "RequestThrottled";
+        case 503:
+        case 504:
+        case 507:
+                return "ServiceUnavailable";
+        default:
+                return status < 500 ? "InvalidParameterValue" : "InternalFailure";
+        }
+}
+
+static int respond(struct http_request *q, unsigned status, struct MHD_Response *response) {
+        static _Atomic uint64_t n_responses;
+        char id[40];
+
+        (void) snprintf(id,
+                        sizeof(id),
+                        "%08" PRIx32 "-0000-8000-8000-%012" PRIx64,
+                        (uint32_t) now_monotonic_usec(),
+                        n_responses++);
+        if (response)
+                (void) MHD_add_response_header(response, "x-amzn-RequestId", id);
+        return http_reply_response(q, status, response);
+}
+
+int sqs_reply(struct http_request *q, json_t *json) {
+        return respond(q, 200, response_from_json(q, SQS_CONTENT_TYPE, json));
+}
+
+int sqs_reply_writer(struct http_request *q, struct writer *w) {
+        return respond(q, 200, response_from_writer(q, SQS_CONTENT_TYPE, w));
+}
+
+/* @text is UTF-8. */
+static int
+reply_error(struct http_request *q, unsigned status, const char *code, const char *text) {
+        struct MHD_Response *response = response_from_json(
+                q,
+                SQS_CONTENT_TYPE,
+                json_pack("{ss+ ss}", "__type", "com.amazonaws.sqs#", code, "message", text));
+        char header[128];
+
+        (void) snprintf(header,
+                        sizeof(header),
+                        "%s;%s",
+                        query_code_of(code),
+                        status < 500 ? "Sender" : "Receiver");
+        if (response)
+                (void) MHD_add_response_header(response, "x-amzn-query-error", header);
+        (void) respond(q, status, response);
+        return -EINVAL;
+}
+
+int sqs_fail_error(struct http_request *q, const struct sqs_error *error) {
+        json_auto_t *problem = http_problem(400, error->text); /* makes the text UTF-8 */
+
+        return reply_error(q,
+                           streq(error->code, "ResourceNotFoundException") ? 404 : 400,
+                           error->code,
+                           sqs_string(problem, "detail") ?: "");
+}
+
+int sqs_fail(struct http_request *q, const char *code, const char *format, ...) {
+        struct sqs_error error = { .code = code };
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(error.text, sizeof(error.text), format, ap);
+        va_end(ap);
+        return sqs_fail_error(q, &error);
+}
+
+static void reply_problem(struct http_request *q, unsigned status, const char *detail) {
+        const char *advice = status == 401 ? strstr(detail, "Log in with HTTP Basic") : NULL;
+        const char *code = sqs_code_of_status(status);
+        char text[1200];
+
+        if (advice) {
+                (void) snprintf(text,
+                                sizeof(text),
+                                "%.*sGive the SDK a DRMQ token as its session token "
+                                "(AWS_SESSION_TOKEN). Create one with: drmqctl tokens create USER",
+                                (int) (advice - detail),
+                                detail);
+                detail = text;
+        } else if (status == 401)
+                code = "InvalidClientTokenId";
+        /* Some SDKs retry only 500, 502, 503 and 504. */
+        if (status == 507)
+                status = 503;
+        else if (status == 404 || status == 409 || status == 413 || status == 501)
+                status = 400;
+        (void) reply_error(q, status, code, detail);
+}
+
+json_t *sqs_queue_url(const struct http_request *q, const char *topic) {
+        const bool is_https =
+                server_is_https(q) || streq(http_header(q, "X-Forwarded-Proto") ?: "", "https");
+
+        return json_sprintf("%s://%s/" SQS_ACCOUNT "/%s",
+                            is_https ? "https" : "http",
+                            http_header(q, "Host") ?: "localhost",
+                            topic);
+}
+
+/* ---- Requests ---- */
+
+int sqs_reject_policy(struct http_request *q) {
+        return sqs_fail(
+                q,
+                "UnsupportedOperation",
+                "IAM policies are not supported. Grant permissions with: drmqctl acl allow");
+}
+
+#define HANDLER_ROW(name, handler, ...) handler,
+static int (*const handlers[])(struct http_request *q) = { SQS_ACTIONS(HANDLER_ROW) };
+
+static int dispatch(struct http_request *q) {
+        struct sqs_request request;
+        struct sqs_error error;
+        const int r = sqs_request_parse(
+                http_header(q, TARGET_HEADER), q->body, q->body_size, &request, &error);
+
+        q->json = request.parameters;
+        if (r < 0)
+                return sqs_fail_error(q, &error);
+        q->action = request.action_name;
+        q->topic = request.topic;
+        q->group = SQS_GROUP;
+        return handlers[request.action](q);
+}
+
+static const struct route route = {
+        "POST",
+        "/",
+        .handle = dispatch,
+        .reply_problem = reply_problem,
+        .takes_aws_credentials = true,
+};
+
+/* An SDK posts to its endpoint or to the queue's URL, so the path means nothing. */
+static const struct route *claim(const struct http_request *q) {
+        return streq(q->method, "POST") && http_header(q, TARGET_HEADER) ? &route : NULL;
+}
+
+const struct area sqs_area = { .routes = (const struct route[]){ {} }, .claim = claim };
