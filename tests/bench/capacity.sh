@@ -3,7 +3,18 @@
 #
 # The costs that docs/performance.md plans capacity with: CPU time by message size, by producers and by role in a cluster, and
 # memory by connections, topics and shards. Each load runs once, for two seconds.
+#
+#     capacity.sh -B FOLDER [OPTION]...
+#
+# only compares the event loop's CPU time with that of the drmqd in FOLDER, for a small request and for a byte that is consumed
+# over TLS, without and with node.io_threads. All nodes keep running and take short turns. A round takes five seconds.
 . "$(dirname "$0")/bench.bash"
+baseline=
+if [ "${1:-}" = -B ]; then
+        baseline=${2:?-B needs a folder}
+        rounds=9
+        shift 2
+fi
 bench_begin capacity "$@"
 ulimit -n "$(ulimit -Hn)"
 
@@ -56,6 +67,85 @@ make_shards() {
         drmqctl topics create wide --partitions 51
         seq 10000 | sed 's/.*/{"key":"&","value":"x"}/' | drmq-send --json wide
 }
+
+# start_side NAME FOLDER [OPTION]... — starts a node for the comparison, and gives it 256 MiB to be consumed.
+start_side() {
+        PATH=$2:$PATH start_node "$1" --listen tls://127.0.0.1:0 --set "tls.certificate_file=$tls/node.pem" \
+                --set "tls.key_file=$tls/node.key" "${@:3}"
+        sides+=("$1")
+        pids[$1]=$node_pid
+        addresses[$1 small]=$node_address
+        addresses[$1 tls]=tls://$(tls_address "$work/$1.log")
+        drmqctl topics create small tls >/dev/null
+        drmq-bench send tls --size 1024 -n 262144 --no-progress >/dev/null 2>&1
+}
+
+# turn SIDE LOAD FIELD VERB [OPTION]... — records the event loop's nanoseconds for each unit of FIELD, the rate, and the
+# generator's share of a core.
+turn() {
+        local before after result n rate percent
+
+        read -r before _ <<<"$(cpu_nsec "${pids[$1]}")"
+        result=$(figures "$3 $3_per_second cpu_percent" drmq-bench "$4" "$2" -b "${addresses[$1 $2]}" "${@:5}")
+        read -r after _ <<<"$(cpu_nsec "${pids[$1]}")"
+        read -r n rate percent <<<"$result"
+        costs[$1 $2]+=" $(calc "($after - $before) / $n")"
+        rates[$1 $2]+=" $rate"
+        shares[$1 $2]+=" $percent"
+}
+
+# report LOAD TITLE UNIT RATE-UNIT TARGET TARGET-WITH-THREADS — each ratio compares two turns of the same round.
+# shellcheck disable=SC2086 # a number a round
+report() {
+        local -A targets=([current]=$5 [threads]=$6)
+        local side ratios
+
+        for side in "${sides[@]}"; do
+                figure "$2, $side: event loop" - "$(median ${costs[$side $1]})" "$3"
+                if [ "$side" != baseline ]; then
+                        mapfile -t ratios < <(paste <(printf '%s\n' ${costs[$side $1]}) <(printf '%s\n' ${costs[baseline $1]}) |
+                                awk '{ printf "%.2f\n", $1 / $2 }' | sort -g)
+                        figure "  ratio to the baseline (${ratios[0]} to ${ratios[-1]})" "${targets[$side]}" "$(median "${ratios[@]}")"
+                fi
+                figure "  rate" - "$(calc "$(median ${rates[$side $1]}) / 1e6")" "$4"
+                figure "  generator's share of a core" - "$(median ${shares[$side $1]})" %
+        done
+}
+
+compare() {
+        local -A pids addresses costs rates shares
+        local sides=() round i side
+
+        # shellcheck source=tests/lib/tls.bash
+        . "$root/tests/lib/tls.bash"
+        tls_setup
+        export DRMQ_CA=$tls/ca.pem
+        cp "$bin/drmq-bench" "$work/bin/"
+        mkdir "$work/baseline-bin"
+        cp "$baseline/drmqd" "$work/baseline-bin/"
+
+        start_side baseline "$work/baseline-bin"
+        start_side current "$work/bin"
+        if grep -q io_threads "$work/bin/drmqd"; then
+                start_side threads "$work/bin" --set node.io_threads=1
+        else
+                note "this build has no node.io_threads"
+        fi
+        for ((round = 0; round < rounds; round++)); do
+                for i in "${!sides[@]}"; do
+                        side=${sides[(round + i) % ${#sides[@]}]}
+                        turn "$side" small messages send --size 50 --producers 200 --in-flight 1 --duration 1
+                        turn "$side" tls bytes recv
+                done
+        done
+        report small "small request" ns M/s "<=0.6" "<=0.4"
+        report tls "byte consumed over TLS" ns MB/s - "<=0.25"
+}
+
+if [ -n "$baseline" ]; then
+        compare
+        exit
+fi
 
 for size in 100 1024 16384 262144; do
         fresh_node
