@@ -248,6 +248,7 @@ static void describe_settings(struct byte_reader *b, const char *name, char *lin
 }
 
 static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
+        _cleanup_(mem_freep) char *configs = NULL;
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *topic = NULL;
         const uint8_t op = byte_reader_u8(b);
@@ -271,8 +272,12 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case POLICY_OP_CONFIGS:
                 topic = byte_reader_string(b, TOPIC_NAME_MAX);
-                mem_free(byte_reader_string(b, CONFIG_TEXT_MAX));
-                (void) snprintf(line, n_line, "Kafka configs of %s", topic ?: "?");
+                configs = byte_reader_string(b, CONFIG_ALL_MAX);
+                (void) snprintf(line,
+                                n_line,
+                                "%s of %s",
+                                configs && strstr(configs, QUEUE_STATE "=") ? "configs and SQS attributes" : "Kafka configs",
+                                topic ?: "?");
                 break;
         case POLICY_OP_AGED:
                 (void) snprintf(line,
@@ -611,6 +616,23 @@ static void describe_extras(struct byte_reader *b, char *line, size_t n_line) {
                 (void) snprintf(line, n_line, "with leader epoch %" PRIi32, epoch);
 }
 
+static void describe_queue(struct byte_reader *b, char *line, size_t n_line) {
+        const uint64_t partition_id = byte_reader_uleb(b);
+        struct queue_rules r;
+
+        if (!queue_rules_read(b, &r)) {
+                b->failed = true;
+                return;
+        }
+        (void) snprintf(line,
+                        n_line,
+                        "rules of the SQS queue on partition %" PRIu64 ": lease %u ms, tries %u%s",
+                        partition_id,
+                        r.lease_ms,
+                        r.tries,
+                        r.is_fifo ? ", FIFO" : "");
+}
+
 static void describe_limits(struct byte_reader *b, char *line, size_t n_line) {
         _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
         struct group_rules r;
@@ -801,6 +823,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         case GROUP_OP_SCHEDULE:
         case GROUP_OP_UNSCHEDULE:
                 describe_schedule_status(b, op == GROUP_OP_SCHEDULE, line, n_line);
+                break;
+        case GROUP_OP_QUEUE:
+                describe_queue(b, line, n_line);
                 break;
         case GROUP_OP_LIMITS:
                 describe_limits(b, line, n_line);

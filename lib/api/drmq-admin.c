@@ -379,6 +379,21 @@ static void take_settings(const Drmq__Proto__Topic *t, uint64_t ret[static DRMQ_
                         ret[t->setting[i]->tag] = t->setting[i]->value;
 }
 
+/* Returns the complete lines of the configs, or NULL if memory ran out. */
+static const char *take_configs(drmq_client *c, const Drmq__Proto__Topic *t) {
+        size_t n = t->configs.len > 0 ? strnlen((const char *) t->configs.data, t->configs.len) : 0;
+        char *text;
+
+        while (n > 0 && t->configs.data[n - 1] != '\n')
+                n--;
+        if (n == 0)
+                return "";
+        text = client_keep(c, n + 1);
+        if (text)
+                *(char *) mempcpy(text, t->configs.data, n) = '\0';
+        return text;
+}
+
 static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__MetadataResponse *m = (const void *) answer;
         struct topics *ts = userdata;
@@ -388,7 +403,8 @@ static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
 
         ts->topics = client_keep(ts->client, m->n_topic * sizeof(struct drmq_topic_info));
         ts->settings = client_keep(ts->client, m->n_topic * sizeof(ts->settings[0]));
-        if (!ts->topics || !ts->settings)
+        ts->configs = client_keep(ts->client, m->n_topic * sizeof(ts->configs[0]));
+        if (!ts->topics || !ts->settings || !ts->configs)
                 return client_no_memory(ts->client);
         ts->n = 0;
         for (size_t i = 0; i < m->n_topic; i++) {
@@ -399,8 +415,12 @@ static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
                         r = take_topic(ts->client, m->topic[i], &ts->topics[ts->n]);
                 if (r < 0)
                         return r;
+                ts->configs[ts->n] = take_configs(ts->client, m->topic[i]);
+                if (!ts->configs[ts->n])
+                        return client_no_memory(ts->client);
                 take_settings(m->topic[i], ts->settings[ts->n++]);
         }
+        ts->feature_level = m->feature_level;
         ts->is_current = m->is_current;
         return 0;
 }
@@ -435,7 +455,7 @@ static int ask_topics(drmq_client *c,
         return r == -EAGAIN || r == -ETIMEDOUT || r == -ENOTCONN ? 0 : r;
 }
 
-int client_ask_topics(drmq_client *c, const char *name, struct topics *ret) {
+static int ask_named(drmq_client *c, const char *name, bool with_configs, struct topics *ret) {
         Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
         char *names[] = { (char *) name };
         int r;
@@ -444,12 +464,21 @@ int client_ask_topics(drmq_client *c, const char *name, struct topics *ret) {
         if (r < 0)
                 return r;
         m.all = !name;
+        m.configs = with_configs;
         m.topic = names;
         m.n_topic = name ? 1 : 0;
         r = ask_topics(c, &m, /* is_for_reading= */ false, ret);
         if (r >= 0 && name && (ret->n != 1 || !streq(ret->topics[0].name, name)))
                 return client_no_sense(c);
         return r;
+}
+
+int client_ask_topics(drmq_client *c, const char *name, struct topics *ret) {
+        return ask_named(c, name, /* with_configs= */ false, ret);
+}
+
+int client_ask_queues(drmq_client *c, const char *name, struct topics *ret) {
+        return ask_named(c, name, /* with_configs= */ true, ret);
 }
 
 _public_ int

@@ -10,7 +10,9 @@ struct topics {
         drmq_client *client;
         struct drmq_topic_info *topics;
         uint64_t (*settings)[DRMQ_SETTINGS_MAX]; /* of each topic */
+        const char **configs; /* of each topic, from client_ask_queues() */
         size_t n;
+        uint32_t feature_level;
         bool is_current;
         bool is_for_reading; /* leaves out the topics that the caller may not read */
 };
@@ -18,6 +20,8 @@ struct topics {
 int client_check_topic_name(drmq_client *c, const char *name);
 /* Looks up one topic, or all of them if @name is NULL. */
 int client_ask_topics(drmq_client *c, const char *name, struct topics *ret);
+/* The same, with their configs. */
+int client_ask_queues(drmq_client *c, const char *name, struct topics *ret);
 /* Looks up one topic, without its offsets. */
 int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info **ret);
 void client_take_partition(drmq_client *c,

@@ -206,6 +206,8 @@ const struct group_rules *group_rules_of(const struct group *g) {
 bool group_has_breaker(const struct group *g) {
         const uint32_t breaker = group_rules_of(g)->breaker;
 
+        if (g->queue.lease_ms > 0)
+                return false;
         return breaker == 0 ? !(g->flags & GROUP_NO_BREAKER) : breaker == BREAKER_ON;
 }
 
@@ -216,7 +218,12 @@ void group_limits_impose(struct group *g) {
         g->settings.tries = r->tries ?: g->settings.tries;
         g->settings.backoff_min_ms = r->backoff_min_ms ?: g->settings.backoff_min_ms;
         g->settings.backoff_max_ms = r->backoff_max_ms ?: g->settings.backoff_max_ms;
-        g->limits.per_key = r->per_key;
+        g->limits.per_key = g->queue.is_fifo ? 1 : r->per_key;
+        if (g->queue.lease_ms > 0)
+                g->settings = (struct group_settings){ .lease_ms = g->queue.lease_ms,
+                                                       .tries = g->queue.tries,
+                                                       .backoff_min_ms = g->queue.lease_ms,
+                                                       .backoff_max_ms = g->queue.lease_ms };
 }
 
 /* Returns the settings that the rules have imposed to their defaults. */
@@ -253,7 +260,7 @@ void group_limits_detach(struct group *g) {
         group_set_queued(g, false);
         list_remove(&g->limits.in_pool);
         g->limits.pool->n_leased -= g->limits.n_counted;
-        g->limits = (struct group_limits){};
+        g->limits = (struct group_limits){ .per_key = g->queue.is_fifo };
 }
 
 /* Takes *@name on success. */

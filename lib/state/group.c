@@ -639,6 +639,8 @@ uint64_t group_backoff_ms(const struct group *g, uint64_t offset, uint32_t n_fai
         uint64_t ms = g->settings.backoff_min_ms;
         uint64_t h = (offset + 1) * UINT64_C(0x9e3779b97f4a7c15) ^ g->id ^ n_failures;
 
+        if (g->queue.lease_ms > 0)
+                return g->queue.lease_ms; /* I2 of queues.h */
         for (uint32_t i = 1; i < n_failures && ms < g->settings.backoff_max_ms; i++)
                 ms *= 2;
         ms = MIN(ms, (uint64_t) g->settings.backoff_max_ms);
@@ -675,7 +677,9 @@ static void fate_of(const struct group *g,
                 .n_deliveries = l->delivery,
                 .n_failures = l->n_failures,
         };
-        switch (q->outcome) {
+        switch (q->outcome == OUTCOME_REJECT && g->queue.tries == QUEUE_TRIES_UNLIMITED
+                        ? OUTCOME_NACK /* I3 of queues.h */
+                        : q->outcome) {
         case OUTCOME_RECALL:
                 ret->n_deliveries--; /* nobody has seen the token */
                 break;
@@ -1383,6 +1387,8 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return timer_clock_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_LIMITS:
                 return group_limits_apply(s, b) ?: groups_tell(&s->groups, GROUP_DONE);
+        case GROUP_OP_QUEUE:
+                return groups_tell_or_fail(&s->groups, queue_apply_rules(s, b));
         case GROUP_OP_SCHEDULE:
                 return schedule_apply_status(s, b);
         case GROUP_OP_UNSCHEDULE:

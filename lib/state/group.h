@@ -69,6 +69,7 @@
 #include "state/jobs.h"
 #include "state/offsets.h"
 #include "state/priorities.h"
+#include "state/queues.h"
 
 #define GROUP_LEASE_MS_DEFAULT 30000u
 #define GROUP_LEASE_MS_MAX (12u * 60 * 60 * 1000)
@@ -116,6 +117,7 @@ enum group_op {
         GROUP_OP_LIMITS = 26,     /* state/group-limits.h */
         GROUP_OP_KEY_WINDOW = 28, /* state/keys.h */
         GROUP_OP_FAILURES = 29,   /* state/failures.h */
+        GROUP_OP_QUEUE = 31,      /* state/queues.h */
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -265,6 +267,7 @@ struct group {
         struct group_settings settings;
         unsigned flags; /* enum group_flag */
         struct group_limits limits;
+        struct queue_rules queue;
         enum group_pause pause;
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */

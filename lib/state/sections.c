@@ -52,6 +52,7 @@ static const struct section sections[] = {
           transaction_dependencies_are_used,
           transaction_dependencies_encode,
           transaction_dependencies_decode },
+        { 29, queues_are_used, queues_encode, queues_decode },
         { 0 },
 };
 

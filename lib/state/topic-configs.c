@@ -37,10 +37,21 @@ static const char *find_line(const char *text, const char *name, size_t n) {
         return NULL;
 }
 
-const char *config_text_find(const char *text, const char *name) {
-        const char *line = find_line(text, name, strlen(name));
+static bool is_queue_line(const char *line) {
+        return strncmp(line, QUEUE_PREFIX, strlen(QUEUE_PREFIX)) == 0;
+}
 
-        return line ? line + strlen(name) + 1 : NULL;
+/* Kafka's configs and the attributes of a queue each have a limit of their own. */
+static bool has_room(const char *text, const char *line) {
+        size_t size = strlen(line) + 1;
+
+        if (size > CONFIG_ALL_MAX - strlen(text))
+                return false;
+        for (size_t n; text[0]; text += n) {
+                n = strcspn(text, "\n") + 1;
+                size += is_queue_line(text) == is_queue_line(line) ? n : 0;
+        }
+        return size <= (is_queue_line(line) ? QUEUE_TEXT_MAX : CONFIG_TEXT_MAX);
 }
 
 static bool line_is_valid(const char *line, size_t n) {
@@ -59,10 +70,9 @@ static bool text_is_valid(const char *text) {
         return true;
 }
 
-int config_text_change(char text[static CONFIG_TEXT_MAX + 1], const char *change) {
+int config_text_change(char text[static CONFIG_ALL_MAX + 1], const char *change) {
         const size_t n = strlen(change), n_name = strcspn(change, "=");
         char *line;
-        size_t size;
 
         if (!line_is_valid(change, n))
                 return -EINVAL;
@@ -75,14 +85,16 @@ int config_text_change(char text[static CONFIG_TEXT_MAX + 1], const char *change
         if (n_name == n)
                 return 0;
 
-        size = strlen(text);
-        if (n + 1 > CONFIG_TEXT_MAX - size)
+        if (!has_room(text, change))
                 return -E2BIG;
-        (void) snprintf(text + size, n + 2, "%s\n", change);
+        line = text + queue_tags_offset(text);
+        memmove(line + n + 1, line, strlen(line) + 1);
+        memcpy(line, change, n + 1);
+        line[n] = '\n';
         return 0;
 }
 
-void config_text_forget(char text[static CONFIG_TEXT_MAX + 1], enum policy_setting tag) {
+void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_setting tag) {
         for (enum policy_setting i = 0; i < _POLICY_SETTING_MAX; i++)
                 if (i == tag || (policy_setting_is_cleanup(i) && policy_setting_is_cleanup(tag)))
                         (void) config_text_change(text, policy_config_name(i));
@@ -113,13 +125,17 @@ void topic_draft_write(struct byte_writer *w,
         byte_writer_string(w, d->configs);
 }
 
-static int read_text(struct byte_reader *b, struct topic *t) {
-        _cleanup_(mem_freep) char *text = byte_reader_string(b, CONFIG_TEXT_MAX);
+static int read_text(struct state *s, struct byte_reader *b, struct topic *t) {
+        _cleanup_(mem_freep) char *text = byte_reader_string(b, CONFIG_ALL_MAX);
 
         if (b->failed)
                 return byte_reader_result(b);
         if (!t || !text_is_valid(text))
                 return -EBADMSG;
+        if (queue_state_of(text) != QUEUE_UNMARKED) {
+                s->policies.has_queues = true;
+                s->n_group_config_changes++;
+        }
         mem_free(t->policy.configs);
         t->policy.configs = text[0] ? TAKE_PTR(text) : NULL;
         return 0;
@@ -128,7 +144,7 @@ static int read_text(struct byte_reader *b, struct topic *t) {
 int topic_configs_apply_op(struct state *s, struct byte_reader *b) {
         _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
 
-        return b->failed ? byte_reader_result(b) : read_text(b, state_topic(s, name));
+        return b->failed ? byte_reader_result(b) : read_text(s, b, state_topic(s, name));
 }
 
 /* ---- The checkpoint section ---- */
@@ -179,7 +195,7 @@ int topic_configs_decode(struct state *s, struct byte_reader *b) {
         for (struct map_node *n = map_first(&s->topics); r >= 0 && n; n = map_next(n)) {
                 struct topic *t = CONTAINER_OF(n, struct topic, by_name);
 
-                r = extend_policy(b, &t->policy.policy) ?: read_text(b, t);
+                r = extend_policy(b, &t->policy.policy) ?: read_text(s, b, t);
                 if (policy_is_extended(&t->policy.policy))
                         policies_set_topic(s, t, &t->policy.policy);
         }

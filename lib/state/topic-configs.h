@@ -4,7 +4,8 @@
 /*
  * The configs that Kafka clients have set on a topic, kept as text so that they read back as they were set.
  * The broker acts only on the topic's settings (state/policy.h), which the Kafka front end derives from
- * them. The text has one line "name=value\n" for each config, in printable ASCII.
+ * them. The text has one line "name=value\n" for each config, in printable ASCII. The attributes of an
+ * SQS queue (base/queue-config.h) are lines of the same text.
  *
  *  I1  A change to a setting removes the configs that it may contradict.
  *
@@ -12,14 +13,16 @@
  *     configs      name, text   (shard 0)
  */
 
+#include "base/queue-config.h"
 #include "state/policy.h"
 
-#define CONFIG_TEXT_MAX 4096u
+#define CONFIG_TEXT_MAX 4096u /* of Kafka's configs */
+#define CONFIG_ALL_MAX (CONFIG_TEXT_MAX + QUEUE_TEXT_MAX)
 
 /* The settings of a topic and its configs, while they are being changed. */
 struct topic_draft {
         struct policy policy;
-        char configs[CONFIG_TEXT_MAX + 1];
+        char configs[CONFIG_ALL_MAX + 1];
 };
 
 /* @t is NULL for a new topic. */
@@ -35,13 +38,11 @@ const char *policy_config_name(enum policy_setting tag);
 /* Whether the setting concerns deletion. Each of those configs can suspend the others. */
 bool policy_setting_is_cleanup(enum policy_setting tag);
 
-/* Returns the value of a config, which ends at a newline, or NULL. @text may be NULL. */
-const char *config_text_find(const char *text, const char *name);
 /* Applies "name=value", or removes the config if @change is only a name.
  * Return: 0; -EINVAL; -E2BIG. */
-int config_text_change(char text[static CONFIG_TEXT_MAX + 1], const char *change);
+int config_text_change(char text[static CONFIG_ALL_MAX + 1], const char *change);
 /* I1 */
-void config_text_forget(char text[static CONFIG_TEXT_MAX + 1], enum policy_setting tag);
+void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_setting tag);
 
 /* ---- For the rest of lib/state ---- */
 

@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         char *input = strndup((const char *) data, size);
         char value[CONFIG_TEXT_MAX + 1], again[CONFIG_TEXT_MAX + 1];
-        char text[CONFIG_TEXT_MAX + 1] = "a=1\nb=2\n";
+        char text[CONFIG_ALL_MAX + 1] = "a=1\nb=2\n";
 
         if (!input)
                 return 0;

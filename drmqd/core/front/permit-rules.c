@@ -200,6 +200,20 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
                (with ? t->partitions <= with->n_partitions : t->if_missing && t->partitions == 0);
 }
 
+/* A redrive policy makes the broker copy messages of @topic to another one. */
+static void need_redrive(struct check *k,
+                         const char *topic,
+                         Drmq__Proto__TopicSetting *const *settings,
+                         size_t n) {
+        const size_t n_key = strlen(QUEUE_DEAD_TARGET "=");
+
+        for (size_t i = 0; i < n; i++)
+                if (strncmp(settings[i]->config, QUEUE_DEAD_TARGET "=", n_key) == 0) {
+                        need(k, RIGHT_READ, RESOURCE_TOPIC, topic);
+                        need(k, RIGHT_WRITE, RESOURCE_TOPIC, settings[i]->config + n_key);
+                }
+}
+
 void check_topic_create(struct check *k, const void *message) {
         const Drmq__Proto__TopicCreateRequest *q = message;
 
@@ -211,14 +225,15 @@ void check_topic_create(struct check *k, const void *message) {
                         need(k, RIGHT_MANAGE, RESOURCE_TOPIC, t->name);
                 if (t->with[0])
                         need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, t->with);
+                need_redrive(k, t->name, t->setting, t->n_setting);
         }
 }
 
 void check_topic_alter(struct check *k, const void *message) {
-        need(k,
-             RIGHT_MANAGE,
-             RESOURCE_TOPIC,
-             ((const Drmq__Proto__TopicAlterRequest *) message)->name);
+        const Drmq__Proto__TopicAlterRequest *q = message;
+
+        need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->name);
+        need_redrive(k, q->name, q->setting, q->n_setting);
 }
 
 void check_topic_delete(struct check *k, const void *message) {
@@ -315,7 +330,10 @@ void check_group_change(struct check *k, const void *message) {
 void check_group_alter(struct check *k, const void *message) {
         const Drmq__Proto__GroupAlterRequest *q = message;
 
-        need(k, q->n_setting > 0 ? RIGHT_MANAGE : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+        if (q->queue[0] && q->n_setting == 0)
+                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->queue);
+        else
+                need(k, q->n_setting > 0 ? RIGHT_MANAGE : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
 }
 
 void check_transaction(struct check *k, const void *message) {

@@ -123,6 +123,20 @@ static struct group *dying_group(const struct dead_letters *d) {
 
 /* ---- Where it goes ---- */
 
+/* Returns the dead-letter queue of an SQS queue, or else dlq.GROUP.TOPIC. @g: NULL for an ordered group. */
+static const char *target_name(const struct dead_letters *d,
+                               const char *group,
+                               const struct group *g,
+                               const struct topic *source,
+                               char name[static DEAD_LETTER_NAME_SIZE]) {
+        const struct topic *t = g && g->queue.lease_ms > 0
+                                        ? queue_dead_target(broker_metadata_state(d->broker), source)
+                                        : NULL;
+
+        return t ? memcpy(name, t->name, strlen(t->name) + 1)
+                 : dead_letter_name(group, source->name, name);
+}
+
 /* There are as many partitions as there may be: what is dying waits, and somebody has to know. */
 static void on_no_room(struct dead_letters *d, struct group *g) {
         const usec_t now = io_now(d->broker->io);
@@ -144,7 +158,7 @@ static void on_no_room(struct dead_letters *d, struct group *g) {
               "%s cannot be created because the partition limit is reached (limits.partitions)",
               g->name,
               source->topic->name,
-              dead_letter_name(g->name, source->topic->name, name));
+              target_name(d, g->name, g, source->topic, name));
 }
 
 /* Whether it is there now is seen by the retry. */
@@ -206,7 +220,7 @@ find_partition(struct dead_letters *d, const char *group, uint64_t partition_id,
 
         if (!source)
                 return 0; /* it is being deleted */
-        t = state_topic(metadata, dead_letter_name(group, source->topic->name, name));
+        t = state_topic(metadata, target_name(d, group, g, source->topic, name));
         for (uint32_t i = 0; t && i < t->n_partitions; i++) {
                 const struct topic_partition *tp =
                         t->partitions[(source->number + i) % t->n_partitions];

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "state/group-stored.h"
@@ -329,7 +330,7 @@ static void on_barrier(struct shard_read *read, int error) {
                 return;
         }
         /* Topics are reported by the rules that have been applied. */
-        if (error < 0 || log_changes(y) || report_topics(y))
+        if (error < 0 || queues_log_all(y->broker, y->shard) || log_changes(y) || report_topics(y))
                 (void) start_round_at(y, usec_add(io_now(y->broker->io), RETRY_USEC));
 }
 
@@ -354,7 +355,7 @@ void settings_sync_settle(struct settings_sync *y) {
         if (!y || !may_act(y))
                 return;
         metadata = broker_metadata_state(y->broker);
-        if (!group_configs_are_used(metadata) && !group_limits_are_used(y->shard->state))
+        if (!metadata->policies.has_queues && !group_configs_are_used(metadata) && !group_limits_are_used(y->shard->state))
                 return;
         now = (struct inputs){
                 .term = y->shard->led_term,

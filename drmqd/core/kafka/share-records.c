@@ -170,9 +170,9 @@ static bool has_joined(const struct kafka_call *call,
 
         return m && m->window == p->window && member_is_at(m, call->conn) &&
                CONTAINER_OF(m->owner, struct seat, member)->lease_ms == g->settings.lease_ms &&
-               (group_rules_of(g)->lease_ms > 0 ||
+               (group_rules_of(g)->lease_ms > 0 || g->queue.lease_ms > 0 ||
                 has_setting(g, GROUP_CONFIGURED_LEASE, g->settings.lease_ms, s.lease_ms)) &&
-               (group_rules_of(g)->tries > 0 ||
+               (group_rules_of(g)->tries > 0 || g->queue.tries > 0 ||
                 has_setting(g, GROUP_CONFIGURED_TRIES, g->settings.tries, s.tries));
 }
 

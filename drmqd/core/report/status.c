@@ -125,6 +125,7 @@ void handle_partition(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__PartitionRequest *q = NULL;
         _cleanup_(mem_freep) Drmq__Proto__PartitionStatus *answers = NULL;
         _cleanup_(mem_freep) Drmq__Proto__PartitionStatus **pointers = NULL;
+        _cleanup_(mem_freep) Drmq__Proto__QueueCounts *counts = NULL;
         Drmq__Proto__PartitionResponse answer = DRMQ__PROTO__PARTITION_RESPONSE__INIT;
         Drmq__Proto__Error unknown, elsewhere;
         bool lacks_memory = false;
@@ -141,7 +142,8 @@ void handle_partition(struct request *r) {
 
         answers = new (Drmq__Proto__PartitionStatus, q->n_partition_id + 1);
         pointers = new (Drmq__Proto__PartitionStatus *, q->n_partition_id + 1);
-        if (!answers || !pointers) {
+        counts = new (Drmq__Proto__QueueCounts, q->queue ? q->n_partition_id + 1 : 1);
+        if (!answers || !pointers || !counts) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
@@ -178,6 +180,10 @@ void handle_partition(struct request *r) {
                 }
                 if (error == DRMQ_ERROR_NONE && usage_fill(s, q->readers, a) < 0)
                         lacks_memory = true;
+                if (error == DRMQ_ERROR_NONE && q->queue) {
+                        a->queue = counts + i;
+                        usage_count_queue(r->broker, s, a->partition_id, a->queue);
+                }
                 pointers[i] = a;
         }
         answer.partition = pointers;

@@ -2,6 +2,8 @@
 #include "drmqd/core/report/usage.h"
 
 #include "base/alloc.h"
+#include "drmqd/core/groups/queue-sync.h"
+#include "drmqd/core/shard/lag.h"
 
 /* Returns what the group is doing with its oldest unfinished message. */
 static const char *oldest_state(const struct group *g) {
@@ -38,6 +40,28 @@ static int add_reader(struct listing *l, char *name, uint64_t offset, const char
                 l->status->slowest_state = (char *) state;
         }
         return 0;
+}
+
+void usage_count_queue(const struct broker *b,
+                       const struct shard *s,
+                       uint64_t partition_id,
+                       Drmq__Proto__QueueCounts *ret) {
+        const struct partition *p = state_partition(s->state, partition_id);
+        struct group *g = groups_find(&s->state->groups, partition_id, QUEUE_GROUP);
+        struct offsets *pending = delays_pending(&s->state->groups.delays, partition_id);
+        const uint64_t n = g ? shard_group_lag(s, g) : shard_offset_lag(s, p, 0);
+        const uint64_t next_offset = g ? g->next_offset : 0;
+
+        drmq__proto__queue_counts__init(ret);
+        ret->is_group_taken = !g && queue_group_is_taken(b, s, partition_id);
+        if (g) {
+                ret->n_in_flight =
+                        g->n_leased + g->n_waiting[WAITING_DELAYED] + g->n_waiting[WAITING_DYING];
+                ret->n_delayed = group_n_pending(g);
+        }
+        if (pending && p && next_offset < p->next_offset)
+                ret->n_delayed += offsets_count(pending, next_offset, p->next_offset - 1);
+        ret->n_visible = n - MIN(n, ret->n_in_flight + ret->n_delayed);
 }
 
 int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionStatus *status) {

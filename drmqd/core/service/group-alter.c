@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -39,8 +40,32 @@ bool join_awaits_settings(struct request *r,
                request_await_news(r, handler);
 }
 
+bool join_is_for_deleted_queue(struct request *r,
+                               const char *group,
+                               const uint64_t *ids,
+                               size_t n,
+                               void (*handler)(struct request *r)) {
+        for (size_t i = 0; i < n && streq(group, QUEUE_GROUP); i++) {
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(r->broker), ids[i]);
+
+                if (!tp || queue_state_of(tp->topic->policy.configs) != QUEUE_DELETED)
+                        continue;
+                if (!request_await_metadata(r, handler))
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_ARGUMENT,
+                                     "The SQS queue on topic %s was deleted. Create it again, or use "
+                                     "another group than " QUEUE_GROUP,
+                                     tp->topic->name);
+                return true;
+        }
+        return false;
+}
+
 void join_log_settings(
         struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
+        if (streq(group, QUEUE_GROUP))
+                queues_log_missing(b, s, ids, n);
         if (stored_has_any(broker_metadata_state(b), group) &&
             (!group_pool_find(&s->state->groups, group) || creates_group(s, group, ids, n)))
                 settings_log(b, s, group, ids, n);
@@ -210,6 +235,7 @@ static void on_applied(struct group_ask *ask, int error, _unused_ const uint8_t 
 /* The shard would get the settings anyway, but the caller waits until it has them. */
 static void apply_on_shard(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
         struct shard *s = lead(r, q->shard);
+        const struct topic *queue = state_topic(broker_metadata_state(r->broker), q->queue);
         struct group_call *call;
 
         if (!s)
@@ -222,7 +248,10 @@ static void apply_on_shard(struct request *r, const Drmq__Proto__GroupAlterReque
         call->request = r;
         call->shard = s;
         coordinator_ask(s->coordinator, &call->ask, on_applied);
-        settings_log(r->broker, s, q->group, /* ids= */ NULL, 0);
+        if (queue)
+                (void) queues_log_topic(r->broker, s, queue);
+        else if (!q->queue[0])
+                settings_log(r->broker, s, q->group, /* ids= */ NULL, 0);
 }
 
 void handle_group_alter(struct request *r) {
@@ -237,7 +266,7 @@ void handle_group_alter(struct request *r) {
                              DRMQ_ERROR_INVALID_NAME,
                              "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
                              q->group);
-        else if (is_change && q->shard != SHARD_METADATA)
+        else if (q->shard == SHARD_METADATA ? q->queue[0] != '\0' : is_change)
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
         else if (is_change)
                 store(r, q);

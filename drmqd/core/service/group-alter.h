@@ -17,3 +17,10 @@ bool join_awaits_settings(struct request *r,
                           void (*handler)(struct request *r));
 void join_log_settings(
         struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n);
+/* Fails or defers a join of QUEUE_GROUP to a topic whose SQS queue was deleted. A consumer that still runs
+ * would otherwise read the whole topic again. */
+bool join_is_for_deleted_queue(struct request *r,
+                               const char *group,
+                               const uint64_t *ids,
+                               size_t n,
+                               void (*handler)(struct request *r));

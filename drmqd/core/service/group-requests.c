@@ -470,6 +470,7 @@ void handle_group_join(struct request *r) {
                 ids[i] = q->partition[i]->partition_id;
         if (!group_route(r, ids, call->n, handle_group_join, &call->shard) ||
             join_awaits_settings(r, call->shard, q->group, ids, call->n, handle_group_join) ||
+            join_is_for_deleted_queue(r, q->group, ids, call->n, handle_group_join) ||
             !ordered_name_is_free(r, q->group, ids, call->n, handle_group_join) ||
             !join_sort_single(r, call) || !has_dead_letter_names(r, q->group, ids, call->n_known) ||
             !join_has_room(r, call->shard, q, call->n))

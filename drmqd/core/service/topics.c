@@ -180,6 +180,17 @@ static void fill_settings(struct metadata *m, const struct policy *p, Drmq__Prot
         }
 }
 
+static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, bool with_tags) {
+        const struct topic *t = state_topic(state, answer->name);
+        char *text = t ? t->policy.configs : NULL;
+
+        if (text)
+                answer->configs = (ProtobufCBinaryData){
+                        .len = with_tags ? strlen(text) : queue_tags_offset(text),
+                        .data = (uint8_t *) text,
+                };
+}
+
 /* Whether so many partitions may be made (limits.partitions). */
 static bool has_room(const struct broker *b, uint64_t n_new) {
         const struct state *metadata = broker_metadata(b)->state;
@@ -338,6 +349,7 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
                         n_partitions += t ? t->n_partitions : 0;
                 }
         if (n_partitions > FRAME_HEADER_BYTES_MAX / PARTITION_ANSWER_BYTES_MIN ||
+            (q->configs && q->n_topic > FRAME_HEADER_BYTES_MAX / CONFIG_ALL_MAX) ||
             n_partitions > state->topic_partitions.n_nodes + REPEATED_PARTITIONS_MAX) {
                 /* before it takes memory */
                 request_fail(r, DRMQ_ERROR_TOO_LARGE, "The response would be too large");
@@ -366,6 +378,9 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
                                      q->topic[i],
                                      state_topic(state, q->topic[i]),
                                      q->create && b->auto_create);
+
+        for (size_t i = 0; q->configs && i < m.n_topics; i++)
+                fill_configs(state, m.topics + i, /* with_tags= */ !q->all);
 
         answer.cluster_id.data = (uint8_t *) id->cluster_id;
         answer.cluster_id.len = sizeof(id->cluster_id);
@@ -570,7 +585,8 @@ static uint32_t change_reach(struct change *c,
                              enum drmq_error *error) {
         uint32_t n;
 
-        if (!with || strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
+        if (!with || (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+                      queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
         if (!has_room(c->broker, n_new + n - t->n_partitions)) {

@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/groups/queue-sync.h"
+
+#include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/node/route.h"
+
+/* A round ends after this many topics. Another follows. */
+#define TOPICS_PER_ROUND_MAX 256u
+
+bool queue_group_is_taken(const struct broker *b, const struct shard *s, uint64_t partition_id) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
+        const struct ordered_group *g = ordered_group(&metadata->ordered, QUEUE_GROUP);
+        uint64_t offset;
+
+        return state_position(s->state, QUEUE_GROUP, partition_id, &offset) ||
+               (g && tp && ordered_is_subscribed(g, tp->topic->name));
+}
+
+static bool log_partition(struct broker *b, struct shard *s, const struct topic_partition *tp) {
+        const struct group *g = groups_find(&s->state->groups, tp->id, QUEUE_GROUP);
+        const size_t n_groups = s->state->groups.by_id.n_nodes + s->state->positions.n_nodes;
+        struct queue_rules rules;
+
+        if (g && queue_state_of(tp->topic->policy.configs) == QUEUE_DELETED) {
+                group_write_change(coordinator_write(s->coordinator),
+                                   GROUP_CHANGE_DELETE,
+                                   QUEUE_GROUP,
+                                   tp->id,
+                                   /* offset= */ 0);
+                return true;
+        }
+        /* A join reports these obstacles to the consumer. */
+        if (!queue_is_active(tp->topic->policy.configs) ||
+            (!g && (n_groups >= b->positions_max || queue_group_is_taken(b, s, tp->id))))
+                return false;
+
+        rules = queue_rules_of(broker_metadata_state(b), tp->topic);
+        if (g && queue_rules_equal(&g->queue, &rules))
+                return false;
+        queue_write_rules(coordinator_write(s->coordinator), tp->id, &rules);
+        return true;
+}
+
+bool queues_log_topic(struct broker *b, struct shard *s, const struct topic *t) {
+        bool has_logged = false;
+
+        for (uint32_t i = 0; t->policy.configs && i < t->n_partitions; i++)
+                if (t->partitions[i]->shard == s->number && log_partition(b, s, t->partitions[i]))
+                        has_logged = true;
+        return has_logged;
+}
+
+bool queues_log_all(struct broker *b, struct shard *s) {
+        const struct state *metadata = broker_metadata_state(b);
+        unsigned n = 0;
+
+        if (!metadata->policies.has_queues)
+                return false;
+        for (struct map_node *i = map_first(&metadata->topics); i && n < TOPICS_PER_ROUND_MAX;
+             i = map_next(i))
+                n += queues_log_topic(b, s, CONTAINER_OF(i, struct topic, by_name));
+        return n > 0;
+}
+
+void queues_log_missing(struct broker *b, struct shard *s, const uint64_t *ids, size_t n) {
+        for (size_t i = 0; i < n; i++) {
+                const struct group *g = groups_find(&s->state->groups, ids[i], QUEUE_GROUP);
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(b), ids[i]);
+
+                if (tp && (!g || g->queue.lease_ms == 0))
+                        (void) log_partition(b, s, tp);
+        }
+}

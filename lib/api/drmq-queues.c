@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/queues.h"
+
+#include "api/topics.h"
+#include "base/alloc.h"
+
+#define FEATURE_LEVEL_NEEDED 8u /* FEATURE_LEVEL_QUEUES of the broker */
+#define PARTITIONS_PER_REQUEST 4096u
+#define FOLLOW_USEC (2 * USEC_PER_SEC)
+
+static int check_level(drmq_client *c) {
+        return client_check_level(c, FEATURE_LEVEL_NEEDED, "SQS queues");
+}
+
+/* An older node would leave the attributes out without an error. */
+static int ask(drmq_client *c, const char *name, struct topics *ret) {
+        int r;
+
+        client_forget(c);
+        r = client_ask_queues(c, name, ret);
+        if (r < 0 || ret->feature_level >= FEATURE_LEVEL_NEEDED)
+                return r;
+        r = check_level(c);
+        return r < 0 ? r : client_ask_queues(c, name, ret);
+}
+
+static struct queue_info info_of(const struct topics *ts, size_t i) {
+        return (struct queue_info){ ts->topics + i, ts->settings[i], ts->configs[i] };
+}
+
+int client_queue_describe(drmq_client *c, const char *name, struct queue_info *ret) {
+        struct topics ts;
+        const int r = ask(c, name, &ts);
+
+        if (r >= 0)
+                *ret = info_of(&ts, 0);
+        return r;
+}
+
+int client_queues_list(drmq_client *c, const struct queue_info **ret, size_t *ret_n) {
+        struct queue_info *infos;
+        struct topics ts;
+        const int r = ask(c, /* name= */ NULL, &ts);
+
+        if (r < 0)
+                return r;
+        infos = client_keep(c, (ts.n + 1) * sizeof(*infos));
+        if (!infos)
+                return client_no_memory(c);
+        for (size_t i = 0; i < ts.n; i++)
+                infos[i] = info_of(&ts, i);
+        *ret = infos;
+        *ret_n = ts.n;
+        return 0;
+}
+
+/* Returns the lowest shard of @t above @shard, or UINT64_MAX. */
+static uint64_t next_shard(const struct drmq_topic_info *t, uint64_t shard) {
+        uint64_t next = UINT64_MAX;
+
+        for (size_t i = 0; i < t->n_partitions; i++)
+                if (t->partitions[i].shard > shard)
+                        next = MIN(next, t->partitions[i].shard);
+        return next;
+}
+
+struct counting {
+        drmq_client *client;
+        struct queue_counts *sums;
+};
+
+static int on_counts(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__PartitionResponse *m = (const void *) answer;
+        const struct counting *k = userdata;
+
+        for (size_t i = 0; r >= 0 && i < m->n_partition; i++) {
+                const Drmq__Proto__QueueCounts *q = m->partition[i]->queue;
+
+                if (!q) {
+                        client_say(k->client, "the topic was deleted or moved during the request");
+                        return -EAGAIN;
+                }
+                k->sums->n_visible += q->n_visible;
+                k->sums->n_in_flight += q->n_in_flight;
+                k->sums->n_delayed += q->n_delayed;
+                k->sums->is_group_taken |= q->is_group_taken;
+        }
+        return r;
+}
+
+int client_queue_count(drmq_client *c, const struct queue_info *q, struct queue_counts *ret) {
+        Drmq__Proto__PartitionRequest m = DRMQ__PROTO__PARTITION_REQUEST__INIT;
+        struct counting k = { .client = c, .sums = ret };
+        const struct drmq_topic_info *t = q->topic;
+        uint64_t ids[PARTITIONS_PER_REQUEST];
+        int r = 0;
+
+        *ret = (struct queue_counts){};
+        m.partition_id = ids;
+        m.queue = true;
+        for (uint64_t shard = next_shard(t, 0); shard != UINT64_MAX; shard = next_shard(t, shard))
+                for (size_t i = 0; r >= 0 && i < t->n_partitions;) {
+                        for (m.n_partition_id = 0;
+                             i < t->n_partitions && m.n_partition_id < ELEMENTSOF(ids);
+                             i++)
+                                if (t->partitions[i].shard == shard)
+                                        ids[m.n_partition_id++] = t->partitions[i].id;
+                        r = client_call_to(c,
+                                           shard,
+                                           FRAME_PARTITION,
+                                           &m,
+                                           &drmq__proto__partition_response__descriptor,
+                                           on_counts,
+                                           &k);
+                }
+        return r;
+}
+
+/* A shard that does not respond in time follows by itself later. */
+static void await_shards(drmq_client *c, const char *name) {
+        Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        const usec_t timeout_usec = c->timeout_usec;
+        struct drmq_topic_info *t;
+        int r;
+
+        c->timeout_usec = MIN(timeout_usec, FOLLOW_USEC);
+        r = client_find_topic(c, name, &t);
+        m.group = (char *) QUEUE_GROUP;
+        m.queue = (char *) name;
+        while (r >= 0 && (m.shard = next_shard(t, m.shard)) != UINT64_MAX)
+                r = client_call_to(c,
+                                   m.shard,
+                                   FRAME_GROUP_ALTER,
+                                   &m,
+                                   &drmq__proto__group_alter_response__descriptor,
+                                   /* on_answer= */ NULL,
+                                   NULL);
+        c->timeout_usec = timeout_usec;
+}
+
+static int pack_change(drmq_client *c,
+                       const struct queue_change *change,
+                       bool is_new,
+                       Drmq__Proto__TopicSetting ***ret,
+                       size_t *ret_n) {
+        const size_t n = change->n_lines + (change->retention_ms > 0) + is_new;
+        Drmq__Proto__TopicSetting *rows = client_keep(c, (n + 1) * sizeof(*rows));
+        Drmq__Proto__TopicSetting **pointers = client_keep(c, (n + 1) * sizeof(void *));
+
+        if (!rows || !pointers)
+                return client_no_memory(c);
+        for (size_t i = 0; i < n; i++) {
+                drmq__proto__topic_setting__init(rows + i);
+                pointers[i] = rows + i;
+                if (i < change->n_lines)
+                        rows[i].config = (char *) change->lines[i];
+                else if (is_new && i == n - 1) {
+                        rows[i].tag = DRMQ_SETTING_CLEANUP;
+                        rows[i].value = DRMQ_CLEANUP_ACKED;
+                } else {
+                        rows[i].tag = DRMQ_SETTING_RETENTION_MS;
+                        rows[i].value = change->retention_ms;
+                }
+        }
+        *ret = pointers;
+        *ret_n = n;
+        return check_level(c);
+}
+
+static int on_created(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__TopicCreateResponse *m = (const void *) answer;
+        const Drmq__Proto__Error *e;
+
+        if (r < 0)
+                return r;
+        if (m->n_topic != 1)
+                return client_no_sense(userdata);
+        e = m->topic[0]->error;
+        if (!e || e->code == DRMQ_ERROR_NONE)
+                return 0;
+        client_say(userdata, "%s: %s", m->topic[0]->name, e->text);
+        return drmq_error_to_errno(e->code);
+}
+
+int client_queue_create(drmq_client *c,
+                        const char *name,
+                        const char *with,
+                        const struct queue_change *change) {
+        Drmq__Proto__TopicCreateRequest m = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
+        Drmq__Proto__NewTopic t = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &t };
+        int r;
+
+        client_forget(c);
+        r = pack_change(c, change, /* is_new= */ true, &t.setting, &t.n_setting);
+        if (r < 0)
+                return r;
+        t.name = (char *) name;
+        t.partitions = 1;
+        t.with = (char *) (with ?: "");
+        m.topic = topics;
+        m.n_topic = 1;
+        m.call = client_new_call(c);
+        r = client_call(c,
+                        FRAME_TOPIC_CREATE,
+                        &m,
+                        &drmq__proto__topic_create_response__descriptor,
+                        on_created,
+                        c);
+        if (r >= 0)
+                await_shards(c, name);
+        return r;
+}
+
+int client_queue_alter(drmq_client *c, const char *name, const struct queue_change *change) {
+        Drmq__Proto__TopicAlterRequest m = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        int r;
+
+        client_forget(c);
+        r = pack_change(c, change, /* is_new= */ false, &m.setting, &m.n_setting);
+        if (r < 0)
+                return r;
+        m.name = (char *) name;
+        m.call = client_new_call(c);
+        r = client_call(c,
+                        FRAME_TOPIC_ALTER,
+                        &m,
+                        &drmq__proto__topic_alter_response__descriptor,
+                        /* on_answer= */ NULL,
+                        NULL);
+        if (r >= 0)
+                await_shards(c, name);
+        return r;
+}

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Blocking calls for the SQS queues of drmq-gateway. They are not exported. Results are valid until the next
+ * call on the client, and drmq_client_error() describes a failure. */
+
+#include "base/queue-config.h"
+#include "drmq.h"
+
+struct queue_info {
+        const struct drmq_topic_info *topic;
+        const uint64_t *settings; /* by enum drmq_setting */
+        const char *text;         /* base/queue-config.h */
+};
+
+struct queue_counts {
+        uint64_t n_visible, n_in_flight, n_delayed;
+        bool is_group_taken; /* an ordered group or a standalone consumer has the name QUEUE_GROUP */
+};
+
+struct queue_change {
+        const char *const *lines; /* "name=value", or only the name to remove it */
+        size_t n_lines;
+        uint64_t retention_ms; /* 0: no change */
+};
+
+/* Describes any topic. Return: 0; -ENOENT; -EOPNOTSUPP the cluster's feature level is too low. */
+int client_queue_describe(drmq_client *c, const char *name, struct queue_info *ret);
+/* Lists all topics by name, without their tags. */
+int client_queues_list(drmq_client *c, const struct queue_info **ret, size_t *ret_n);
+/* It leaves earlier results valid. */
+int client_queue_count(drmq_client *c, const struct queue_info *q, struct queue_counts *ret);
+
+/* These two are atomic. They then wait for the queue's shards to follow, if those respond. */
+
+/* @with: NULL, or a topic whose shard the new one shares. Return: 0; -EEXIST. */
+int client_queue_create(drmq_client *c,
+                        const char *name,
+                        const char *with,
+                        const struct queue_change *change);
+int client_queue_alter(drmq_client *c, const char *name, const struct queue_change *change);

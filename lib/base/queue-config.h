@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The attributes of an SQS queue. They are lines "sqs.NAME=value\n" among the configs of its topic
+ * (state/topic-configs.h). The broker acts on those that are named here; drmq-gateway defines the others.
+ */
+
+#include "base/macro.h"
+
+#define QUEUE_GROUP "sqs"
+#define QUEUE_PREFIX "sqs."
+#define QUEUE_TAG_PREFIX "sqs.tag." /* these lines come last */
+/* The limit for all lines of one queue. */
+#define QUEUE_TEXT_MAX 32768u
+
+#define QUEUE_STATE "sqs.state"
+#define QUEUE_VISIBILITY "sqs.VisibilityTimeout" /* in seconds */
+#define QUEUE_DEAD_TARGET "sqs.deadLetterQueue"
+#define QUEUE_MAX_RECEIVES "sqs.maxReceiveCount"
+
+#define QUEUE_VISIBILITY_DEFAULT 30u
+
+/* These numbers are stored. */
+enum queue_state {
+        QUEUE_UNMARKED = 0, /* a topic that has no attributes */
+        QUEUE_CREATED = 1,  /* SQS created the topic */
+        QUEUE_ADOPTED = 2,
+        QUEUE_DELETED = 3, /* the queue was deleted, but the topic is not SQS's to delete */
+};
+
+/* @text may be NULL. */
+
+/* Returns the value, which ends at a newline, or NULL. */
+const char *config_text_find(const char *text, const char *name);
+/* Copies the value. Returns false, and an empty string, if it is missing or too long. */
+bool queue_config_string(const char *text, const char *name, char *dest, size_t size);
+uint64_t queue_config_number(const char *text, const char *name, uint64_t fallback);
+enum queue_state queue_state_of(const char *text);
+/* Returns whether the state is QUEUE_CREATED or QUEUE_ADOPTED. */
+bool queue_is_active(const char *text);
+/* Returns the length of the text before the tags. */
+size_t queue_tags_offset(const char *text);
+bool queue_name_is_fifo(const char *name);

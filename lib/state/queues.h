@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * SQS queues. Shard 0 stores a queue's attributes with its topic (base/queue-config.h). The leader of each
+ * partition's shard derives the rules of the group QUEUE_GROUP from them, and logs those.
+ *
+ *  I1  The rules override what members ask for, and the stored settings of the group's name. A rate and a
+ *      concurrency still apply.
+ *  I2  A group with rules has no breaker, and a failed message returns after the lease time.
+ *  I3  With QUEUE_TRIES_UNLIMITED no message becomes a dead letter, not even a rejected one.
+ *
+ * GROUP_OP_QUEUE holds a partition id and the rules: lease ms, tries, and is FIFO (u8). It creates a missing
+ * group at the first offset, unless the name has a committed offset there. The checkpoint section holds the
+ * number of groups with rules, and for each its id and the rules.
+ */
+
+#include "base/bytes.h"
+#include "base/queue-config.h"
+
+#define FEATURE_LEVEL_QUEUES 8u
+#define QUEUE_TRIES_UNLIMITED UINT32_MAX
+
+struct state;
+struct topic;
+
+struct queue_rules {
+        uint32_t lease_ms; /* 0: the group has no rules */
+        uint32_t tries;
+        bool is_fifo;
+};
+
+/* These take the state of shard 0. */
+
+/* Returns the queue that takes the dead letters of @t, or NULL if it has no policy or that queue is gone. */
+const struct topic *queue_dead_target(const struct state *metadata, const struct topic *t);
+/* @t must be an active queue. */
+struct queue_rules queue_rules_of(const struct state *metadata, const struct topic *t);
+
+bool queue_rules_equal(const struct queue_rules *a, const struct queue_rules *b);
+void queue_write_rules(struct byte_writer *w, uint64_t partition_id, const struct queue_rules *r);
+/* Returns false if the rules are truncated or out of range. */
+bool queue_rules_read(struct byte_reader *b, struct queue_rules *ret);
+
+/* ---- For the rest of lib/state ---- */
+
+/* Returns an enum group_result, or else -EBADMSG or -ENOMEM. */
+int queue_apply_rules(struct state *s, struct byte_reader *b);
+bool queues_are_used(const struct state *s);
+void queues_encode(const struct state *s, struct byte_writer *w);
+int queues_decode(struct state *s, struct byte_reader *b);
