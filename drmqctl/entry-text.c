@@ -276,7 +276,9 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
                 (void) snprintf(line,
                                 n_line,
                                 "%s of %s",
-                                configs && strstr(configs, QUEUE_STATE "=") ? "configs and SQS attributes" : "Kafka configs",
+                                configs && strstr(configs, QUEUE_STATE "=")
+                                        ? "configs and SQS attributes"
+                                        : "Kafka configs",
                                 topic ?: "?");
                 break;
         case POLICY_OP_AGED:

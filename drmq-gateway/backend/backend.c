@@ -380,6 +380,13 @@ int backend_probe_as_gateway(struct http_request *q, http_work_t work) {
         return probe(q, NULL, work);
 }
 
+int backend_submit(struct backend *b, struct job *j) {
+        if (!b->all || !b->all->pool)
+                return -EBUSY;
+        j->credential = &b->credential;
+        return pool_submit(b->all->pool, j, b->all->gateway->config.timeout_usec);
+}
+
 int backend_submit_login(struct backend *b, struct job *j) {
         j->credential = &b->credential;
         return pool_submit(

@@ -13,6 +13,7 @@ struct sqs_queue {
         uint32_t max_message_bytes; /* MaximumMessageSize */
         uint32_t retention_sec; /* MessageRetentionPeriod; 0: only the topic's own settings apply */
         uint32_t max_receive_count; /* of the RedrivePolicy; 0: there is none */
+        bool is_created;            /* SQS created the topic */
         bool is_fifo;
         bool has_content_deduplication; /* ContentBasedDeduplication */
         bool deduplicates_per_group;    /* DeduplicationScope is messageGroup */

@@ -10,12 +10,15 @@
  * The functions here also work in a pool thread.
  */
 
+#include "base/queue-config.h"
+
 #include "drmq-gateway/server/http.h"
 #include "drmq-gateway/sqs/actions.h"
 #include "drmq-gateway/sqs/request.h"
 
-#define SQS_GROUP "sqs"
+#define SQS_GROUP QUEUE_GROUP
 #define SQS_ACCOUNT "000000000000"
+#define SQS_ARN_PREFIX "arn:aws:sqs:us-east-1:" SQS_ACCOUNT ":"
 #define SQS_CONTENT_TYPE "application/x-amz-json-1.0"
 
 #define SQS_DECLARE_HANDLER(name, handler, ...) int handler(struct http_request *q);

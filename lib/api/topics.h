@@ -10,7 +10,7 @@ struct topics {
         drmq_client *client;
         struct drmq_topic_info *topics;
         uint64_t (*settings)[DRMQ_SETTINGS_MAX]; /* of each topic */
-        const char **configs; /* of each topic, from client_ask_queues() */
+        const char **configs;                    /* of each topic, from client_ask_queues() */
         size_t n;
         uint32_t feature_level;
         bool is_current;

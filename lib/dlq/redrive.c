@@ -88,9 +88,10 @@ static bool says_how_it_died(const char *name, size_t n) {
                memcmp(name, DEAD_HEADER_PREFIX, strlen(DEAD_HEADER_PREFIX)) == 0;
 }
 
-/* Copies the message's own headers, or with @is_kept all. Return: 0; -EILSEQ a name contains NUL; -ENOMEM. */
-static int
-copy_headers(struct redrive *d, const drmq_message *m, bool is_kept, struct drmq_outgoing *out) {
+int redrive_copy_headers(struct redrive *d,
+                         const drmq_message *m,
+                         bool is_kept,
+                         struct drmq_outgoing *out) {
         const size_t start = dead_headers_start(m);
         size_t n_bytes = 0, n_name, n_value;
         const void *value;
@@ -127,7 +128,7 @@ ack_with_reference(struct redrive *d, const struct drmq_lease *lease, struct drm
         char offset[sizeof("18446744073709551615")];
 
         (void) snprintf(offset, sizeof(offset), "%" PRIu64, lease->offset);
-        /* copy_headers() leaves room for one more. */
+        /* redrive_copy_headers() leaves room for one more. */
         d->headers[out.n_headers++] = (struct drmq_header){
                 .name = DEAD_HEADER_RAW_OFFSET,
                 .value = offset,
@@ -180,7 +181,7 @@ int redrive_send(struct redrive *d) {
                                         (unsigned) MIN(priority, (uint64_t) DRMQ_PRIORITY_MAX));
         out.key = drmq_message_key(m, &out.key_size);
         out.value = drmq_message_value(m, &out.value_size);
-        r = copy_headers(d, m, is_kept, &out);
+        r = redrive_copy_headers(d, m, is_kept, &out);
         if (r == -EILSEQ)
                 return skip(d, "the name of a header contains a NUL byte");
         if (r >= 0)

@@ -41,3 +41,9 @@ int redrive_next(struct redrive *d, usec_t deadline_usec);
 /* Sends the current letter back, unless another redrive has taken it over.
  * Return: 0; 1 the letter was skipped, and why_skipped has the reason; an error. */
 int redrive_send(struct redrive *d);
+/* Gives @out the message's own headers, or with @is_kept all. They are valid until the next call.
+ * Return: 0; -EILSEQ a name contains NUL; -ENOMEM. */
+int redrive_copy_headers(struct redrive *d,
+                         const drmq_message *m,
+                         bool is_kept,
+                         struct drmq_outgoing *out);

@@ -129,9 +129,10 @@ static const char *target_name(const struct dead_letters *d,
                                const struct group *g,
                                const struct topic *source,
                                char name[static DEAD_LETTER_NAME_SIZE]) {
-        const struct topic *t = g && g->queue.lease_ms > 0
-                                        ? queue_dead_target(broker_metadata_state(d->broker), source)
-                                        : NULL;
+        const struct topic *t =
+                g && g->queue.lease_ms > 0
+                        ? queue_dead_target(broker_metadata_state(d->broker), source)
+                        : NULL;
 
         return t ? memcpy(name, t->name, strlen(t->name) + 1)
                  : dead_letter_name(group, source->name, name);

@@ -355,7 +355,8 @@ void settings_sync_settle(struct settings_sync *y) {
         if (!y || !may_act(y))
                 return;
         metadata = broker_metadata_state(y->broker);
-        if (!metadata->policies.has_queues && !group_configs_are_used(metadata) && !group_limits_are_used(y->shard->state))
+        if (!metadata->policies.has_queues && !group_configs_are_used(metadata) &&
+            !group_limits_are_used(y->shard->state))
                 return;
         now = (struct inputs){
                 .term = y->shard->led_term,

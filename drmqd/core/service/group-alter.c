@@ -52,11 +52,12 @@ bool join_is_for_deleted_queue(struct request *r,
                 if (!tp || queue_state_of(tp->topic->policy.configs) != QUEUE_DELETED)
                         continue;
                 if (!request_await_metadata(r, handler))
-                        request_fail(r,
-                                     DRMQ_ERROR_INVALID_ARGUMENT,
-                                     "The SQS queue on topic %s was deleted. Create it again, or use "
-                                     "another group than " QUEUE_GROUP,
-                                     tp->topic->name);
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_INVALID_ARGUMENT,
+                                "The SQS queue on topic %s was deleted. Create it again, or use "
+                                "another group than " QUEUE_GROUP,
+                                tp->topic->name);
                 return true;
         }
         return false;

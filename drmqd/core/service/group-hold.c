@@ -69,7 +69,8 @@ static uint32_t hold_ms(const struct shard *s, const struct settle_row *row, boo
         const struct group *g =
                 is_default ? groups_find_id(&s->state->groups, le64_get(row->group_id)) : NULL;
 
-        return (g ? g->queue.lease_ms ?: group_rules_of(g)->lease_ms : 0) ?: le32_get(row->delay_ms);
+        return (g ? g->queue.lease_ms ?: group_rules_of(g)->lease_ms : 0)
+                       ?: le32_get(row->delay_ms);
 }
 
 void handle_group_hold(struct request *r) {

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * The cache of queue attributes. Each credential has entries of its own, so a hit reveals nothing that the
+ * brokers have not shown to that credential.
+ *
+ *  I1  A request sees every change that this gateway has responded to, and those of other gateways after at most
+ *      USABLE_USEC, unless the brokers do not respond.
+ *  I2  An entry has at most one lookup in flight. A failure is reported only to requests that preceded it.
+ */
+
+#include <stdatomic.h>
+#include <stdio.h>
+
+#include "api/denial.h"
+#include "base/alloc.h"
+#include "base/map.h"
+
+#include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/sqs/admin.h"
+
+/* An older entry is refreshed while it is still in use. */
+#define FRESH_USEC (500 * USEC_PER_MSEC)
+#define USABLE_USEC USEC_PER_SEC
+#define ENTRIES_MAX 4096u
+
+struct entry_key {
+        uint8_t digest[CREDENTIAL_DIGEST_BYTES];
+        char name[TOPIC_NAME_MAX + 1];
+};
+
+struct entry {
+        struct map_node by_key;
+        struct list by_use;
+        struct entry_key key;
+        struct sqs_queue queue;
+        usec_t loaded_usec; /* 0: queue is not set */
+        uint64_t generation;
+
+        /* The lookup. */
+        struct backend *backend; /* NULL: there is none */
+        struct list waiting;     /* requests from before its start */
+        struct list later;
+        struct job job;
+        usec_t started_usec;
+        uint64_t started_generation;
+        struct sqs_queue found;
+        int result;
+        char text[512];
+};
+
+struct waiter {
+        struct list link;
+        struct http_request *request;
+        sqs_queue_handler_t next;
+};
+
+static struct {
+        struct map by_key;
+        struct list by_use; /* most recently used last */
+        bool is_initialized;
+        _Atomic uint64_t generation;
+} cache;
+
+void sqs_queues_changed(void) {
+        cache.generation++;
+}
+
+static int entry_compare(const void *key, const struct map_node *n) {
+        const struct entry_key *a = key, *b = &CONTAINER_OF(n, struct entry, by_key)->key;
+
+        return strcmp(a->name, b->name) ?: memcmp(a->digest, b->digest, sizeof(a->digest));
+}
+
+static void evict(void) {
+        LIST_FOREACH(&cache.by_use, e, struct entry, by_use)
+                if (!e->backend) {
+                        map_remove(&cache.by_key, &e->by_key);
+                        list_remove(&e->by_use);
+                        mem_free(e);
+                        return;
+                }
+}
+
+static struct entry *entry_get(const struct http_request *q) {
+        struct entry_key key;
+        struct map_node *n;
+        struct entry *e;
+
+        if (!cache.is_initialized) {
+                map_init(&cache.by_key, entry_compare);
+                list_init(&cache.by_use);
+                cache.is_initialized = true;
+        }
+        memcpy(key.digest, backend_of(q)->digest, sizeof(key.digest));
+        memcpy(key.name, q->topic, strlen(q->topic) + 1); /* a valid topic name */
+        n = map_find(&cache.by_key, &key);
+        if (n) {
+                e = CONTAINER_OF(n, struct entry, by_key);
+                list_remove(&e->by_use);
+        } else {
+                if (cache.by_key.n_nodes >= ENTRIES_MAX)
+                        evict();
+                e = new0(struct entry, 1);
+                if (!e)
+                        return NULL;
+                e->key = key;
+                list_init(&e->waiting);
+                list_init(&e->later);
+                (void) map_insert(&cache.by_key, &e->key, &e->by_key, NULL);
+        }
+        list_append(&cache.by_use, &e->by_use);
+        return e;
+}
+
+static void lookup_run(struct job *j, drmq_client *c) {
+        struct entry *e = CONTAINER_OF(j, struct entry, job);
+        struct queue_info info;
+
+        e->result = sqs_describe(c, e->key.name, &info);
+        if (e->result >= 0)
+                e->found = sqs_attributes_summary(&info);
+        else if (e->result == -ENOENT)
+                (void) snprintf(e->text, sizeof(e->text), SQS_NO_QUEUE, e->key.name);
+        else
+                (void) snprintf(e->text, sizeof(e->text), "%s", drmq_client_error(c));
+        j->discards_client = client_is_denied(c);
+}
+
+static void resume(const struct entry *e, struct waiter *w, bool has_run) {
+        if (e->loaded_usec > 0 && !w->request->gateway->is_stopping)
+                (void) w->next(w->request, &e->queue);
+        else if (has_run && e->result < 0)
+                (void) http_fail_errno(w->request, e->result, e->text);
+        else
+                (void) http_fail(
+                        w->request, 503, "The gateway is busy or stopping. Nothing was done.");
+        mem_free(w);
+}
+
+static void lookup_done(struct job *j, bool has_run) {
+        struct entry *e = CONTAINER_OF(j, struct entry, job);
+        const bool is_found = has_run && e->result >= 0;
+        struct list later;
+        struct waiter *w;
+
+        if (is_found) {
+                e->queue = e->found;
+                e->loaded_usec = e->started_usec;
+                e->generation = e->started_generation;
+        } else if (e->generation != cache.generation ||
+                   (has_run && http_status_of_errno(e->result) < 500))
+                e->loaded_usec = 0;
+        while ((w = list_pop(&e->waiting, struct waiter, link)))
+                resume(e, w, has_run);
+
+        list_init(&later);
+        while ((w = list_pop(&e->later, struct waiter, link)))
+                if (e->loaded_usec > 0 && e->generation == cache.generation)
+                        resume(e, w, has_run);
+                else
+                        list_append(&later, &w->link);
+        backend_unref(TAKE_PTR(e->backend));
+        while ((w = list_pop(&later, struct waiter, link))) {
+                (void) sqs_queue_lookup(w->request, w->next);
+                mem_free(w);
+        }
+}
+
+static bool lookup_start(struct entry *e, struct backend *b) {
+        e->started_usec = now_monotonic_usec();
+        e->started_generation = cache.generation;
+        e->job = (struct job){ .run = lookup_run, .done = lookup_done };
+        if (backend_submit(b, &e->job) < 0)
+                return false;
+        b->n_refs++;
+        e->backend = b;
+        return true;
+}
+
+int sqs_queue_lookup(struct http_request *q, sqs_queue_handler_t next) {
+        struct entry *e = entry_get(q);
+        struct list *list;
+        struct waiter *w;
+        usec_t age_usec;
+
+        if (!e)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        age_usec = now_monotonic_usec() - e->loaded_usec;
+        if (e->loaded_usec > 0 && e->generation == cache.generation && age_usec < USABLE_USEC &&
+            !q->gateway->is_stopping) {
+                if (age_usec >= FRESH_USEC && !e->backend)
+                        (void) lookup_start(e, backend_of(q));
+                return next(q, &e->queue);
+        }
+
+        list = e->backend ? &e->later : &e->waiting;
+        if (!e->backend && !lookup_start(e, backend_of(q)))
+                return http_fail(q, 503, "Too many requests are waiting for the brokers.");
+        w = new (struct waiter, 1);
+        if (!w)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        *w = (struct waiter){ .request = q, .next = next };
+        list_append(list, &w->link);
+        return 0;
+}
