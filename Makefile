@@ -150,6 +150,7 @@ help:
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
+	@echo 'make check-sqs            real SQS clients against real nodes, and schemathesis'
 	@echo 'make check-matrix         every kind of message, in and out by every way'
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker and Flink; needs Go 1.26;'
@@ -182,7 +183,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -386,6 +387,11 @@ build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.j
 check-kafka: deps-kafka all build/kafka-node/installed
 	@tests/lib/rsyslog.sh build/rsyslog
 	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
+
+.PHONY: check-sqs
+check-sqs: product
+	@tests/sqs/install.sh
+	$(call run_tests,$(sort $(wildcard tests/sqs/*.bats)))
 
 .PHONY: check-matrix
 check-matrix: deps-kafka product

@@ -8,6 +8,7 @@
 #   dashboard   what bundles the dashboard        browser   what lints it and tests it
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
 #   java   what fetches and runs Apache Kafka   bullmq   the peer of `make bench-jobs`
+#   sqs   what installs the clients that `make check-sqs` runs
 #   containers   what `make check-containers` needs in addition to check
 set -euo pipefail
 
@@ -20,6 +21,8 @@ browser=(chromium)
 command -v npm >/dev/null || browser+=(npm)
 kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
 command -v npm >/dev/null || kafka+=(npm)
+sqs=(kcat python3-venv)
+command -v npm >/dev/null || sqs+=(npm)
 bullmq=(redis-server)
 command -v npm >/dev/null || bullmq+=(npm)
 java=(default-jdk-headless maven)
@@ -41,6 +44,7 @@ for arg in "$@"; do
         dashboard) packages+=("${dashboard[@]}") ;;
         browser) packages+=("${browser[@]}") ;;
         kafka) packages+=("${kafka[@]}") ;;
+        sqs) packages+=("${sqs[@]}") ;;
         bullmq) packages+=("${bullmq[@]}") ;;
         java) packages+=("${java[@]}") ;;
         interop) packages+=("${interop[@]}") ;;
@@ -50,7 +54,7 @@ for arg in "$@"; do
         systemd) packages+=("${systemd[@]}") ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|bullmq|java|interop|systemd|containers..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|sqs|bullmq|java|interop|systemd|containers..." >&2
                 exit 2
                 ;;
         esac
