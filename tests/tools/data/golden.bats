@@ -199,6 +199,25 @@ serves_store() { # NODE
         done
 }
 
+@test "an SQS queue keeps its redrive policy when it is read, salvaged, and restored from a backup" {
+        mkdir "$(drmqd_dir queues)" "$(drmqd_dir salvaged-queues)" "$(drmqd_dir restored-queues)"
+        tar -C "$(drmqd_dir queues)" -xzf "$golden/queues/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir queues)/data" --shard 1 | grep -q 'rules of the SQS queue .*lease 77000 ms, tries 1, FIFO'
+        drmqctl log salvage "$(drmqd_dir queues)/data" --to "$(drmqd_dir salvaged-queues)/data"
+        for node in queues salvaged-queues restored-queues; do
+                start_drmqd_as $node
+                export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+                if [ $node = queues ]; then
+                        drmq-snapshot create --to queues.tar.zst
+                        drmq-snapshot restore queues.tar.zst --data-dir "$(drmqd_dir restored-queues)/data"
+                fi
+                timeout 30 drmq-recv jobs.fifo -g sqs -n 1 --exec false || true
+                timeout 30 drmq-recv dead.fifo -g sqs -n 1 >taken || true
+                stop_drmqd $node
+                [ "$(cat taken)" = 1 ]
+        done
+}
+
 @test "a produce entry that commits the offset of an ordered group is read, and salvaged" {
         mkdir "$(drmqd_dir rejected)" "$(drmqd_dir rescued)"
         tar -C "$(drmqd_dir rejected)" -xzf "$golden/rejected/killed.tar.gz"

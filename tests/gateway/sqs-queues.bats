@@ -1,0 +1,322 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The SQS actions on queues, and the rules that a queue imposes on other workers. One node with two data shards.
+# shellcheck disable=SC2034,SC2154,SC2030,SC2031 # set by the helpers; each test has its own $url
+
+load ../lib/access
+load gateway
+
+setup_file() {
+        start_drmqd
+        drmqctl shards add >/dev/null
+        start_gateway_as two
+        start_gateway
+}
+
+teardown_file() {
+        stop_gateway two
+        stop_gateway
+        stop_drmqd
+}
+
+setup() {
+        q=q$BATS_TEST_NUMBER
+        arn=arn:aws:sqs:us-east-1:000000000000
+        token=
+        patience=60
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+# sqs ACTION [JQ OBJECT]
+sqs() {
+        http POST / -H "X-Amz-Target: AmazonSQS.$1" -H 'Content-Type: application/x-amz-json-1.0' \
+                ${token:+-H "X-Amz-Security-Token: $token"} -d "$(jq -cn "${2:-{\}}")"
+}
+on() { sqs "$2" "{QueueUrl: \"$url/000000000000/$1\", ${3:-}}"; } # QUEUE ACTION [FIELDS]
+try_create() { sqs CreateQueue "{QueueName: \"$1\", Attributes: {${2:-}}, ${3:-}}"; }
+create() { try_create "$@" && replies 200; }
+set_attributes() { on "$1" SetQueueAttributes "Attributes: {$2}"; }
+has() { on "$1" GetQueueAttributes 'AttributeNames: ["All"]' && replies 200 ".Attributes | $2"; }
+fails() { replies "${3:-400}" "(.__type | endswith(\"#$1\")) and (.message | test(\"${2:-.}\"))"; }
+policy() { echo "RedrivePolicy: ({deadLetterTargetArn: \"$arn:$1\", maxReceiveCount: $2} | tojson)"; }
+shard_of() { curl -sS --noproxy '*' "$url/topics/$1/partitions/0" | jq .shard; }
+receive() { http POST "/consumer-groups/sqs/topics/$1/receive" -d "{\"max_messages\":10${2:+,$2}}"; }
+
+counts_are() { # QUEUE "VISIBLE IN-FLIGHT DELAYED"
+        has "$1" '[.ApproximateNumberOfMessages, .ApproximateNumberOfMessagesNotVisible,
+                .ApproximateNumberOfMessagesDelayed] | join(" ") == "'"$2"'"'
+}
+
+task_is() { # QUEUE CONDITION
+        sqs ListMessageMoveTasks "{SourceArn: \"$arn:$1\"}"
+        replies 200 ".Results[0] | $2"
+}
+
+@test "CreateQueue has the defaults of SQS, and can be repeated unless an attribute differs" {
+        create "$q" 'DelaySeconds: "5"'
+        replies 200 ".QueueUrl == \"$url/000000000000/$q\""
+        has "$q" '.QueueArn == "'"$arn:$q"'" and .DelaySeconds == "5" and .VisibilityTimeout == "30" and
+                .MessageRetentionPeriod == "345600" and .MaximumMessageSize == "1048576" and .FifoQueue == null and
+                (.CreatedTimestamp | tonumber) > 1e9'
+        http GET "/topics/$q/usage"
+        grep -q '"acked"' "$reply"
+
+        create "$q"
+        create "$q" 'DelaySeconds: "5", VisibilityTimeout: "30", Policy: "", SqsManagedSseEnabled: "false"'
+        for attribute in 'DelaySeconds: "6"' 'MessageRetentionPeriod: "60"' "$(policy other 1)"; do
+                try_create "$q" "$attribute"
+                fails QueueNameExists "${attribute%%:*}"
+        done
+        sqs GetQueueUrl "{QueueName: \"$q\"}"
+        replies 200 ".QueueUrl | endswith(\"/$q\")"
+
+        drmq-send "$q" old
+        on "$q" DeleteQueue
+        replies 200
+        for action in DeleteQueue PurgeQueue GetQueueAttributes ListQueueTags; do
+                on "$q" "$action"
+                fails QueueDoesNotExist
+        done
+        create "$q"
+        counts_are "$q" "0 0 0"
+}
+
+@test "invalid and unsupported attributes are rejected, and create nothing" {
+        create "$q.fifo" 'FifoQueue: "true"'
+        drmqctl topics create "$q-topic" >/dev/null
+        while read -r error name attributes; do
+                try_create "$name" "$attributes"
+                fails "$error"
+        done <<EOF
+InvalidParameterValue a.b
+InvalidParameterValue a/b
+InvalidParameterValue $(printf 'x%.0s' {1..81})
+InvalidParameterValue $q-b.fifo
+InvalidParameterValue $q FifoQueue: "true"
+InvalidAttributeValue $q VisibilityTimeout: "43201"
+InvalidAttributeValue $q DelaySeconds: "-1"
+InvalidAttributeValue $q MessageRetentionPeriod: "59"
+InvalidAttributeValue $q MaximumMessageSize: "1023"
+InvalidAttributeValue $q-b.fifo FifoQueue: "true", FifoThroughputLimit: "perMessageGroupId"
+InvalidAttributeName $q ContentBasedDeduplication: "true"
+InvalidAttributeName $q QueueArn: "x"
+InvalidAttributeName $q Policy: "{}"
+InvalidAttributeName $q KmsMasterKeyId: "key"
+InvalidAttributeName $q SqsManagedSseEnabled: "true"
+InvalidParameterValue $q RedrivePolicy: "{"
+InvalidParameterValue $q $(policy missing 1)
+InvalidParameterValue $q $(policy "$q.fifo" 1)
+InvalidParameterValue $q $(policy "$q-topic" 1)
+InvalidParameterValue $q-b.fifo FifoQueue: "true", $(policy "$q.fifo" 1001)
+EOF
+        sqs ListQueues "{QueueNamePrefix: \"$q\"}"
+        replies 200 '.QueueUrls | length == 1'
+        on "$q.fifo" GetQueueAttributes 'AttributeNames: ["Color"]'
+        fails InvalidAttributeName
+        set_attributes "$q.fifo" 'FifoQueue: "false"'
+        fails InvalidAttributeValue
+}
+
+@test "ListQueues pages by name" {
+        for name in c a b; do create "$q-$name"; done
+        sqs ListQueues "{QueueNamePrefix: \"$q-\", MaxResults: 2}"
+        replies 200 '[.QueueUrls[][-1:]] == ["a", "b"]'
+        sqs ListQueues "{QueueNamePrefix: \"$q-\", MaxResults: 2, NextToken: $(jq .NextToken "$reply")}"
+        replies 200 '[.QueueUrls[][-1:]] == ["c"] and .NextToken == null'
+        sqs ListQueues '{QueueNamePrefix: "none"}'
+        replies 200 '. == {}'
+}
+
+@test "tags hold any text up to the limits, and another gateway sees them" {
+        create "$q" '' 'tags: {"a=b": "1\n%41 ü", gone: ""}'
+        on "$q" TagQueue 'Tags: ([range(48) | {key: ("k" * 126 + tostring), value: ("v" * 256)}] | from_entries)'
+        replies 200
+        for tags in '{more: "x"}' '{gone: ("v" * 257)}'; do
+                on "$q" TagQueue "Tags: $tags"
+                fails InvalidParameterValue
+        done
+        on "$q" UntagQueue 'TagKeys: ["gone", "never"]'
+        set_attributes "$q" 'VisibilityTimeout: "7"'
+        url=$(cat "$BATS_FILE_TMPDIR/two/url")
+        on "$q" ListQueueTags
+        replies 200 '.Tags | length == 49 and .["a=b"] == "1\n%41 ü"'
+        has "$q" '.VisibilityTimeout == "7"'
+}
+
+@test "the counts follow leases, delays, a purge and retention" {
+        create "$q" 'VisibilityTimeout: "3600"'
+        drmq-send "$q" a b
+        receive "$q" '"wait_ms":30000'
+        drmq-send "$q" c d e
+        drmq-send "$q" --delay 1h f
+        counts_are "$q" "3 2 1"
+        on "$q" PurgeQueue
+        replies 200
+        counts_are "$q" "0 0 0"
+
+        drmq-send "$q" g
+        counts_are "$q" "1 0 0"
+        drmqctl topics alter "$q" --retention 1s
+        wait_until counts_are "$q" "0 0 0"
+        set_attributes "$q" 'MessageRetentionPeriod: "60"'
+        has "$q" '.MessageRetentionPeriod == "60"'
+}
+
+@test "without a redrive policy, a shell worker's failures and rejections make no dead letter" {
+        create "$q" 'VisibilityTimeout: "1"'
+        drmq-send "$q" job
+        # shellcheck disable=SC2016 # for the command's shell
+        timeout 60 drmq-recv "$q" -g sqs --tries 1 --backoff 1h -n 3 \
+                --exec 'echo >>tries; case $(wc -l <tries) in 1) exit 1 ;; 2) exit 100 ;; esac' || true
+        [ "$(wc -l <tries)" = 3 ]
+        counts_are "$q" "0 0 0"
+        run ! drmqctl topics describe "dlq.sqs.$q"
+}
+
+@test "a FIFO queue leases one message of a key, and another queue does not" {
+        create "$q.fifo" 'FifoQueue: "true", ContentBasedDeduplication: "true"'
+        create "$q"
+        has "$q.fifo" '.FifoQueue == "true" and .ContentBasedDeduplication == "true" and .DeduplicationScope == "queue"'
+        for name in "$q.fifo:1" "$q:3"; do
+                drmq-send "${name%:*}" -k anna a b c
+                receive "${name%:*}" '"wait_ms":30000'
+                replies 200 ".messages | length == ${name#*:}"
+        done
+}
+
+@test "a message moves to a dead-letter queue on another shard, and back" {
+        create "$q-dead"
+        for i in 1 2 3 4 5 6; do
+                source=$q-$i
+                create "$source" 'VisibilityTimeout: "1"'
+                [ "$(shard_of "$source")" = "$(shard_of "$q-dead")" ] || break
+        done
+        [ "$(shard_of "$source")" != "$(shard_of "$q-dead")" ]
+        set_attributes "$source" "$(policy "$q-dead" '"2"')"
+        has "$source" '.RedrivePolicy | fromjson == {deadLetterTargetArn: "'"$arn:$q-dead"'", maxReceiveCount: 2}'
+        on "$q-dead" ListDeadLetterSourceQueues
+        replies 200 ".queueUrls == [\"$url/000000000000/$source\"]"
+
+        drmq-send "$source" -k key -H trace=42 job
+        receive "$source" '"wait_ms":30000' # this lease runs out
+        timeout 60 drmq-recv "$source" -g sqs -n 1 --exec false || true
+        wait_until counts_are "$q-dead" "1 0 0"
+        counts_are "$source" "0 0 0"
+
+        sqs StartMessageMoveTask "{SourceArn: \"$arn:$q-dead\"}"
+        replies 200 .TaskHandle
+        wait_until task_is "$q-dead" '.Status == "COMPLETED" and .ApproximateNumberOfMessagesMoved == 1'
+        counts_are "$q-dead" "0 0 0"
+        set_attributes "$source" 'VisibilityTimeout: "3600"'
+        receive "$source" '"wait_ms":30000'
+        replies 200 '.messages[0] | .key == "key" and .value == "job" and .headers == {trace: "42"} and .delivery == 1'
+        lease=$(jq '.messages[0].lease' "$reply")
+
+        # A message that was sent to the dead-letter queue has no source, but can go to a destination.
+        drmq-send "$q-dead" --partition 0 stray
+        sqs StartMessageMoveTask "{SourceArn: \"$arn:$q-dead\"}"
+        wait_until task_is "$q-dead" '.Status == "FAILED" and .FailureReason == "CouldNotDetermineMessageSource"'
+        wait_until counts_are "$q-dead" "1 0 0"
+        sqs StartMessageMoveTask "{SourceArn: \"$arn:$q-dead\", DestinationArn: \"$arn:$source\"}"
+        wait_until task_is "$q-dead" '.Status == "COMPLETED"'
+        counts_are "$source" "1 1 0"
+
+        set_attributes "$source" 'RedrivePolicy: ""'
+        http POST "/consumer-groups/sqs/topics/$source/nack" -d "{\"lease\":$lease,\"reject\":true}"
+        replies 200
+        counts_are "$source" "1 1 0"
+        counts_are "$q-dead" "0 0 0"
+}
+
+@test "another gateway lists and cancels a move task, and no message is lost" {
+        create "$q-dead"
+        create "$q" "$(policy "$q-dead" 1)"
+        seq 500 | drmq-send "$q-dead"
+        start="{SourceArn: \"$arn:$q-dead\", DestinationArn: \"$arn:$q\", MaxNumberOfMessagesPerSecond: 1}"
+        sqs StartMessageMoveTask "$start"
+        handle=$(jq .TaskHandle "$reply")
+        url=$(cat "$BATS_FILE_TMPDIR/two/url")
+        sqs StartMessageMoveTask "$start"
+        fails UnsupportedOperation running
+        task_is "$q-dead" ".Status == \"RUNNING\" and .TaskHandle == $handle and .ApproximateNumberOfMessagesToMove == 500"
+        wait_until has "$q" '.ApproximateNumberOfMessages != "0"'
+        sqs CancelMessageMoveTask "{TaskHandle: $handle}"
+        replies 200
+        wait_until task_is "$q-dead" '.Status == "CANCELLED"'
+        moved=$(jq '.Results[0].ApproximateNumberOfMessagesMoved' "$reply")
+        counts_are "$q" "$moved 0 0"
+        wait_until counts_are "$q-dead" "$((500 - moved)) 0 0"
+        sqs CancelMessageMoveTask "{TaskHandle: $handle}"
+        fails ResourceNotFoundException . 404
+}
+
+@test "purge and delete leave a topic that SQS did not create, and its other groups, alone" {
+        drmqctl topics create "$q" --partitions 3 >/dev/null
+        seq 9 | sed 's/.*/&:&/' | drmq-send "$q" -K :
+        counts_are "$q" "9 0 0"
+        set_attributes "$q" 'MessageRetentionPeriod: "60"'
+        fails InvalidAttributeValue 'did not create'
+        on "$q" PurgeQueue
+        replies 200
+        counts_are "$q" "0 0 0"
+        on "$q" TagQueue 'Tags: {a: "b"}'
+
+        on "$q" DeleteQueue
+        replies 200
+        sqs GetQueueUrl "{QueueName: \"$q\"}"
+        fails QueueDoesNotExist
+        run --separate-stderr timeout 30 drmq-recv "$q" -g sqs -e
+        says 'queue .* was deleted'
+        [ "$(drmq-recv "$q" -g other -e | wc -l)" = 9 ]
+
+        create "$q"
+        counts_are "$q" "9 0 0"
+        on "$q" ListQueueTags
+        replies 200 '. == {}'
+}
+
+@test "a topic that an ordered group named sqs reads is no queue" {
+        drmq-send "$q" a b
+        drmq-recv "$q" -g sqs --ordered -n 1
+        try_create "$q"
+        fails UnsupportedOperation 'ordered group'
+        on "$q" PurgeQueue
+        fails UnsupportedOperation 'ordered group'
+        [ "$(drmq-recv "$q" -g sqs --ordered -e)" = b ]
+}
+
+@test "senders and consumers can look a queue up, and only managers change it" {
+        create "$q-dead"
+        create "$q"
+        for right in write read manage; do
+                add_user "$right"
+                drmqctl acl allow "$right" "$right" --topic "$q"
+        done
+        for user in write read; do
+                token=$(drmqctl tokens create "$user")
+                create "$q"
+                counts_are "$q" "0 0 0"
+                sqs ListQueues
+                replies 200 '.QueueUrls | length == 1'
+                for action in PurgeQueue DeleteQueue; do
+                        on "$q" "$action"
+                        fails AccessDenied . 403
+                done
+                set_attributes "$q" 'DelaySeconds: "1"'
+                fails AccessDenied . 403
+                sqs GetQueueUrl "{QueueName: \"$q-dead\"}"
+                fails AccessDenied . 403
+        done
+
+        token=$(drmqctl tokens create manage)
+        drmqctl acl allow manage read --topic "$q*"
+        set_attributes "$q" "$(policy "$q-dead" 1)"
+        fails AccessDenied write 403
+        drmqctl acl allow manage write --topic "$q-dead"
+        set_attributes "$q" "$(policy "$q-dead" 1)"
+        replies 200
+        on "$q" PurgeQueue
+        replies 200
+        grep -q "manage.*alter topic \"$q\"" "$(drmqd_dir d)/log"
+}

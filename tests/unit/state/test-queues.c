@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The rules of SQS queues, and their attributes among a topic's configs. */
+
+#include <stdio.h>
+
+#include "state/state.h"
+#include "state/topic-configs.h"
+#include "tests/lib/broker-fixture.h"
+#include "tests/lib/test.h"
+
+#define PARTITION 1u
+#define NOW_MS INT64_C(1700000000000)
+
+/* Applies an entry, and then replaces the state by its checkpoint. */
+static void apply_entry(struct state **s, struct entry e) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        e.index = (*s)->index + 1;
+        e.term = 1;
+        e.append_time_ms = NOW_MS;
+        ASSERT_OK(state_apply(*s, &e));
+        ASSERT_OK(state_encode(*s, &w));
+        state_free(*s);
+        ASSERT_OK(state_new(s));
+        ASSERT_OK(state_decode(*s, w.data, w.size));
+}
+
+static void apply(struct state **s, struct byte_writer *w) {
+        apply_entry(s,
+                    (struct entry){ .kind = ENTRY_GROUP,
+                                    .body = w->data,
+                                    .body_bytes = (uint32_t) w->size });
+        byte_writer_done(w);
+}
+
+static struct group *group(const struct state *s) {
+        return groups_find(&s->groups, PARTITION, QUEUE_GROUP);
+}
+
+/* The queue has one message, and a member that has asked for other settings. */
+static struct state *queue_new(struct queue_rules rules) {
+        _cleanup_(slice_done) struct slice batch = broker_batch(-1, -1, -1, 1, 5);
+        struct entry_slice slice = { .partition_id = PARTITION,
+                                     .batch = batch.data,
+                                     .batch_bytes = (uint32_t) batch.size };
+        struct byte_writer w = {};
+        struct state *s;
+
+        ASSERT_OK(state_new(&s));
+        apply_entry(&s, (struct entry){ .kind = ENTRY_PRODUCE, .n_slices = 1, .slices = &slice });
+        queue_write_rules(&w, PARTITION, &rules);
+        apply(&s, &w);
+        group_write_join(&w,
+                         &(struct group_join){ .group = QUEUE_GROUP,
+                                               .partition_id = PARTITION,
+                                               .member = 7,
+                                               .name = "",
+                                               .window = 1,
+                                               .settings = { 1000, 1, 1, 1 } });
+        apply(&s, &w);
+        return s;
+}
+
+static void settle(struct state **s, enum group_outcome outcome) {
+        struct byte_writer w = {};
+
+        group_write_settle(
+                &w,
+                &(struct group_settle){ .outcome = outcome,
+                                        .group_id = group(*s)->id,
+                                        .delivery = group_lease(group(*s), 0)->delivery });
+        apply(s, &w);
+}
+
+TEST(without_a_policy_a_message_returns_after_the_lease_time) {
+        _cleanup_(state_freep) struct state *s = queue_new(
+                (struct queue_rules){ .lease_ms = 60000, .tries = QUEUE_TRIES_UNLIMITED });
+
+        for (unsigned i = 0; i < 10; i++)
+                settle(&s, OUTCOME_ABANDON);
+        settle(&s, OUTCOME_REJECT);
+        ASSERT_EQ(group(s)->n_waiting[WAITING_DELAYED], 1u);
+        ASSERT_EQ(group_due_ms(group(s)), NOW_MS + 60000);
+        ASSERT_TRUE(!group_has_breaker(group(s)));
+}
+
+TEST(with_a_policy_a_message_dies_after_its_receives) {
+        _cleanup_(state_freep) struct state *s =
+                queue_new((struct queue_rules){ .lease_ms = 60000, .tries = 2 });
+
+        settle(&s, OUTCOME_ABANDON);
+        ASSERT_EQ(group(s)->n_leased, 1u);
+        settle(&s, OUTCOME_ABANDON);
+        ASSERT_EQ(group(s)->n_waiting[WAITING_DYING], 1u);
+}
+
+TEST(the_rules_outlast_the_settings_of_the_group_name) {
+        _cleanup_(state_freep) struct state *s =
+                queue_new((struct queue_rules){ .lease_ms = 60000, .tries = 2, .is_fifo = true });
+        const struct group_rules stored[] = { { .lease_ms = 5000, .tries = 9, .per_key = 4 }, {} };
+
+        for (size_t i = 0; i < ELEMENTSOF(stored); i++) {
+                struct byte_writer w = {};
+
+                group_write_limits(&w, QUEUE_GROUP, stored + i);
+                apply(&s, &w);
+                ASSERT_EQ(group(s)->settings.lease_ms, 60000u);
+                ASSERT_EQ(group(s)->settings.tries, 2u);
+                ASSERT_EQ(group(s)->limits.per_key, 1u);
+        }
+}
+
+TEST(tags_come_last_and_leave_room_for_kafka_configs) {
+        static char text[CONFIG_ALL_MAX + 1];
+        char line[1000];
+        unsigned n = 0;
+
+        ASSERT_OK(config_text_change(text, QUEUE_STATE "=1"));
+        do
+                (void) snprintf(line, sizeof(line), QUEUE_TAG_PREFIX "%u=%0900d", n++, 0);
+        while (config_text_change(text, line) >= 0);
+        ASSERT_TRUE(strlen(text) <= QUEUE_TEXT_MAX && strlen(text) > QUEUE_TEXT_MAX - sizeof(line));
+
+        (void) snprintf(line, sizeof(line), "a=%0990d", 0);
+        for (; line[0] < 'e'; line[0]++)
+                ASSERT_OK(config_text_change(text, line));
+        ASSERT_EQ(config_text_change(text, line), -E2BIG);
+        ASSERT_EQ(queue_tags_offset(text), strlen(QUEUE_STATE "=1\n") + 4 * (strlen(line) + 1));
+        ASSERT_EQ(queue_state_of(text), QUEUE_CREATED);
+}
