@@ -162,7 +162,7 @@ help:
 	@echo '                          micromamba; DRMQ_PREBUILT=1 puts the current build into the image'
 	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
 	@echo 'make check-long           the crash tests, the simulator, the sanitizers and the fuzzers at full volume'
-	@echo 'make check-threads        the library in several threads, under the thread sanitizer'
+	@echo 'make check-threads        the I/O threads under ThreadSanitizer; check-threads-library: libdrmq in several threads'
 	@echo 'make check-valgrind       the unit tests under valgrind'
 	@echo 'make soak                 the simulator on further seeds, for SOAK=$(SOAK) from SOAK_FIRST=$(SOAK_FIRST) on (SIM_FLAGS=)'
 	@echo 'make fuzz                 each fuzz target (FUZZ_TARGETS=) for FUZZ_SECONDS=$(FUZZ_SECONDS), or FUZZ_RUNS= executions (recovery: a thousandth),'
@@ -183,7 +183,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-valgrind coverage fuzz lint soak soaker
+installing_goals := run check check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -463,9 +463,19 @@ check-long: deps-more all
 	$(quiet)$(MAKE) --no-print-directory check-unit SANITIZE=address,undefined
 	$(quiet)$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=60
 
-# A build of its own, with the thread sanitizer.
-.PHONY: check-threads
+# ThreadSanitizer needs a build of its own, so the stream tests link only the few objects that they use.
+stream_tests := $(addprefix $(B)/tests/streams/,test-stream-threads test-io)
+stream_src := $(wildcard lib/base/*.c lib/io/*.c lib/loop/*.c) tests/lib/test.c
+$(B)/tests/streams/test-io: $(call objects,$(patsubst %,tests/sim/%.c,disk image net trace world zones))
+$(stream_tests): $(B)/tests/streams/%: $(B)/obj/tests/unit/io/%.o $(call objects,$(sort $(stream_src)))
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+.PHONY: check-threads check-threads-library check-streams
+check-streams: $(stream_tests)
+	$(call run_tests,$(stream_tests),TSAN_OPTIONS='halt_on_error=1 atexit_sleep_ms=0')
 check-threads:
+	$(quiet)$(MAKE) --no-print-directory SANITIZE=thread CFLAGS='-Og -g1' check-streams
+check-threads-library:
 	$(quiet)$(MAKE) --no-print-directory SANITIZE=thread build/sanitize-thread/tests/unit/api/test-api-threads
 	$(quiet)build/sanitize-thread/tests/unit/api/test-api-threads
 # All but the test of the test harness, which starts itself anew to fail and crash on purpose.

@@ -11,6 +11,7 @@
 #include "base/format.h"
 #include "drmqd/config-listeners.h"
 #include "log/shard-log.h"
+#include "loop/stream-threads.h"
 #include "state/cluster.h"
 #include "state/keys.h"
 
@@ -44,6 +45,8 @@ const struct config_key config_keys[] = {
           "lowest severity that is logged",
           { { "err", LOG_ERR }, { "warning", LOG_WARNING }, { "notice", LOG_NOTICE },
             { "info", LOG_INFO }, { "debug", LOG_DEBUG } } },
+        { "node.io_threads", CONFIG_COUNT, MEMBER(n_io_threads), 0, STREAM_THREADS_MAX, "0", false,
+          "number of threads for the sockets and TLS of clients", {} },
 
         { "topics.auto_create", CONFIG_BOOL, MEMBER(broker.auto_create), 0, 1, "yes", true,
           "create a missing topic when a producer sends to it", {} },

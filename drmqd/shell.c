@@ -29,6 +29,7 @@
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
+#include "loop/stream-threads.h"
 #include "loop/stream.h"
 
 /* Clients that came before the broker served. */
@@ -245,6 +246,8 @@ static void on_broker_usage(void *userdata, struct broker_usage *ret) {
         certificates_report(&s->certificates, ret);
         ret->n_file_waits = fd_cache_n_waits(io_base_fd_cache(io_loop_io(s->loop)));
         ret->start_time_usec = s->start_time_usec;
+        ret->n_offloaded = stream_threads_usage(s->loop).n_streams;
+        ret->n_ever_offloaded = stream_threads_usage(s->loop).n_ever_streams;
         io_loop_traffic(s->loop, &ret->received_bytes, &ret->sent_bytes);
 }
 
@@ -630,6 +633,9 @@ static int shell_start(struct shell *s) {
         if (r < 0)
                 return start_failed(r, "Cannot create the event loop");
         io_loop_set_node_tls(s->loop, s->certificates.nodes);
+        r = stream_threads_start(s->loop, (unsigned) s->config->n_io_threads);
+        if (r < 0)
+                return start_failed(r, "Cannot start the I/O threads (node.io_threads)");
 
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);

@@ -19,6 +19,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "loop/loop.h"
+#include "loop/stream-threads.h"
 #include "loop/stream.h"
 
 #define N_READERS 2u
@@ -122,6 +123,7 @@ static void on_wake(struct loop_source *source, _unused_ uint32_t events) {
 
 static void run_late(struct io_loop *l) {
         l->is_late_armed = false;
+        stream_threads_wake(l); /* a log write on the loop blocks */
         log_writer_run(l->log_writer);
         stream_tell_broken(l);
         io_base_fire_timers(&l->base);
@@ -156,6 +158,7 @@ int io_loop_run(struct io_loop *l, usec_t wait_usec) {
         was_late_armed = l->is_late_armed;
         if (wait_usec > 0)
                 set_wake(l);
+        stream_threads_wake(l);
         n = epoll_wait(l->epoll_fd,
                        l->ready,
                        ELEMENTSOF(l->ready),
@@ -342,6 +345,9 @@ int io_loop_new(const struct io_loop_config *config, struct io_loop **ret) {
         l->base.ops.finish = stream_finish;
         l->base.ops.hurry = stream_hurry;
         l->base.ops.encrypt = stream_encrypt;
+        l->base.ops.offload = stream_offload;
+        l->base.ops.expect = stream_expect;
+        l->base.ops.recall = stream_recall;
         l->base.ops.close_stream = stream_close;
 
         r = make_sources(l);
@@ -361,6 +367,7 @@ struct io_loop *io_loop_free(struct io_loop *l) {
 
         assert(list_is_empty(&l->streams));
 
+        stream_threads_stop(l);
         stream_loop_done(l);
         log_writer_free(l->log_writer);
         worker_pool_free(l->readers);

@@ -45,6 +45,7 @@ struct io_loop {
         /* Two pools, so that no link between nodes waits for the handshakes of clients. */
         struct worker_pool *handshakes, *node_handshakes;
         struct tls_context *client_tls, *node_tls;
+        struct stream_threads *threads; /* NULL: there are no I/O threads */
 
         struct list streams; /* all of them */
         struct list broken;  /* connections that failed, and whose handler may have to be told */

@@ -12,7 +12,9 @@
  *  I5  The accepting side of a TLS handshake runs as a job, so that no number of handshakes delays the
  *      loop. While the job is pending, it alone uses s->tls and s->fd.
  *  I6  epoll knows nothing of input that s->tls holds. A stream that has some, and whose owner wants
- *      to read, is in loop->broken and is reported from there.
+ *      to read, is in loop->broken and is reported from there. The same holds for the events of an
+ *      offloaded stream that its handler has left.
+ *  I7  The socket of an offloaded stream is not in the loop's epoll instance, and only s->offload changes s->tls.
  */
 #include "loop/stream.h"
 
@@ -37,6 +39,7 @@
 #include "base/map.h"
 #include "base/parse.h"
 #include "loop/loop.h"
+#include "loop/stream-threads.h"
 #include "loop/tls-conn.h"
 
 /* A name may have more; the first ones are tried. */
@@ -110,6 +113,7 @@ struct stream {
         struct tls_context *context; /* of an accepted stream, until its handshake has ended */
         struct io_job handshake;     /* I5 */
         atomic_bool is_overdue;
+        struct offload *offload; /* I7 */
 };
 
 static struct stream *stream_of(struct io_stream *s) {
@@ -133,8 +137,21 @@ static bool tell(struct stream *s, unsigned events) {
         return true;
 }
 
+/* I6 */
+static void report_late(struct stream *s) {
+        if (list_is_empty(&s->broken_link))
+                list_append(&s->loop->broken, &s->broken_link);
+        loop_arm_late(s->loop);
+}
+
 static void register_events(struct stream *s) {
         uint32_t events = 0;
+
+        if (s->offload) {
+                if (offload_poll(s->offload, s->wanted) != 0)
+                        report_late(s);
+                return;
+        }
 
         if (s->state == STREAM_CONNECTING)
                 events = EPOLLOUT;
@@ -144,11 +161,8 @@ static void register_events(struct stream *s) {
         } else {
                 if (s->tls && tls_conn_has_output(s->tls))
                         events |= EPOLLOUT;
-                if (s->tls && (s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls)) {
-                        if (list_is_empty(&s->broken_link))
-                                list_append(&s->loop->broken, &s->broken_link); /* I6 */
-                        loop_arm_late(s->loop);
-                }
+                if (s->tls && (s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls))
+                        report_late(s);
                 if (s->wanted & IO_STREAM_READABLE)
                         events |= EPOLLIN;
                 if (s->wanted & IO_STREAM_WRITABLE)
@@ -166,7 +180,8 @@ static void drop_socket(struct stream *s) {
         if (s->fd < 0)
                 return;
 
-        io_loop_unwatch(s->loop, &s->source, s->fd); /* I3 */
+        if (!s->offload)
+                io_loop_unwatch(s->loop, &s->source, s->fd); /* I3 */
         s->registered = 0;
         s->fd = fd_close(s->fd);
 }
@@ -356,7 +371,7 @@ int stream_start_tls(struct io_stream *stream, struct tls_context *context) {
         struct stream *s = stream_of(stream);
         int r;
 
-        if (s->state != STREAM_OPEN || s->tls || !context)
+        if (s->state != STREAM_OPEN || s->tls || s->offload || !context)
                 return -EOPNOTSUPP;
         r = tls_conn_new(context, s->host, &s->tls);
         if (r < 0)
@@ -753,8 +768,34 @@ int stream_adopt(struct io_loop *l,
         return 0;
 }
 
+/* Reading and writing */
+
+ssize_t socket_read(int fd, void *p, size_t n) {
+        for (;;) {
+                const ssize_t k = recv(fd, p, n, MSG_DONTWAIT);
+
+                if (k >= 0 || errno != EINTR)
+                        return k >= 0 ? k : -errno;
+        }
+}
+
+ssize_t socket_writev(int fd, const struct iovec *iov, size_t n_iov) {
+        const struct msghdr message = {
+                .msg_iov = (struct iovec *) iov,
+                .msg_iovlen = MIN(n_iov, (size_t) IOV_MAX),
+        };
+
+        for (;;) {
+                const ssize_t k = sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+
+                if (k >= 0 || errno != EINTR)
+                        return k >= 0 ? k : -errno;
+        }
+}
+
 ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
         struct stream *s = stream_of(stream);
+        ssize_t k;
 
         assert(n > 0);
 
@@ -762,48 +803,70 @@ ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
                 return s->error;
         if (s->state != STREAM_OPEN)
                 return -EAGAIN;
-        if (s->tls)
+        if (s->tls && !s->offload)
                 return after_tls(s, tls_conn_read(s->tls, p, n), &s->loop->received_bytes);
 
-        for (;;) {
-                ssize_t k = recv(s->fd, p, n, MSG_DONTWAIT);
-
-                if (k >= 0) {
-                        s->loop->received_bytes += (uint64_t) k;
-                        return k;
-                }
-                if (errno == EINTR)
-                        continue;
-                if (errno != EAGAIN)
-                        s->error = -errno; /* the kernel tells it once only */
-                return -errno;
-        }
+        k = s->offload ? offload_read(s->offload, p, n) : socket_read(s->fd, p, n);
+        if (k == IO_TLS_FAILED && s->tls)
+                s->stream.error_text = tls_conn_text(s->tls); /* it does not change any more */
+        if (k >= 0)
+                s->loop->received_bytes += (uint64_t) k;
+        else if (k != -EAGAIN)
+                s->error = (int) k; /* the kernel tells it once only */
+        else if (s->offload && !(s->wanted & IO_STREAM_READABLE))
+                (void) offload_poll(s->offload, IO_STREAM_READABLE); /* for the next read */
+        return k;
 }
 
 ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t n_iov) {
         struct stream *s = stream_of(stream);
-        const struct msghdr message = {
-                .msg_iov = (struct iovec *) iov,
-                .msg_iovlen = MIN(n_iov, (size_t) IOV_MAX),
-        };
+        ssize_t k;
 
         if (s->error < 0)
                 return s->error;
         if (s->state != STREAM_OPEN)
                 return -EAGAIN;
-        if (s->tls)
+        if (s->tls && !s->offload)
                 return after_tls(s, tls_conn_writev(s->tls, iov, n_iov), &s->loop->sent_bytes);
 
-        for (;;) {
-                ssize_t k = sendmsg(s->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+        k = s->offload ? offload_writev(s->offload, iov, n_iov) : socket_writev(s->fd, iov, n_iov);
+        if (k > 0)
+                s->loop->sent_bytes += (uint64_t) k;
+        return k; /* an error is not kept: what the peer said before may still be read */
+}
 
-                if (k >= 0) {
-                        s->loop->sent_bytes += (uint64_t) k;
-                        return k;
-                }
-                if (errno != EINTR)
-                        return -errno; /* not kept: what the peer said before may still be read */
-        }
+/* I/O threads */
+
+static void on_offload_change(void *userdata) {
+        struct stream *s = userdata;
+        const unsigned events = offload_poll(s->offload, s->wanted);
+
+        if (events != 0 && tell(s, events))
+                register_events(s);
+}
+
+bool stream_offload(struct io_stream *stream) {
+        struct stream *s = stream_of(stream);
+
+        if (s->state != STREAM_OPEN || s->error < 0 || s->offload)
+                return s->offload != NULL;
+
+        s->offload = offload_new(s->loop, s->fd, s->tls, on_offload_change, s);
+        if (!s->offload)
+                return false;
+
+        io_loop_unwatch(s->loop, &s->source, s->fd); /* I7 */
+        if (!s->in_handler)
+                register_events(s);
+        return true;
+}
+
+void stream_expect(struct io_stream *stream, void *p, size_t n) {
+        offload_expect(stream_of(stream)->offload, p, n);
+}
+
+void stream_recall(struct io_stream *stream) {
+        offload_recall(stream_of(stream)->offload);
 }
 
 void stream_want(struct io_stream *stream, unsigned events) {
@@ -820,7 +883,9 @@ void stream_want(struct io_stream *stream, unsigned events) {
 void stream_finish(struct io_stream *stream) {
         struct stream *s = stream_of(stream);
 
-        if (s->state == STREAM_OPEN && s->tls) {
+        if (s->offload)
+                offload_finish(s->offload);
+        else if (s->state == STREAM_OPEN && s->tls) {
                 tls_conn_finish(s->tls);
                 register_events(s);
         } else if (s->state == STREAM_OPEN && s->error == 0)
@@ -840,6 +905,7 @@ void stream_close(struct io_stream *stream) {
 
         if (s->is_gone)
                 *s->is_gone = true; /* I2 */
+        offload_free(s->offload);
         if (io_job_is_pending(&s->handshake))
                 worker_pool_cancel(handshake_pool(s), &s->handshake);
         if (s->state == STREAM_OPEN && s->tls)
@@ -865,6 +931,10 @@ void stream_tell_broken(struct io_loop *l) {
 
                 if (!s) /* a handler closed it */
                         return;
+                if (s->offload) { /* I6 */
+                        on_offload_change(s);
+                        continue;
+                }
                 if (s->state == STREAM_OPEN) { /* I6 */
                         if ((s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls) &&
                             tell(s, IO_STREAM_READABLE))

@@ -47,6 +47,10 @@ int stream_adopt(struct io_loop *l,
  * @context until then. Return: 0; -ENOMEM; -EOPNOTSUPP the stream is not open, or has TLS already. */
 int stream_start_tls(struct io_stream *stream, struct tls_context *context);
 
+/* recv(2) and sendmsg(2) that neither block nor raise a signal. Return: bytes, or a negative errno. */
+ssize_t socket_read(int fd, void *p, size_t n);
+ssize_t socket_writev(int fd, const struct iovec *iov, size_t n_iov);
+
 /* The operations of struct io, for io-loop.c. */
 int stream_connect(struct io *io,
                    const struct address *a,
@@ -59,6 +63,9 @@ void stream_want(struct io_stream *stream, unsigned events);
 void stream_finish(struct io_stream *stream);
 void stream_hurry(struct io_stream *stream);
 int stream_encrypt(struct io_stream *stream);
+bool stream_offload(struct io_stream *stream);
+void stream_expect(struct io_stream *stream, void *p, size_t n);
+void stream_recall(struct io_stream *stream);
 void stream_close(struct io_stream *stream);
 /* Calls the handlers of connections that failed or hold decrypted input, as long as they want to hear of it. */
 void stream_tell_broken(struct io_loop *l);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The threads and locks of DRMQ: here, and nowhere else.
+ * The threads and locks that run jobs.
  *
  *  I1  p->mutex guards the pool and the state of its jobs; inbox->mutex guards the inbox's list,
  *      and is taken with p->mutex held or alone, never before it.

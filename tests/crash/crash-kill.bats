@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # The daemon is killed with -9 many times under load: what was acknowledged is there, once, in order, and the sender
-# never notices more than a pause.
+# never notices more than a pause. This suite runs with I/O threads, and the others without.
 
 load ../lib/crash
 load ../lib/volume
@@ -13,6 +13,7 @@ setup_file() {
 
 setup() {
         crash_setup
+        daemon_options+=(--set node.io_threads=2)
 }
 
 teardown() {
@@ -30,6 +31,9 @@ teardown() {
                 daemon_start
         done
 
+        wait_acked 1000
+        # The sender and this request.
+        [ "$(drmqctl metrics | sed -n 's/^drmq_io_thread_connections //p')" -ge 2 ]
         load_stop
         [ "$(acked)" -gt $((KILLS * 10)) ]
         check_prefix "$(acked)"

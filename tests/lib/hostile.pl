@@ -12,6 +12,7 @@
 #     lies                                      frames whose lengths lie, each on a connection of its own
 #     drip frame|http|greeting                  a byte each 20 ms: how long it is listened to, in ms
 #     bytes                                     what is on standard input, as it is; prints nothing but "ended MS"
+#     late-hello                                a request, then the hello of a node: prints "ended" if the connection ends
 #     ask N PARTITION-ID                        does it no harm: N connections, "ready N", and at a line on standard input each asks
 #                                               for the partition's end and for its messages, as the leader has them; "asked N",
 #                                               and then what each was answered: "offsets END", "fetch END", or "refused CODE",
@@ -29,6 +30,7 @@ use constant {
         STATUS => 11,
         PARTITION => 10,
         JOIN => 18,
+        PEER_HELLO => 32,
         GREETING => "DRMQ\x01\x01\x00\x00",
         PRELUDE => 32,
         PATIENCE => 20, # seconds: what should come, comes within this
@@ -282,6 +284,15 @@ my %verbs = (
                 syswrite $s, scalar <STDIN>;
                 has_ended($s, PATIENCE) or die "still there\n";
                 printf "ended %d\n", 1000 * (time - $begin);
+        },
+        'late-hello' => sub {
+                my $s = greet();
+
+                syswrite $s, frame(STATUS, 1, '', '');
+                answer($s) == 1 or die "not answered\n";
+                syswrite $s, frame(PEER_HELLO, 0, '', '');
+                defined answer($s) and die "answered\n";
+                print "ended\n";
         },
         ask => sub {
                 my ($n, $partition) = @_;

@@ -7,7 +7,7 @@ load ../lib/drmq
 load ../lib/access
 
 setup_file() {
-        start_drmqd --set auth.anonymous=none
+        start_drmqd --set auth.anonymous=none --set node.io_threads=1
         TCP=$(cat "$(drmqd_dir)/address")
         export TCP
         for user in ann bob; do
@@ -17,7 +17,10 @@ setup_file() {
 }
 
 teardown_file() { stop_drmqd; }
-teardown() { drmqctl quota remove ann; }
+teardown() {
+        drmqctl quota remove ann
+        drmqctl metrics | grep -q '^drmq_io_thread_connections [1-9]'
+}
 
 # has_waited QUOTA
 has_waited() {

@@ -59,7 +59,7 @@ knows_all() { # ADDRESS
         local i follower kafka=(-X security.protocol=ssl -X "ssl.ca.location=$tls/ca.pem")
 
         export DRMQ_CA=$tls/ca.pem
-        cluster_start 3 "${secret[@]}" "${tls_options[@]}" --set "tls.node_ca_file=$tls/ca.pem"
+        cluster_start 3 "${secret[@]}" "${tls_options[@]}" --set "tls.node_ca_file=$tls/ca.pem" --set node.io_threads=2
         addresses=$(for i in 1 2 3; do echo "tls://$(tls_address "$cluster/$i/log")"; done)
         for i in $addresses; do cluster_until 20 knows_all "$i"; done
         follower=$(tls_address "$cluster/$(cluster_follower 1)/log")
@@ -69,6 +69,8 @@ knows_all() { # ADDRESS
         cluster_check_numbers numbers 2000
         drmqctl -b "tls://$follower" status
         [ "$(drmqctl nodes --json | jq -r .address | paste -sd ,)" = "$(cluster_brokers)" ]
+        # Only the connection that asks is on an I/O thread: the links are not.
+        cluster_until 20 eval "drmqctl -b tls://$follower metrics | grep -x 'drmq_io_thread_connections 1'"
 
         # A node with the secret is still rejected if its certificate is wrong.
         restart 2 "${secret[@]}" --set "tls.certificate_file=$tls/stranger.pem" --set "tls.key_file=$tls/stranger.key"

@@ -15,7 +15,8 @@ setup_file() {
         tls_certificate expired DNS:localhost,IP:127.0.0.1 ca -1
         tls_certificate elsewhere DNS:elsewhere.example.org
         tls_certificate localhost
-        start_drmqd "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem"
+        # The daemons of single tests, and those of the other suites, encrypt on the event loop.
+        start_drmqd "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem" --set node.io_threads=2
 }
 
 teardown_file() {
@@ -88,13 +89,16 @@ all_rejected() {
         [ "$(drmqctl "${secure[@]}" status --json | jq -r .address)" = "tls://$address" ]
         drmq-snapshot "${secure[@]}" create --to "$BATS_TEST_TMPDIR/backup"
         drmq-snapshot verify "$BATS_TEST_TMPDIR/backup"
+        [ "$(metric drmq_io_thread_connections_total)" -ge 6 ]
 }
 
 @test "Kafka clients and HTTP use the same port" {
-        local kafka=(-b "$address" -X security.protocol=ssl -X "ssl.ca.location=$tls/ca.pem")
+        local kafka=(-b "$address" -X security.protocol=ssl -X "ssl.ca.location=$tls/ca.pem") before
 
+        before=$(metric drmq_io_thread_connections_total)
         seq 20000 | timeout 30 kcat "${kafka[@]}" -P -t "$topic"
         timeout 30 kcat "${kafka[@]}" -C -t "$topic" -e -q | cmp - <(seq 20000)
+        [ "$(metric drmq_io_thread_connections_total)" -ge $((before + 3)) ]
         timeout 30 kcat "${kafka[@]}" -L | grep "broker 1 at $address"
         curl -fsS --cacert "$tls/ca.pem" "https://$address/health"
         curl -fsS --cacert "$tls/ca.pem" "https://$address/metrics" | grep '^drmq_tls_handshake_failures_total'
@@ -182,6 +186,23 @@ all_rejected() {
         [ "$(metric drmq_tls_certificate_expiry_seconds)" -gt $(($(date +%s) + 600 * 86400)) ]
         printf 'GET /health HTTP/1.1\r\nHost: x\r\n\r\n' >&"$request"
         wait_until grep -q 'HTTP/1.1 200' "$out"
+}
+
+@test "a connection on an I/O thread outlives its certificate" {
+        local out=$BATS_TEST_TMPDIR/out
+
+        start_own node --set node.io_threads=1
+        drmq-send "${secure[@]}" "$topic" one
+        drmq-recv "${secure[@]}" "$topic" -n 2 >"$out" 3>&- &
+        child=$!
+        wait_until grep -q one "$out"
+
+        # The reader does not trust the new certificate, so it could not reconnect.
+        install_certificate stranger
+        drmqd --reload "$(cat "$(drmqd_dir "$own")/pid")"
+        serves stranger
+        drmq-send -b "unix:$(drmqd_dir "$own")/socket" "$topic" two
+        wait_until grep -q two "$out"
 }
 
 @test "an intermediate CA is a trust anchor, and its root still vouches for it" {

@@ -10,6 +10,8 @@
  *  I4  Answers that wait to be sent are charged. Past that budget no large answer is given to what
  *      can be asked again, and no request is taken from where answers wait already: who reads what
  *      he is told is served, however many do not.
+ *  I5  An offloaded stream may be using the start of conn.out, and the room for the rest of a large frame in
+ *      conn.in. Neither is moved or freed before the stream has reported it, or is recalled.
  */
 #include "drmqd/core/conn/conn.h"
 
@@ -168,6 +170,21 @@ static void conn_watch_progress(struct conn *c) {
                 conn_close(c, CONN_END_MEMORY);
 }
 
+/* Whether an I/O thread may receive the frame that is arriving in place (I5). */
+static bool conn_lends_input(const struct conn *c) {
+        return c->is_offloaded && c->charged_bytes > RECEIVE_CHUNK_BYTES;
+}
+
+static void conn_lend_input(struct conn *c) {
+        const size_t n_wanted = frame_reader_wanted_bytes(&c->in);
+        size_t n_there, n_space;
+        uint8_t *p;
+
+        (void) frame_reader_peek(&c->in, &n_there);
+        if (n_there < n_wanted && frame_reader_space(&c->in, &p, &n_space) >= 0)
+                io_stream_expect(c->stream, p, MIN(n_space, n_wanted - n_there));
+}
+
 /* Nothing is due where nothing has begun. An idle connection holds no memory either, and where many
  * hold parts of small frames, those hold no more than the parts. */
 static void conn_rest(struct conn *c) {
@@ -175,7 +192,7 @@ static void conn_rest(struct conn *c) {
         size_t held_bytes;
 
         frame_reader_trim(&c->in);
-        if (b->held_bytes > HELD_BYTES_MAX)
+        if (b->held_bytes > HELD_BYTES_MAX && !conn_lends_input(c))
                 frame_reader_shrink(&c->in);
         held_bytes = frame_reader_held_bytes(&c->in);
         b->held_bytes += held_bytes - c->held_bytes;
@@ -364,6 +381,8 @@ void conn_settle(struct conn *c) {
         conn_rest(c);
         if (conn_may_take(c) && conn_charge(c))
                 wanted |= IO_STREAM_READABLE;
+        if (wanted != 0 && conn_lends_input(c))
+                conn_lend_input(c);
         if (c->is_blocked)
                 wanted |= IO_STREAM_WRITABLE;
         if (wanted != c->wanted) {
@@ -408,6 +427,21 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
         return 0;
 }
 
+/* I5. Responses may have been waiting only for the thread, so this writes what the socket takes at once. */
+static void conn_recall(struct conn *c) {
+        struct iovec iov[IOVECS_MAX];
+
+        io_stream_recall(c->stream);
+        while (c->out.n_bytes > 0) {
+                const ssize_t n = io_stream_writev(
+                        c->stream, iov, frame_queue_iovec(&c->out, iov, IOVECS_MAX));
+
+                if (n <= 0)
+                        return;
+                frame_queue_consume(&c->out, (size_t) n);
+        }
+}
+
 struct conn *conn_free(struct conn *c) {
         struct request *r;
         struct broker *b;
@@ -416,6 +450,8 @@ struct conn *conn_free(struct conn *c) {
                 return NULL;
 
         b = c->broker;
+        if (c->is_offloaded)
+                conn_recall(c);
         while ((r = list_pop(&c->requests, struct request, link))) {
                 r->conn = NULL;
                 c->n_requests--;

@@ -69,6 +69,9 @@ int request_new_internal(struct conn *c, uint16_t type, request_send_t send, str
         r->budget = &c->broker->small_requests;
         list_append(&c->requests, &r->link);
         c->n_requests++;
+        /* A request shows that this is no link between nodes. Probes and strangers are not worth a thread. */
+        if (!c->is_offloaded && !r->is_probe && !c->is_restricted)
+                c->is_offloaded = io_stream_offload(c->stream);
         *ret = r;
         return 0;
 }

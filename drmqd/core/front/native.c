@@ -131,7 +131,11 @@ static int conn_become_link(struct conn *c, struct frame *f) {
         if (!b->auth->has_secret && conn_grants(c).role != ROLE_ADMIN)
                 return -EACCES;
 
-        r = c->n_requests > 0 ? -EBADMSG : peers_accept(b->peers, c->stream, &c->in, &c->out, f);
+        /* A node begins with its hello, so its stream is still on the loop, where links must stay. */
+        if (c->n_requests > 0 || c->is_offloaded)
+                return -EBADMSG;
+
+        r = peers_accept(b->peers, c->stream, &c->in, &c->out, f);
         if (r < 0)
                 return r;
 

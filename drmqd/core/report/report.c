@@ -898,6 +898,16 @@ static void report_process(struct report *r) {
                COUNTER,
                "Incoming connections whose TLS handshake failed.",
                u.n_failed_handshakes);
+        single(r,
+               "drmq_io_thread_connections",
+               GAUGE,
+               "Connections that the I/O threads serve.",
+               u.n_offloaded);
+        single(r,
+               "drmq_io_thread_connections_total",
+               COUNTER,
+               "Connections that have been moved to an I/O thread.",
+               u.n_ever_offloaded);
         report_standard_process(r, &u);
 }
 

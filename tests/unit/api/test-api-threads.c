@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * Several threads, each with a client of its own: `make check-threads` builds this with the thread
+ * Several threads, each with a client of its own: `make check-threads-library` builds this with the thread
  * sanitizer. What one thread may do to the client of another is to interrupt it.
  */
 

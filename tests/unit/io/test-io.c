@@ -12,6 +12,7 @@
 #include "io/io-posix.h"
 #include "loop/io-loop.h"
 #include "loop/listen.h"
+#include "loop/stream-threads.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/world.h"
 
@@ -24,6 +25,7 @@ struct stage {
         struct io_loop *loop;
         struct listener *listener;
         char *listener_path;
+        bool has_io_threads;
         struct sim_disk *disk;
         struct sim_world *world;
         struct sim_process *process;
@@ -73,6 +75,12 @@ static void begin_loop(struct stage *w) {
 
 static void begin_loop_threads(struct stage *w) {
         make_loop(w, /* log_threads_only= */ true);
+}
+
+static void begin_offloaded(struct stage *w) {
+        begin_loop(w);
+        ASSERT_OK(stream_threads_start(w->loop, 2));
+        w->has_io_threads = true;
 }
 
 static void end_loop(struct stage *w) {
@@ -176,6 +184,20 @@ static const struct implementation loop_tcp = {
         .listen = listen_loop_tcp,
         .unlisten = unlisten_loop,
 };
+static const struct implementation offloaded = {
+        .begin = begin_offloaded,
+        .end = end_loop,
+        .step = step_loop,
+        .listen = listen_loop,
+        .unlisten = unlisten_loop,
+};
+static const struct implementation offloaded_tcp = {
+        .begin = begin_offloaded,
+        .end = end_loop,
+        .step = step_loop,
+        .listen = listen_loop_tcp,
+        .unlisten = unlisten_loop,
+};
 static const struct implementation loop_threads = {
         .begin = begin_loop_threads,
         .end = end_loop,
@@ -200,7 +222,8 @@ static const struct implementation world = {
 /* Where time goes on by itself while callbacks run. */
 #define IMPLEMENTATIONS_IN_REAL_TIME(X, name) X(posix, name) X(loop, name) X(loop_threads, name)
 
-#define IMPLEMENTATIONS_WITH_STREAMS(X, name) X(loop, name) X(loop_tcp, name) X(world, name)
+#define IMPLEMENTATIONS_WITH_STREAMS(X, name)                                                      \
+        X(loop, name) X(loop_tcp, name) X(offloaded, name) X(offloaded_tcp, name) X(world, name)
 
 static void run_contract(const struct implementation *i,
                          void (*body)(struct stage *w, const struct implementation *i)) {
@@ -980,6 +1003,8 @@ static void connect_ends(struct stage *w,
         server->s = TAKE_PTR(w->accepted);
         server->s->handler = on_stream;
         server->s->userdata = server;
+        ASSERT_EQ(io_stream_offload(client->s), w->has_io_threads);
+        ASSERT_EQ(io_stream_offload(server->s), w->has_io_threads);
 }
 
 /* All of it: a write may take less than it is given. */
