@@ -515,6 +515,7 @@ static void describe_settle(struct byte_reader *b, char *line, size_t n_line) {
                 [OUTCOME_LOSE] = "cannot be read",
                 [OUTCOME_LAPSE] = "held until the deadline",
                 [OUTCOME_SKIP] = "skipped: aborted or a marker",
+                [OUTCOME_DELETE] = "deleted",
         };
         const unsigned outcome = byte_reader_u8(b);
         const uint64_t group_id = byte_reader_uleb(b);

@@ -91,6 +91,12 @@ void produce_reply(struct produce *p) {
                 n_duplicates += p->results[i].duplicate != DRMQ_DUPLICATE_NONE;
         }
         q->gateway->n_produced += p->is_replayed ? 0 : n_stored - n_duplicates;
+        if (p->error == 0)
+                histogram_add(&q->gateway->produce_latency, now_monotonic_usec() - p->begin_usec);
+        if (p->reply) {
+                p->reply(p);
+                return;
+        }
         if (p->error < 0) {
                 if (n_stored > 0 && !p->ids) /* with ids, repeating the request is safe */
                         reply_partly_stored(p, n_stored);
@@ -99,7 +105,6 @@ void produce_reply(struct produce *p) {
                 return;
         }
 
-        histogram_add(&q->gateway->produce_latency, now_monotonic_usec() - p->begin_usec);
         writer_init_memory(&w);
         writer_put_string(&w, "{\"topic\":");
         writer_put_json(&w, q->topic, strlen(q->topic));

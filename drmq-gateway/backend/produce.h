@@ -19,6 +19,8 @@ struct produce_result {
 
 struct produce {
         struct http_request *request;
+        void (*reply)(struct produce *p); /* optional; replaces the response of produce_reply() */
+        bool needs_topic;                 /* never create the topic */
         usec_t begin_usec;
         bool is_bulk;
         enum drmq_partitioner partitioner; /* murmur2 or crc32 */

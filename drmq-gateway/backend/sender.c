@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "batch/partitioner.h"
 
@@ -83,11 +84,13 @@ static uint32_t on_partition(void *userdata,
 
 /* Sets o->n_partitions. The producer reveals the number only to a partition callback; ours returns a
  * partition that does not exist, so nothing is sent. Returns -EAGAIN while the topic is looked up,
- * and -EOPNOTSUPP if the cluster would ignore @priority. */
-static int count_partitions(struct outlet *o, const char *topic, unsigned priority) {
+ * and -EOPNOTSUPP if the cluster would ignore the priorities. */
+static int count_partitions(struct outlet *o, const struct produce *p) {
+        const char *topic = p->request->topic;
         int r;
 
-        (void) drmq_producer_set_priority(o->producer, priority);
+        (void) drmq_producer_set_priority(o->producer, p->priority_max);
+        producer_set_needs_topic(o->producer, p->needs_topic);
 
         o->n_partitions = 0;
         r = drmq_producer_send(
@@ -181,8 +184,7 @@ static usec_t deadline_of(const struct sender *s, const struct produce *p) {
 
 /* Returns false if the request has to go on waiting. */
 static bool try_send(struct sender *s, struct produce *p) {
-        int r = p->outlet ? count_partitions(p->outlet, p->request->topic, p->priority_max)
-                          : -ENOMEM;
+        int r = p->outlet ? count_partitions(p->outlet, p) : -ENOMEM;
 
         /* The lookup has the same timeout and a better message, so it gets a moment longer. */
         if (r == -EAGAIN && now_monotonic_usec() < deadline_of(s, p) + 5 * POLL_USEC)

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "client/once.h"
@@ -348,6 +349,22 @@ _public_ int drmq_send_with_id(drmq_client *c,
                           ret);
 }
 
+int operation_send_within(drmq_client *c,
+                          const char *id,
+                          uint32_t window_ms,
+                          const struct drmq_outgoing *message,
+                          drmq_operation **ret) {
+        return once_start(
+                c,
+                (struct once_config){
+                        .key = id, .is_id = true, .needs_topic = true, .max_age_ms = window_ms },
+                DRMQ_PARTITIONER_MURMUR2,
+                message,
+                /* priorities= */ NULL,
+                1,
+                ret);
+}
+
 _public_ int drmq_operation_position(const drmq_operation *op,
                                      size_t i,
                                      uint32_t *ret_partition,
@@ -436,6 +453,11 @@ drmq_operation_message(const drmq_operation *op, size_t i, struct drmq_receipt *
                         },
                 };
         return (const drmq_message *) receiver_message(op->receiver, i);
+}
+
+void operation_stop_waiting(drmq_operation *op) {
+        if (op->receiver)
+                receiver_cancel(op->receiver);
 }
 
 /* ---- Receipts ---- */
@@ -539,6 +561,20 @@ _public_ int drmq_receipts_extend(drmq_client *c,
         if (!lease_is_valid(c, lease_usec))
                 return -EINVAL;
         return receipts_start(c, SETTLE_EXTEND, receipts, n, lease_usec, /* reason= */ NULL, ret);
+}
+
+int operation_delete(drmq_client *c,
+                     const struct drmq_receipt *receipts,
+                     size_t n,
+                     drmq_operation **ret) {
+        return receipts_start(c, SETTLE_DELETE, receipts, n, 0, /* reason= */ NULL, ret);
+}
+
+int operation_abandon(drmq_client *c,
+                      const struct drmq_receipt *receipts,
+                      size_t n,
+                      drmq_operation **ret) {
+        return receipts_start(c, SETTLE_ABANDON, receipts, n, 0, /* reason= */ NULL, ret);
 }
 
 _public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {

@@ -12,6 +12,7 @@
 
 #include "api/drmq-producer.h"
 #include "base/plural.h"
+#include "api/sqs-messages.h"
 #include "base/alloc.h"
 
 /* A send looks for responses at most this often. */
@@ -198,6 +199,10 @@ _public_ int drmq_producer_set_atomic(drmq_producer *p, bool on) {
         if (r >= 0)
                 p->config.is_atomic = on;
         return r;
+}
+
+void producer_set_needs_topic(drmq_producer *p, bool on) {
+        p->needs_topic = on;
 }
 
 _public_ int drmq_producer_set_priority(drmq_producer *p, unsigned priority) {
@@ -469,6 +474,7 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
                 .not_before_ms = m->deliver_at_ms,
                 .expires_at_ms = m->expires_at_ms,
                 .priority = p->priority,
+                .needs_topic = p->needs_topic,
                 .may_wait = !p->client->is_nonblocking,
                 .tag = m->tag,
         };

@@ -21,6 +21,7 @@ struct drmq_producer {
         void *delivery_userdata;
         drmq_ready_callback on_ready;
         void *ready_userdata;
+        bool needs_topic;
         bool wants_room; /* a send was refused, and on_ready is to say when it is worth trying */
         drmq_partition_callback pick;
         void *pick_userdata;

@@ -36,7 +36,8 @@ struct once {
         char *topic, *key;
         uint64_t fingerprint;
         enum partitioner partitioner;
-        bool is_id, ignores_keys, has_priority;
+        bool is_id, ignores_keys, has_priority, needs_topic;
+        uint32_t max_age_ms;
         struct item *items;
         struct item **sorted; /* by partition, then in the caller's order */
         size_t n_items;
@@ -195,7 +196,7 @@ static void once_ask_metadata(struct once *o, bool is_current) {
 
         m.topic = &o->topic;
         m.n_topic = 1;
-        m.create = true;
+        m.create = !o->needs_topic;
         m.current = o->is_current = is_current;
         r = call_start(&o->call,
                        o->roster,
@@ -369,6 +370,7 @@ static void once_send(struct once *o, uint64_t shard) {
         key.fingerprint = o->is_id ? (o->fingerprint & ~PARTITION_BITS) | o->items->partition
                                    : o->fingerprint;
         key.is_id = o->is_id;
+        key.max_age_ms = o->max_age_ms;
         key.n_partitions = o->n_partitions;
         m.atomic = true;
         m.once = &key;
@@ -530,6 +532,8 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         o->partitioner = config->partitioner;
         o->is_id = config->is_id;
         o->ignores_keys = config->ignores_keys;
+        o->needs_topic = config->needs_topic;
+        o->max_age_ms = config->max_age_ms;
         o->is_duplicate = true;
         o->result = -EINPROGRESS;
         call_init(&o->call, on_call_done, o);

@@ -29,8 +29,10 @@ struct once_config {
         const struct producer_message *messages;
         size_t n_messages;
         enum partitioner partitioner;
-        bool is_id;        /* the key is the de-duplication id of the only message */
-        bool ignores_keys; /* place all messages like those without a key */
+        bool is_id;          /* the key is the de-duplication id of the only message */
+        bool ignores_keys;   /* place all messages like those without a key */
+        bool needs_topic;    /* never create the topic */
+        uint32_t max_age_ms; /* of an id that makes the message a duplicate; 0: no limit */
         usec_t deadline_usec;
 };
 

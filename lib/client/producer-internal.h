@@ -254,7 +254,7 @@ struct route *route_free(struct route *route);
 int route_ask(struct route *route, bool create, uint64_t target);
 /* Why it takes no messages now. Return: -EAGAIN it is being asked for; the error of the last time,
  * which is told once. */
-int route_refuse(struct route *route);
+int route_refuse(struct route *route, bool create);
 
 /* producer-transfer.c: requests. */
 

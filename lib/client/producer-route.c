@@ -257,7 +257,7 @@ int route_get(struct producer *p, const char *name, struct route **ret) {
 }
 
 /* Why a route takes no messages now. */
-int route_refuse(struct route *route) {
+int route_refuse(struct route *route, bool create) {
         struct producer *p = route->producer;
         int r;
 
@@ -266,7 +266,7 @@ int route_refuse(struct route *route) {
                 return route->error;
         }
 
-        r = route_ask(route, /* create= */ true, ROSTER_SHARD_METADATA);
+        r = route_ask(route, create, ROSTER_SHARD_METADATA);
         if (r < 0)
                 return r;
         p->waiting_route = route;

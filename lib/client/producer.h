@@ -142,7 +142,8 @@ struct producer_message {
         int64_t not_before_ms; /* 0: at once */
         int64_t expires_at_ms; /* 0: never */
         uint8_t priority;
-        bool may_wait; /* see PRODUCER_QUEUED_MAX */
+        bool needs_topic; /* never create the topic */
+        bool may_wait;    /* see PRODUCER_QUEUED_MAX */
         uint64_t tag;
 };
 

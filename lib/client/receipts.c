@@ -31,7 +31,7 @@ struct receipts {
 static int result_of_code(enum settle_kind kind, uint32_t code) {
         switch (code) {
         case DRMQ_ERROR_DUPLICATE: /* the message is finished, which only an acknowledgement asks for */
-                return kind == SETTLE_ACK ? 0 : -ESTALE;
+                return kind == SETTLE_ACK || kind == SETTLE_DELETE ? 0 : -ESTALE;
         case DRMQ_ERROR_UNKNOWN_GROUP:
         case DRMQ_ERROR_UNKNOWN_PARTITION:
                 return -ESTALE;

@@ -54,8 +54,11 @@ enum settle_kind {
         SETTLE_RELEASE = 2, /* given back untouched: it costs no try, and goes to another at once */
         SETTLE_NACK =
                 3, /* given back after a failure: again after delay_ms, or the group's back-off */
-        SETTLE_REJECT = 4, /* to the dead-letter topic */
-        SETTLE_EXTEND = 5, /* still at it: the lease begins anew; nothing is logged */
+        SETTLE_REJECT = 4,  /* to the dead-letter topic */
+        SETTLE_EXTEND = 5,  /* still at it: the lease begins anew; nothing is logged */
+        SETTLE_ABANDON = 6, /* like SETTLE_NACK, but without a delay */
+        SETTLE_DELETE =
+                7, /* like SETTLE_ACK, but also if the lease has ended and nobody has the message */
         _SETTLE_KIND_MAX,
 };
 

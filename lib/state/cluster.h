@@ -83,6 +83,8 @@
 #define FEATURE_LEVEL_FAILURES 8u
 /* Messages can have de-duplication ids, and the limits for keys are logged (state/keys.h). */
 #define FEATURE_LEVEL_IDS 8u
+/* A message can be acknowledged after its lease has ended (OUTCOME_DELETE). */
+#define FEATURE_LEVEL_LATE_ACK 8u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

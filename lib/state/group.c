@@ -788,6 +788,19 @@ static int group_bury(struct group *g, const struct group_settle *q, enum group_
         return r;
 }
 
+/* Acknowledges a message that waits after delivery @q->delivery or a later one. Returns 0 if there is none. */
+static int group_delete_waiting(struct group *g, const struct group_settle *q) {
+        struct waiting *w = group_waiting(g, q->first);
+
+        if (!w || q->first != q->last || w->state == WAITING_DYING || q->delivery == 0 ||
+            w->n_deliveries < q->delivery || group_n_held(g, q->first, q->last) == 0)
+                return 0;
+        if (waiting_cut(g, w, q->first, q->last) < 0 || group_finish(g, q->first, q->last) < 0)
+                return -ENOMEM;
+        g->n_acked++;
+        return 1;
+}
+
 static int
 group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group_result *ret) {
         bool is_stale = false, is_new = false;
@@ -800,6 +813,14 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
         if (q.outcome == OUTCOME_BURY || q.outcome == OUTCOME_LOSE ||
             (q.outcome == OUTCOME_SKIP && q.delivery == 0)) /* no lease has delivery 0 */
                 return group_bury(g, &q, ret);
+        if (q.outcome == OUTCOME_DELETE) {
+                const int r = group_delete_waiting(g, &q);
+
+                if (r < 0)
+                        return r;
+                is_new = r > 0;
+                q.outcome = OUTCOME_ACK;
+        }
 
         /* What is settled may take the front with it: of what lies before that, nothing is known. */
         for (uint64_t at = MAX(q.first, g->first_offset); at <= last;

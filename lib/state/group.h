@@ -154,6 +154,8 @@ enum group_outcome {
         OUTCOME_LAPSE = 11, /* like ABANDON, but only if the lease is held and its time is over */
         OUTCOME_SKIP =
                 12, /* a marker, or part of an aborted transaction: finished, but not counted */
+        /* From a client: like ACK, but a single message may also be waiting for its next delivery. */
+        OUTCOME_DELETE = 13,
         _OUTCOME_MAX,
 };
 

@@ -591,10 +591,16 @@ bool settle_row_is_valid(const struct settle_row *row) {
         return row->kind > 0 && row->kind < _SETTLE_KIND_MAX && first <= last && last < OFFSET_MAX;
 }
 
+static enum group_outcome outcome_of(enum settle_kind kind) {
+        return kind == SETTLE_ABANDON  ? OUTCOME_ABANDON
+               : kind == SETTLE_DELETE ? OUTCOME_DELETE
+                                       : (enum group_outcome) kind;
+}
+
 void settle_row_write(struct byte_writer *w, const struct settle_row *row) {
         group_write_settle(w,
                            &(struct group_settle){
-                                   .outcome = (enum group_outcome) row->kind,
+                                   .outcome = outcome_of(row->kind),
                                    .group_id = le64_get(row->group_id),
                                    .n_resets = le32_get(row->n_resets),
                                    .first = le64_get(row->first_offset),
@@ -626,6 +632,16 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
                                 r,
                                 DRMQ_ERROR_MALFORMED,
                                 "The request to acknowledge, nack or extend leases is malformed");
+                        return NULL;
+                }
+                if (rows[i].kind == SETTLE_DELETE &&
+                    broker_metadata_state(r->broker)->cluster.feature_level <
+                            FEATURE_LEVEL_LATE_ACK) {
+                        if (!request_await_metadata(r, handle_group_settle))
+                                request_fail(
+                                        r,
+                                        DRMQ_ERROR_NOT_PERMITTED,
+                                        "Messages cannot be deleted by a receipt until the cluster is at feature level 8 (see drmqctl nodes)");
                         return NULL;
                 }
                 if (i > 0 && le64_get(rows[i].partition_id) == id)

@@ -217,6 +217,14 @@ key_hash_of(const Drmq__Proto__ProduceKey *q, const struct principal *p, struct 
         return r;
 }
 
+static bool
+is_remembered(struct shard *s, const Drmq__Proto__ProduceKey *q, const struct key_hash *hash) {
+        const int64_t now_ms = shard_append_time_ms(s);
+        const struct key *k = keys_find(&s->state->keys, hash, now_ms);
+
+        return k && (!q->is_id || q->max_age_ms == 0 || now_ms - k->time_ms <= q->max_age_ms);
+}
+
 bool once_admit(struct request *r,
                 const Drmq__Proto__ProduceRequest *q,
                 struct key_hash *ret_hash) {
@@ -232,7 +240,7 @@ bool once_admit(struct request *r,
                 return false;
         }
         ticket = head_key_ticket(&s->head, ret_hash);
-        is_duplicate = ticket > 0 || keys_find(&s->state->keys, ret_hash, shard_append_time_ms(s));
+        is_duplicate = ticket > 0 || is_remembered(s, q->once, ret_hash);
         if (!is_duplicate && r->frame.table.size > 0)
                 return true;
 
