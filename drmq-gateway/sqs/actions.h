@@ -11,8 +11,29 @@
 #define SQS_OPTIONAL(key, kind) { .name = #key, .type = SQS_##kind }
 #define SQS_NUMBER(key, from, to) { .name = #key, .type = SQS_INTEGER, .min = (from), .max = (to) }
 #define SQS_QUEUE_URL SQS_REQUIRED(QueueUrl, STRING)
+#define SQS_ENTRY_LIST SQS_REQUIRED(Entries, ENTRIES)
+
+/* These are also the parameters of batch entries. */
+#define SQS_ENTRY_ID SQS_REQUIRED(Id, STRING)
+#define SQS_RECEIPT_HANDLE SQS_REQUIRED(ReceiptHandle, STRING)
+#define SQS_NEW_VISIBILITY \
+        { .name = "VisibilityTimeout", .type = SQS_INTEGER, .max = SQS_VISIBILITY_SEC_MAX, .is_required = true }
+#define SQS_SEND_PARAMETERS \
+        SQS_REQUIRED(MessageBody, TEXT), SQS_NUMBER(DelaySeconds, 0, SQS_DELAY_SEC_MAX), \
+        SQS_OPTIONAL(MessageAttributes, OBJECT), SQS_OPTIONAL(MessageSystemAttributes, OBJECT), \
+        SQS_OPTIONAL(MessageGroupId, STRING), SQS_OPTIONAL(MessageDeduplicationId, STRING)
 
 #define SQS_ACTIONS(X) \
+        X(SendMessage, sqs_send, SQS_QUEUE_URL, SQS_SEND_PARAMETERS) \
+        X(ReceiveMessage, sqs_receive, SQS_QUEUE_URL, SQS_NUMBER(MaxNumberOfMessages, 1, SQS_BATCH_MAX), \
+          SQS_NUMBER(VisibilityTimeout, 0, SQS_VISIBILITY_SEC_MAX), SQS_NUMBER(WaitTimeSeconds, 0, SQS_WAIT_SEC_MAX), \
+          SQS_OPTIONAL(AttributeNames, STRING_LIST), SQS_OPTIONAL(MessageSystemAttributeNames, STRING_LIST), \
+          SQS_OPTIONAL(MessageAttributeNames, STRING_LIST), SQS_OPTIONAL(ReceiveRequestAttemptId, STRING)) \
+        X(DeleteMessage, sqs_delete, SQS_QUEUE_URL, SQS_RECEIPT_HANDLE) \
+        X(ChangeMessageVisibility, sqs_change_visibility, SQS_QUEUE_URL, SQS_RECEIPT_HANDLE, SQS_NEW_VISIBILITY) \
+        X(SendMessageBatch, sqs_send, SQS_QUEUE_URL, SQS_ENTRY_LIST) \
+        X(DeleteMessageBatch, sqs_delete, SQS_QUEUE_URL, SQS_ENTRY_LIST) \
+        X(ChangeMessageVisibilityBatch, sqs_change_visibility, SQS_QUEUE_URL, SQS_ENTRY_LIST) \
         X(CreateQueue, sqs_create_queue, SQS_REQUIRED(QueueName, STRING), \
           SQS_OPTIONAL(Attributes, STRING_MAP), SQS_OPTIONAL(tags, STRING_MAP)) \
         X(DeleteQueue, sqs_delete_queue, SQS_QUEUE_URL) \

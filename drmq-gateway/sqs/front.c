@@ -16,7 +16,7 @@
 
 /* ---- Responses ---- */
 
-/* SDKs show applications the code that an error has in the older query protocol. These differ. */
+/* The errors that have another code in the query protocol. */
 static const struct {
         const char *code, *query_code;
 } query_codes[] = {
@@ -33,7 +33,7 @@ static const struct {
         { "UnsupportedOperation", LEGACY "UnsupportedOperation" },
 };
 
-static const char *query_code_of(const char *code) {
+const char *sqs_query_code(const char *code) {
         for (size_t i = 0; i < ELEMENTSOF(query_codes); i++)
                 if (streq(query_codes[i].code, code))
                         return query_codes[i].query_code;
@@ -59,6 +59,14 @@ const char *sqs_code_of_status(unsigned status) {
         default:
                 return status < 500 ? "InvalidParameterValue" : "InternalFailure";
         }
+}
+
+unsigned sqs_status_of_code(const char *code) {
+        if (streq(code, "ResourceNotFoundException") || streq(code, "ReceiptHandleIsInvalid"))
+                return 404;
+        if (streq(code, "ServiceUnavailable") || streq(code, "RequestThrottled"))
+                return 503;
+        return streq(code, "InternalFailure") ? 500 : 400;
 }
 
 static int respond(struct http_request *q, unsigned status, struct MHD_Response *response) {
@@ -95,7 +103,7 @@ reply_error(struct http_request *q, unsigned status, const char *code, const cha
         (void) snprintf(header,
                         sizeof(header),
                         "%s;%s",
-                        query_code_of(code),
+                        sqs_query_code(code),
                         status < 500 ? "Sender" : "Receiver");
         if (response)
                 (void) MHD_add_response_header(response, "x-amzn-query-error", header);
@@ -107,7 +115,7 @@ int sqs_fail_error(struct http_request *q, const struct sqs_error *error) {
         json_auto_t *problem = http_problem(400, error->text); /* makes the text UTF-8 */
 
         return reply_error(q,
-                           streq(error->code, "ResourceNotFoundException") ? 404 : 400,
+                           sqs_status_of_code(error->code),
                            error->code,
                            sqs_string(problem, "detail") ?: "");
 }
@@ -137,8 +145,8 @@ static void reply_problem(struct http_request *q, unsigned status, const char *d
                 detail = text;
         } else if (status == 401)
                 code = "InvalidClientTokenId";
-        /* Some SDKs retry only 500, 502, 503 and 504. */
-        if (status == 507)
+        /* Some clients retry only 500, 502, 503 and 504, and Celery stops at any other status. */
+        if (status == 429 || status == 507)
                 status = 503;
         else if (status == 404 || status == 409 || status == 413 || status == 501)
                 status = 400;

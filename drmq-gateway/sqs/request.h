@@ -7,6 +7,8 @@
 
 #include "base/macro.h"
 
+#define SQS_ACCOUNT "000000000000"
+#define SQS_ARN_PREFIX "arn:aws:sqs:us-east-1:" SQS_ACCOUNT ":"
 #define SQS_BATCH_MAX 10u
 #define SQS_MESSAGE_BYTES_MAX (1u << 20)
 #define SQS_VISIBILITY_SEC_MAX 43200u

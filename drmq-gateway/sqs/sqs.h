@@ -17,8 +17,6 @@
 #include "drmq-gateway/sqs/request.h"
 
 #define SQS_GROUP QUEUE_GROUP
-#define SQS_ACCOUNT "000000000000"
-#define SQS_ARN_PREFIX "arn:aws:sqs:us-east-1:" SQS_ACCOUNT ":"
 #define SQS_CONTENT_TYPE "application/x-amz-json-1.0"
 
 #define SQS_DECLARE_HANDLER(name, handler, ...) int handler(struct http_request *q);
@@ -33,6 +31,9 @@ int sqs_fail(struct http_request *q, const char *code, const char *format, ...) 
 int sqs_fail_error(struct http_request *q, const struct sqs_error *error);
 /* The error code for an HTTP status from http_status_of_errno(). */
 const char *sqs_code_of_status(unsigned status);
+unsigned sqs_status_of_code(const char *code);
+/* The error's code in the older query protocol, which SDKs show to applications. */
+const char *sqs_query_code(const char *code);
 
 /* Returns the URL of a queue as a JSON string, with the host that the client used. NULL: no memory. */
 json_t *sqs_queue_url(const struct http_request *q, const char *topic);
