@@ -300,6 +300,7 @@ $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/s
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
+$(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
@@ -518,6 +519,7 @@ $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdr
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o
+$(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 
