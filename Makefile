@@ -171,7 +171,7 @@ help:
 	@echo 'make lint, make format    rules of the house; formatting applied'
 	@echo 'make bench                what tests/bench holds, to build/bench'
 	@echo 'make bench-jobs           the job queue, also against BullMQ; installs Redis'
-	@echo 'make bench-peers          DRMQ against Redis, RabbitMQ, NATS and beanstalkd; needs micromamba;'
+	@echo 'make bench-peers          DRMQ against Kafka, Redis, RabbitMQ, NATS and beanstalkd; needs micromamba;'
 	@echo '                          ROWS= and BENCH_FLAGS= are described in tests/bench/README.md'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
 	@echo 'make dist                 the source tarball, build/drmq-$(VERSION).tar.gz'

@@ -1,163 +1,353 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Prints the results of peers.sh as a Markdown table or as an SVG chart."""
+"""Prints the results of peers.sh as Markdown tables or as an SVG chart."""
 
 import argparse
 import json
 import math
-import statistics
-from collections import namedtuple
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from statistics import median
+from typing import Any, NamedTuple
 from xml.sax.saxutils import escape
 
-BUSY_PERCENT = 90
+Json = dict[str, Any]
 
-# The name of each broker, and what its acknowledgement means.
-BROKERS = {
+BUSY_PERCENT = 90
+COLD_PERCENT = 20
+CPU_TARGET = 0.5
+
+# The name of each side, and what its acknowledgement means.
+SIDES = {
     "drmq": ("DRMQ", "synced on a majority of the nodes"),
+    "kafka": ("Kafka", "written on all replicas that are in sync, not synced (as it ships)"),
+    "kafka-synced": ("Kafka, synced", "synced on all replicas that are in sync (flush.messages=1)"),
     "rabbitmq": ("RabbitMQ streams", "written on a majority of the nodes, not synced"),
     "nats": ("NATS JetStream", "written on a majority of the nodes, not synced (the default sync_interval)"),
     "redis": ("Redis streams", "synced (appendfsync always)"),
     "beanstalkd": ("beanstalkd", "synced (-f 0)"),
-    "dd": ("dd", "1 MiB writes to a new file with oflag=direct,dsync"),
+    "disk": ("the disk", ""),
+    "plain": ("plain text", ""),
 }
 
-# The target limits the ratio of DRMQ to the peer, or DRMQ's figure if the row has no peer.
-Metric = namedtuple("Metric", "read unit is_higher_better")
-Row = namedtuple("Row", "title metric target")
-Figure = namedtuple("Figure", "value cpu")
-Result = namedtuple("Result", "name row drmq peer_name peer")
+
+class Metric(NamedTuple):
+    read: Callable[[Json], float]
+    unit: str
+    is_higher_better: bool
+
 
 RATE = Metric(lambda r: r["messages_per_second"], "/s", True)
 BANDWIDTH = Metric(lambda r: r["bytes_per_second"] / 1e6, " MB/s", True)
 MEDIAN = Metric(lambda r: r["p50_usec"], " µs", False)
 P99 = Metric(lambda r: r["p99_usec"], " µs", False)
-MEMORY = Metric(lambda r: r["resident_bytes"] / 2**20, " MiB", False)
+WAIT = Metric(lambda r: r["wait_usec"] / 1e3, " ms", False)
+MEMORY = Metric(lambda r: r["peak_bytes"] / 2**20, " MiB", False)
 STEADINESS = Metric(lambda r: 100 * min(r["interval_rates"]) / max(r["interval_rates"][0], 1), "%", True)
 ON_TIME = Metric(lambda r: 100 * r["within_deadline"] / r["sent"], "%", True)
 
-ROWS = {
-    "small-1": Row("100 B, one node", RATE, 7.6),
-    "small-3": Row("100 B, three nodes", RATE, 4.7),
-    "large-1": Row("1 KiB, one node", BANDWIDTH, 0.6),
-    "large-3": Row("1 KiB, three nodes", BANDWIDTH, 2.5),
-    "producers-1": Row("200 producers, one node", RATE, 1.5),
-    "producers-3": Row("200 producers, three nodes", RATE, 3),
-    "queue": Row("work queue, window of 100", RATE, 3),
-    "single-1": Row("one in flight, one node, median", MEDIAN, 0.85),
-    "single-3": Row("one in flight, three nodes, median", MEDIAN, 1.0),
-    "delivery": Row("publish to delivery, three nodes, p99", P99, 0.4),
-    "read": Row("read back, 100 B", RATE, 1.3),
-    "memory": Row("node memory after the loads above", MEMORY, 32),
-    "sustained": Row("{seconds} s of full load: slowest tenth against the first", STEADINESS, 90),
-    "failover": Row("acknowledged within 1 s; leader kills: {kills} in {seconds} s", ON_TIME, 99.9),
-}
+
+def share_of_core(run: Json, part: str) -> float:
+    return run[f"{part}_cpu_usec"] / run["turn_usec"]
 
 
-def summarize(metric, runs):
-    """The median of the rounds, and the highest CPU use of their load generators."""
-    cpu = max((r["cpu_percent"] for r in runs if "cpu_percent" in r), default=None)
-    return Figure(statistics.median(map(metric.read, runs)), cpu)
+# A tool's rate leaves out its start, which the turn includes.
+CPU = Metric(lambda r: 1e3 * r["broker_cpu_usec"] / r["messages"] if "command" in r
+             else 1e9 * share_of_core(r, "broker") / r["messages_per_second"], " ns", False)
 
 
-def results_of(document):
-    for name, row in ROWS.items():
-        runs = {}
-        for run in document["runs"]:
-            if run["row"] == name:
-                runs.setdefault(run["who"], []).append(run["result"])
-        if not runs:
+class Line(NamedTuple):
+    """A line of a table. The target limits the ratio of DRMQ to the peer, or DRMQ's figure if there is no peer."""
+    row: str
+    title: str
+    metric: Metric
+    peer: str | None
+    target: float | None
+    accepts_cpu: bool = False  # If the client is the limit, CPU_TARGET also counts.
+
+
+def on_both(name: str, title: str, target: float, accepts_cpu: bool) -> list[Line]:
+    return [Line(f"kafka-{name}-{n}", f"{title}, {nodes}", RATE, "kafka", target, accepts_cpu)
+            for n, nodes in ((1, "one node"), (3, "three nodes"))]
+
+
+KAFKA_LINES = [
+    *on_both("small", "produce 100 B", 1.5, True),
+    *on_both("large", "produce 1 KiB", 1.5, True),
+    *on_both("consume", "consume", 1.5, True),
+    *on_both("share", "share group", 1.5, True),
+    *on_both("partitions", "1,000 partitions", 3, False),
+    Line("kafka-delivery-3", "end to end at 5,000/s, three nodes, p99", P99, "kafka", 1),
+    Line("kafka-memory-1", "peak resident memory, one node", MEMORY, "kafka", 0.1),
+    Line("kafka-memory-3", "peak resident memory, largest of three nodes", MEMORY, "kafka", 0.1),
+    Line("kafka-pause-3", "pause after kill -9 of the leader", WAIT, "kafka", 0.1),
+    Line("kafka-start-1", "start to first acknowledgement", WAIT, "kafka", 0.1),
+    Line("kafka-producer-tool-1", "kafka-producer-perf-test", RATE, "kafka", None),
+    Line("kafka-consumer-tool-1", "kafka-consumer-perf-test", RATE, "kafka", None),
+]
+OTHER_LINES = [
+    Line("small-1", "100 B, one node", RATE, "rabbitmq", 8),
+    Line("small-3", "100 B, three nodes", RATE, "rabbitmq", 6),
+    Line("large-1", "1 KiB, one node", BANDWIDTH, "disk", 0.7),
+    Line("large-3", "1 KiB, three nodes", BANDWIDTH, "rabbitmq", 2.5),
+    Line("producers-1", "200 producers, one node", RATE, "redis", 1.5),
+    Line("producers-3", "200 producers, three nodes", RATE, "nats", 3),
+    Line("queue-1", "work queue, window of 100", RATE, "redis", 3),
+    Line("single-1", "one in flight, one node, median", MEDIAN, "beanstalkd", 1),
+    Line("single-1", "one in flight, one node, median", MEDIAN, "disk", 1.5),
+    Line("single-1", "one in flight, one node, p99", P99, "beanstalkd", 1),
+    Line("single-3", "one in flight, three nodes, median", MEDIAN, "nats", 1),
+    Line("delivery-3", "delivery at 5,000/s, three nodes, p99", P99, "nats", 0.5),
+    Line("read-1", "read back, 100 B", RATE, "rabbitmq", 1.3),
+    Line("tls-1", "consume 1 KiB over TLS", BANDWIDTH, "plain", 0.7),
+]
+SOLO_LINES = [
+    Line("memory", "peak resident memory of a node under the loads above", MEMORY, None, 32),
+    Line("sustained-3", "{seconds} s of full load: slowest tenth against the first", STEADINESS, None, 90),
+    Line("failover-3", "acknowledged within 1 s; leader kills: {kills} in {seconds} s", ON_TIME, None, 99.9),
+]
+
+
+@dataclass
+class Result:
+    line: Line
+    runs: dict[str, list[Json]]  # by side, in the order of the rounds
+
+    def value(self, side: str, metric: Metric | None = None) -> float:
+        return median(map((metric or self.line.metric).read, self.runs[side]))
+
+    def amount(self, side: str, metric: Metric | None = None) -> str:
+        return amount(self.value(side, metric), metric or self.line.metric)
+
+    def ratios(self, side: str, metric: Metric | None = None) -> list[float]:
+        read = (metric or self.line.metric).read
+        return [read(own) / read(other) for own, other in zip(self.runs["drmq"], self.runs[side])]
+
+    def client_percent(self, side: str) -> float | None:
+        runs = self.runs[side]
+        return median(run["cpu_percent"] for run in runs) if "cpu_percent" in runs[0] else None
+
+    def broker_percent(self, side: str) -> float:
+        return 100 * median(share_of_core(run, "broker") for run in self.runs[side])
+
+    def compiler_percent(self) -> float:
+        return 100 * median(share_of_core(run, "compiler") for run in self.runs["kafka"])
+
+    def is_peer_cold(self) -> bool:
+        return "turn_usec" in self.runs.get("kafka", [{}])[0] and self.compiler_percent() >= COLD_PERCENT
+
+    def is_client_bound(self, side: str) -> bool:
+        percent = self.client_percent(side)
+        return (self.line.metric.is_higher_better and percent is not None
+                and percent >= max(BUSY_PERCENT, self.broker_percent(side)))
+
+
+def runs_by_row(document: Json) -> dict[str, dict[str, list[Json]]]:
+    """The runs of the rows that have not failed, and the memory rows, which are derived from those."""
+    failed = {failure["row"] for failure in document["failures"]}
+    rows: dict[str, dict[str, list[Json]]] = {}
+    for run in document["runs"]:
+        row, side, result = run["row"], run["who"], run["result"]
+        if row in failed:
             continue
-        own = runs.pop("drmq")
-        title = row.title.format(seconds=round(own[0].get("elapsed_usec", 0) / 1e6), kills=own[0].get("kills"))
-        peer = next(iter(runs), None)
-        yield Result(name, row._replace(title=title), summarize(row.metric, own), peer,
-                     summarize(row.metric, runs[peer]) if peer else None)
+        rows.setdefault(row, {}).setdefault(side, []).append(result)
+        if "peak_bytes" in result:
+            memory = rows.setdefault(f"kafka-memory-{row[-1]}" if row.startswith("kafka-") else "memory", {})
+            highest = memory.setdefault(side.removesuffix("-synced"), [{"peak_bytes": 0}])[0]
+            highest["peak_bytes"] = max(highest["peak_bytes"], result["peak_bytes"])
+    return rows
 
 
-def amount(value, metric):
+def results_of(document: Json, lines: list[Line]) -> list[Result]:
+    rows = runs_by_row(document)
+    return [Result(line, rows[line.row]) for line in lines if line.row in rows]
+
+
+def significant(value: float) -> str:
+    """Three significant digits, without an exponent."""
+    if value <= 0:
+        return "0"
+    places = 2 - math.floor(math.log10(value))
+    return f"{round(value, places):,.{max(places, 0)}f}"
+
+
+def amount(value: float, metric: Metric) -> str:
     if metric.unit == "%":
         return f"{math.floor(value * 100) / 100:g}%"
-    return f"{value:,.{0 if value >= 100 or metric.unit == ' µs' else 1}f}{metric.unit}"
+    return significant(value) + metric.unit
 
 
-def broker(document, who):
-    return f"{BROKERS[who][0]} {document['versions'][who]}"
+def ratio_text(ratio: float) -> str:
+    return f"{ratio:.{3 if ratio < 0.1 else 2 if ratio < 10 else 0}f}"
 
 
-def cpu_of(figure):
-    if not figure or figure.cpu is None:
-        return "-"
-    return f"{figure.cpu}%" + (" (!)" if figure.cpu >= BUSY_PERCENT else "")
+def spread(values: list[float], show: Callable[[float], str] = ratio_text) -> str:
+    return show(median(values)) + (f" ({show(min(values))}–{show(max(values))})" if len(values) > 1 else "")
 
 
-def cells_of(result):
-    metric, target = result.row.metric, result.row.target
-    value = result.drmq.value / result.peer.value if result.peer else result.drmq.value
-    is_reached = value >= target if metric.is_higher_better else value <= target
-    return [
-        result.name,
-        result.row.title,
-        amount(result.drmq.value, metric),
-        f"{BROKERS[result.peer_name][0]}: {amount(result.peer.value, metric)}" if result.peer else "-",
-        f"{value:.2f}" if result.peer else "-",
-        f"{'≥' if metric.is_higher_better else '≤'} {target:g}{'' if result.peer else metric.unit}",
-        "reached" if is_reached else "MISSED",
-        f"{cpu_of(result.drmq)} / {cpu_of(result.peer)}",
+def ratio_cell(ratios: list[float]) -> str:
+    return spread(ratios).replace(")", f", n={len(ratios)})")
+
+
+def target_cells(result: Result) -> list[str]:
+    line = result.line
+    if line.target is None:
+        return ["-", "-"]
+    value = median(result.ratios(line.peer)) if line.peer else result.value("drmq")
+    if value >= line.target if line.metric.is_higher_better else value <= line.target:
+        verdict = "reached"
+    elif line.accepts_cpu and result.is_client_bound("drmq") and median(result.ratios("kafka", CPU)) <= CPU_TARGET:
+        verdict = "reached by CPU"
+    else:
+        verdict = "MISSED"
+    return [f"{'≥' if line.metric.is_higher_better else '≤'} {line.target:g}{'' if line.peer else line.metric.unit}",
+            verdict]
+
+
+def client_cell(result: Result, peer: str) -> str:
+    return " / ".join("-" if result.client_percent(side) is None
+                      else f"{result.client_percent(side):.0f}%" + (" (!)" if result.is_client_bound(side) else "")
+                      for side in ("drmq", peer))
+
+
+def markdown(header: list[str], lines: list[list[str]]) -> Iterator[str]:
+    if lines:
+        for cells in (header, ["---"] * len(header), *lines):
+            yield "| " + " | ".join(cells) + " |"
+        yield ""
+
+
+def kafka_tables(results: list[Result]) -> Iterator[str]:
+    yield from markdown(
+        ["workload", "DRMQ", "Kafka", "DRMQ / Kafka", "target", "result", "Kafka, synced", "DRMQ / Kafka, synced"],
+        [[r.line.title, r.amount("drmq"), r.amount("kafka"), ratio_cell(r.ratios("kafka")), *target_cells(r),
+          *([r.amount("kafka-synced"), ratio_cell(r.ratios("kafka-synced"))] if "kafka-synced" in r.runs
+            else ["-", "-"])]
+         for r in results])
+    yield from markdown(
+        ["broker CPU per message", "DRMQ", "Kafka", "DRMQ / Kafka", "Kafka, synced", "client CPU", "Kafka's JIT"],
+        [[r.line.title.removesuffix(", p99"), r.amount("drmq", CPU), r.amount("kafka", CPU),
+          ratio_cell(r.ratios("kafka", CPU)), r.amount("kafka-synced", CPU) if "kafka-synced" in r.runs else "-",
+          client_cell(r, "kafka"), f"{r.compiler_percent():.0f}%" + (" (!)" if r.is_peer_cold() else "")]
+         for r in results if "turn_usec" in r.runs["drmq"][0]])
+    commands = [r.runs["drmq"][0]["command"] for r in results if "command" in r.runs["drmq"][0]]
+    if commands:
+        yield from ("```shell", *commands, "```", "")
+
+
+def other_tables(document: Json) -> Iterator[str]:
+    yield from markdown(
+        ["workload", "DRMQ", "compared with", "ratio", "target", "result", "client CPU"],
+        [[r.line.title, r.amount("drmq"), f"{SIDES[peer][0]}: {r.amount(peer)}", ratio_cell(r.ratios(peer)),
+          *target_cells(r), client_cell(r, peer)]
+         for r in results_of(document, OTHER_LINES) if (peer := r.line.peer)])
+    yield from markdown(
+        ["without a peer", "DRMQ", "target", "result"],
+        [[r.line.title.format(seconds=round(r.runs["drmq"][0].get("elapsed_usec", 0) / 1e6),
+                              kills=r.runs["drmq"][0].get("kills")), r.amount("drmq"), *target_cells(r)]
+         for r in results_of(document, SOLO_LINES)])
+
+
+def conditions(document: Json) -> Iterator[str]:
+    """What else happened in the turns, over all rows."""
+    def runs_of(*sides: str) -> list[Json]:
+        return [run["result"] for run in document["runs"] if run["who"] in sides and "wait_usec" not in run["result"]]
+
+    def percent(part: str) -> Metric:
+        return Metric(lambda r: 100 * share_of_core(r, part), "% of a core", False)
+
+    dirty = Metric(lambda r: r["dirty_bytes"] / 1e6, " MB", False)
+    own = [run for run in runs_of("drmq") if "turn_usec" in run]
+    lines = [
+        ("the disk: overwrite and sync 4 KiB, median", runs_of("disk"), MEDIAN),
+        ("the disk: the same, p99", runs_of("disk"), P99),
+        ("the disk: direct, synced appends of 1 MiB", runs_of("disk"), BANDWIDTH),
+        ("unwritten data after a turn of DRMQ", own, dirty),
+        ("unwritten data after a turn of Kafka", runs_of("kafka"), dirty),
+        ("the idle peer during a turn of DRMQ", own, percent("others")),
+        ("idle DRMQ during a turn of Kafka", runs_of("kafka"), percent("others")),
+        ("Kafka's garbage collector", runs_of("kafka"), percent("collector")),
     ]
+    yield from markdown(["conditions", "median (range) of all turns"],
+                        [[title, spread(list(map(metric.read, runs)), lambda v: f"{max(v, 0):,.0f}") + metric.unit]
+                         for title, runs, metric in lines if runs])
 
 
-def table(document):
-    results = list(results_of(document))
-    lines = [["row", "workload", "DRMQ", "peer", "ratio", "target", "verdict", "generator CPU"]]
-    lines += map(cells_of, results)
-    widths = [max(map(len, column)) for column in zip(*lines)]
-    lines.insert(1, ["-" * width for width in widths])
-    for line in lines:
-        yield "| " + " | ".join(cell.ljust(width) for cell, width in zip(line, widths)) + " |"
+def broker(document: Json, side: str) -> str:
+    version = document["versions"].get(side)
+    return SIDES[side][0] + (f" {version}" if version else "")
 
+
+def table(document: Json) -> Iterator[str]:
+    yield from kafka_tables(results_of(document, KAFKA_LINES))
+    yield from other_tables(document)
+    yield from conditions(document)
+    yield "A figure is the median of the rounds. A ratio is the median of the rounds' ratios, with their range"
+    yield "and their number."
+    yield "Client CPU is the share of one core, with DRMQ and with the peer. The client counts as the limit (!) if it"
+    yield f"uses at least {BUSY_PERCENT}% of a core and more than the brokers. In that case, the target for producing,"
+    yield f"consuming and share groups is also reached by at most {CPU_TARGET:g} of Kafka's CPU time per message."
+    yield "Kafka's JIT is the share of a core that its compilers used, which is not counted as broker CPU."
+    yield f"From {COLD_PERCENT}% (!), Kafka was still warming up, and would do better after a longer run."
     yield ""
-    yield "Generator CPU is the share of one core, for DRMQ and for the peer."
-    yield f"From {BUSY_PERCENT}% (!), the generator may have limited the result."
-    yield ""
-    for who, (_, durability) in BROKERS.items():
-        if who == "drmq" or any(result.peer_name == who for result in results):
-            yield f"- {broker(document, who)}: {durability}"
-    yield ""
-    yield ("Measured on {date} with {cores} cores ({cpu}), Linux {kernel} and {file_system}. "
-           "The load average was {load} at the start.").format(date=document["date"], **document["machine"])
+    sides = {run["who"] for run in document["runs"]}
+    yield from markdown(["broker", "an acknowledgement means"],
+                        [[broker(document, side), meaning] for side, (_, meaning) in SIDES.items()
+                         if meaning and side in sides])
+    yield ("Measured on {date} in {seconds} s with {cores} cores ({cpu}), Linux {kernel}, {file_system} and "
+           "Java {java}. The load average was {load} at the start.").format(
+               java=document["versions"]["java"], **document, **document["machine"])
+    for failure in document["failures"]:
+        yield ""
+        yield f"**The row {failure['row']} has FAILED.** " + failure["error"].partition("\n")[0]
 
 
-def chart(document):
-    """Two bars for each row that has a peer. Each row has its own scale, which starts at zero."""
-    results = [result for result in results_of(document) if result.peer]
-    if not results:
+def chart(document: Json) -> Iterator[str]:
+    """A bar for each side of each line. Each line has its own scale, which starts at zero."""
+    sections = [("Kafka, with Kafka's Java client", results_of(document, KAFKA_LINES)),
+                ("other brokers", [r for r in results_of(document, OTHER_LINES) if SIDES[str(r.line.peer)][1]])]
+    colors = {"drmq": "#0969da", "kafka-synced": "#57606a"}
+    width, left, longest, bar = 940, 330, 330, 15
+    body, y = [], 0
+
+    for heading, results in sections:
+        if not results:
+            continue
+        body.append(f'<text x="12" y="{y + 26}" font-size="16" font-weight="bold">'
+                    f'DRMQ (always synced) against {escape(heading)}</text>')
+        y += 42
+        for result in results:
+            line = result.line
+            sides = [side for side in ("drmq", str(line.peer), "kafka-synced") if side in result.runs]
+            scale = longest / max(map(result.value, sides))
+            hint = f'{"longer" if line.metric.is_higher_better else "shorter"} is better'
+            if result.is_client_bound("drmq"):
+                hint += "; client-bound"
+            if result.is_peer_cold():
+                hint += "; Kafka still warming up"
+            body.append(f'<text x="12" y="{y + 11}" font-size="13">{escape(line.title)}</text>')
+            body.append(f'<text x="12" y="{y + 26}" font-size="11" fill="#59636e">{hint}</text>')
+            for side in sides:
+                length = max(result.value(side) * scale, 1)
+                label = SIDES[side][0] + (", unsynced" if "not synced" in SIDES[side][1] else "")
+                body.append(f'<rect x="{left}" y="{y}" width="{length:.1f}" height="{bar - 2}" '
+                            f'fill="{colors.get(side, "#afb8c1")}"/>')
+                body.append(f'<text x="{left + length + 6:.1f}" y="{y + 11}">'
+                            f'{result.amount(side)} · {escape(label)}</text>')
+                y += bar
+            y += 10
+    if not body:
         raise SystemExit("peers-report.py: no row of these results has a peer")
-    width, left, longest, step, top = 940, 280, 290, 52, 44
-    height = top + step * len(results)
 
-    yield (f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
-           'role="img" font-family="sans-serif" font-size="13" fill="#1f2328">')
-    yield "<title>DRMQ against other brokers</title>"
-    yield f'<rect width="{width}" height="{height}" fill="#fff"/>'
-    yield '<text x="12" y="24" font-size="15" font-weight="bold">DRMQ (always synced) against other brokers</text>'
-    for i, result in enumerate(results):
-        y, metric = top + i * step, result.row.metric
-        scale = longest / max(result.drmq.value, result.peer.value)
-        unsynced = ", unsynced" if "not synced" in BROKERS[result.peer_name][1] else ""
-        yield f'<text x="12" y="{y + 14}">{escape(result.row.title)}</text>'
-        yield (f'<text x="12" y="{y + 32}" font-size="11" fill="#59636e">'
-               f'{"longer" if metric.is_higher_better else "shorter"} is better</text>')
-        for bar_y, figure, label, color in ((y, result.drmq, "DRMQ", "#0969da"),
-                                            (y + 20, result.peer, broker(document, result.peer_name) + unsynced,
-                                             "#afb8c1")):
-            length = figure.value * scale
-            yield f'<rect x="{left}" y="{bar_y}" width="{length:.1f}" height="18" fill="{color}"/>'
-            yield (f'<text x="{left + length + 6:.1f}" y="{bar_y + 14}">'
-                   f'{amount(figure.value, metric)} · {escape(label)}</text>')
+    yield (f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{y}" viewBox="0 0 {width} {y}" '
+           'role="img" font-family="sans-serif" font-size="12" fill="#1f2328">')
+    yield "<title>DRMQ against Kafka and other brokers</title>"
+    yield f'<rect width="{width}" height="{y}" fill="#fff"/>'
+    yield from body
     yield "</svg>"
 
 
-def main():
+def main() -> None:
     formats = {"table": table, "chart": chart}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("format", choices=formats)

@@ -12,6 +12,7 @@
 #     -B FOLDER   the programs of the older build, which the part "cpu" needs
 #     -t SECONDS  the length of a turn (default 1); each load first runs for five turns as a warm-up
 . "$(dirname "$0")/bench.bash"
+. "$root/tests/bench/peers/servers.bash"
 
 parts=one,stream,three,cpu baseline='' turn=1 rounds=7 messages=500000 common=()
 while getopts p:B:t:d:n:r:b: option; do
@@ -28,75 +29,10 @@ wants() { [[ ,$parts, == *,$1,* ]]; }
 ! wants cpu || [ -x "$baseline/drmqd" ] || die "the part cpu needs -B with a directory that has the older drmqd"
 OPTIND=1
 bench_begin transactions "${common[@]}"
-"$root/tests/lib/deps.sh" --only-check java
-"$root/tests/lib/fetch-jars.sh" "$root/tests/reference/kafka.pom.xml" "$root/build/kafka" >&2
-
-java=(java -cp "$root/build/kafka/*" -XX:-UsePerfData -Djava.net.preferIPv4Stack=true)
-coproc CLIENT { exec "${java[@]}" -Xms1g -Xmx1g -XX:+UseParallelGC "$root/tests/bench/TransactionBench.java" 2>"$work/client.log"; }
-exec {from_client}<&"${CLIENT[0]}" {to_client}>&"${CLIENT[1]}"
-started+=("$!")
-disown
-
-# client COMMAND [ARGUMENT]... prints the client's result.
-client() {
-        local result
-
-        echo "$*" >&"$to_client"
-        read -r -t 180 result <&"$from_client" || die "the client has failed: $(tail -n 20 "$work/client.log")"
-        echo "$result"
-}
-
-# start_kafka N starts brokers with Kafka's default settings and heap, and sets $kafka_address and $kafka_pids.
-start_kafka() {
-        local n=$1 i ports voters='' directory deadline=$((SECONDS + 300))
-
-        mapfile -t ports < <(cluster_ports $((2 * n)))
-        for ((i = 0; i < n; i++)); do voters+=${voters:+,}$i@127.0.0.1:${ports[n + i]}; done
-        kafka_address=127.0.0.1:${ports[0]} kafka_pids=()
-        for ((i = 0; i < n; i++)); do
-                directory=$work/kafka-$n-$i
-                cat >"$directory.properties" <<END
-process.roles=broker,controller
-node.id=$i
-controller.quorum.voters=$voters
-listeners=PLAINTEXT://127.0.0.1:${ports[i]},CONTROLLER://127.0.0.1:${ports[n + i]}
-controller.listener.names=CONTROLLER
-log.dirs=$directory
-initial.broker.registration.timeout.ms=300000
-default.replication.factor=$n
-min.insync.replicas=$((n / 2 + 1))
-offsets.topic.replication.factor=$n
-transaction.state.log.replication.factor=$n
-transaction.state.log.min.isr=$((n / 2 + 1))
-END
-                "${java[@]}" -XX:TieredStopAtLevel=1 kafka.tools.StorageTool format --config "$directory.properties" \
-                        --cluster-id cmVmZXJlbmNlLWthZmthIQ >"$directory.log" 2>&1 || die "$(cat "$directory.log")"
-                "${java[@]}" -Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
-                        kafka.Kafka "$directory.properties" >"$directory.log" 2>&1 </dev/null &
-                kafka_pids+=("$!") started+=("$!")
-                disown
-        done
-        for ((i = 0; i < n; i++)); do
-                until is_listening "${ports[i]}"; do
-                        if [ ! -e "/proc/${kafka_pids[i]}" ] || [ "$SECONDS" -ge "$deadline" ]; then
-                                die "Kafka does not start: $(tail -n 20 "$work/kafka-$n-$i.log")"
-                        fi
-                        sleep 0.2
-                done
-        done
-}
-is_listening() { (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
-
-# stop_brokers PID...
-stop_brokers() {
-        local pid
-
-        for pid; do
-                kill -KILL "$pid"
-                wait_gone "$pid"
-                mapfile -t started < <(printf '%s\n' "${started[@]}" | grep -vx "$pid")
-        done
-}
+trap 'servers_keep; bench_end' EXIT
+kafka_fetch
+client_source=$root/tests/bench/TransactionBench.java
+server_start client-1
 
 # create TOPIC PARTITIONS ADDRESS...
 create() {
@@ -178,24 +114,26 @@ compare_cpu() {
 
 if wants one || wants stream; then
         start_node node
-        start_kafka 1
+        server_start kafka-1
+        kafka_address=$(server_address kafka-1)
         if wants one; then compare_commits "one node" ">=1" "$node_address"; fi
         if wants stream; then
                 compare_streams DRMQ ">=0.9" "$node_address"
                 compare_streams Kafka - "$kafka_address"
         fi
         client close >/dev/null
-        stop_brokers "$node_pid" "${kafka_pids[@]}"
-        rm -rf "$work/node" "$work"/kafka-*
+        kill_node KILL
+        unset 'started[-1]'
+        rm -rf "$work/node"
+        server_stop kafka-1
 fi
 if wants three; then
-        bench_cluster 3
-        start_kafka 3
+        server_start drmq-3
+        server_start kafka-3
+        kafka_address=$(server_address kafka-3)
         compare_commits "three nodes" - "$DRMQ_BROKERS"
         client close >/dev/null
-        cluster_teardown
-        stop_brokers "${kafka_pids[@]}"
-        rm -rf "$cluster" "$work"/kafka-*
+        servers_keep client-1
 fi
 if wants cpu; then compare_cpu; fi
 note_load "after $SECONDS s"
