@@ -925,7 +925,7 @@ CONTRACT(a_timer_may_be_moved_and_cancelled) {
         ASSERT_OK(io_timer_set(w->io, &timers[0].timer, begin + 20 * USEC_PER_MSEC));
         ASSERT_OK(io_timer_set(w->io, &timers[2].timer, begin + 10 * USEC_PER_MSEC));
         io_timer_cancel(w->io, &timers[1].timer);
-        WAIT_FOR(io_now(w->io) > begin + 40 * USEC_PER_MSEC);
+        WAIT_FOR(n_fired >= 2 && io_now(w->io) > begin + 40 * USEC_PER_MSEC);
 
         ASSERT_EQ(n_fired, 2);
         ASSERT_EQ(timers[2].place, 1);
