@@ -67,6 +67,8 @@ _arguments -C -s -S \
         '*--transactional-id=[acl allow, revoke\: transactional ids; repeatable]:pattern: ' \
         '--expires=[tokens create\: expire after TIME (default never)]:time: ' \
         '--label=[tokens create\: a note for tokens list]:text: ' \
+        '--read=[tokens create\: it can only read TOPIC]:topic: ' \
+        '--write=[tokens create\: it can only write to TOPIC]:topic: ' \
         '--cron=[schedules add\: fire at these times]:cron: ' \
         '--zone=[schedules add\: time zone of --cron (default UTC)]:zone: ' \
         '--every=[schedules add\: fire at this interval]:every: ' \

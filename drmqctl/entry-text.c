@@ -113,6 +113,7 @@ static void describe_access(struct byte_reader *b, char *line, size_t n_line) {
                 [ACCESS_OP_USER_REMOVE] = "remove user",
                 [ACCESS_OP_RULE] = "set a permission of user",
                 [ACCESS_OP_TOKEN] = "create a token of user",
+                [ACCESS_OP_TOKEN_LIMITED] = "create a limited token of user",
         };
         struct byte_reader head = *b;
         const uint8_t op = byte_reader_u8(&head);

@@ -253,6 +253,8 @@ static const struct option_spec options[] = {
           "tokens create: expire after TIME (default never)",
           true },
         { ARG_LABEL, "label", "TEXT", "tokens create: a note for tokens list", true },
+        { ARG_TOKEN_READ, "read", "TOPIC", "tokens create: it can only read TOPIC", true },
+        { ARG_TOKEN_WRITE, "write", "TOPIC", "tokens create: it can only write to TOPIC", true },
         { ARG_QUOTA_PRODUCE,
           "produce",
           "RATE",
@@ -321,7 +323,7 @@ static const int passwd_options[] = { ARG_NO_PASSWORD, 0 };
 static const int acl_options[] = {
         ARG_TOPIC_PATTERN, ARG_GROUP_PATTERN, ARG_TRANSACTION_PATTERN, 0
 };
-static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, 0 };
+static const int token_options[] = { ARG_EXPIRES, ARG_LABEL, ARG_TOKEN_READ, ARG_TOKEN_WRITE, 0 };
 static const int quota_options[] = {
         ARG_QUOTA_PRODUCE, ARG_QUOTA_CONSUME, ARG_QUOTA_REQUESTS, ARG_QUOTA_CONNECTIONS, 0
 };
@@ -978,7 +980,8 @@ static const struct verb verbs[] = {
           "print a new bearer token with the rights of a user",
           tokens_create,
           .example = "tokens create billing --expires 90d",
-          .details = "The token is shown only once." },
+          .details =
+                  "The token is shown only once. With --read or --write, it also works in a URL of the gateway." },
         { "tokens revoke",
           "ID",
           1,

@@ -23,6 +23,7 @@ static enum drmq_role arg_role;
 static bool arg_no_password;
 static const char *arg_password_file, *arg_label;
 static usec_t arg_expires_usec;
+static struct drmq_token_limit arg_limit;
 static struct drmq_rule *arg_rules;
 static size_t arg_n_rules, arg_n_rules_allocated;
 
@@ -42,6 +43,14 @@ int users_parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_LABEL:
                 arg_label = value;
+                return 0;
+        case ARG_TOKEN_READ:
+        case ARG_TOKEN_WRITE:
+                if (arg_limit.topic)
+                        return options_error(o, "A token can have only one --read or --write");
+                arg_limit = (struct drmq_token_limit){ value,
+                                                       id == ARG_TOKEN_READ ? DRMQ_RIGHT_READ
+                                                                            : DRMQ_RIGHT_WRITE };
                 return 0;
         case ARG_EXPIRES:
                 r = options_duration(o, value, &arg_expires_usec);
@@ -340,8 +349,13 @@ int tokens_create(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const char *token;
         uint64_t id;
-        const int r =
-                drmq_token_create(v->client, args[0], arg_label, arg_expires_usec, &token, &id);
+        const int r = drmq_token_create_limited(v->client,
+                                                args[0],
+                                                arg_label,
+                                                arg_expires_usec,
+                                                arg_limit.topic ? &arg_limit : NULL,
+                                                &token,
+                                                &id);
 
         (void) n_args;
         if (r < 0)
@@ -372,13 +386,16 @@ int tokens_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "ID", "id", OUTPUT_TEXT },           { "USER", "user", OUTPUT_TEXT },
                 { "CREATED", "created", OUTPUT_TIME }, { "EXPIRES", "expires", OUTPUT_TIME },
-                { "LABEL", "label", OUTPUT_TEXT },
+                { "LABEL", "label", OUTPUT_TEXT },     { "RIGHT", "right", OUTPUT_TEXT },
+                { "TOPIC", "topic", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
         const struct drmq_token_info *tokens;
+        const struct drmq_token_limit *limits;
         size_t n;
-        const int r = drmq_tokens_list(v->client, n_args > 0 ? args[0] : NULL, &tokens, &n);
+        const int r = drmq_tokens_list_limits(
+                v->client, n_args > 0 ? args[0] : NULL, &tokens, &limits, &n);
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list the tokens");
@@ -390,6 +407,10 @@ int tokens_list(char **args, size_t n_args, void *userdata) {
                 output_time(o, tokens[i].created_ms);
                 output_time(o, tokens[i].expires_ms);
                 output_text(o, tokens[i].label[0] ? tokens[i].label : NULL);
+                output_text(o,
+                            limits[i].topic[0] ? right_names[limits[i].right == DRMQ_RIGHT_WRITE]
+                                               : NULL);
+                output_text(o, limits[i].topic[0] ? limits[i].topic : NULL);
         }
         return show(v, o);
 }

@@ -16,6 +16,8 @@ enum {
         ARG_TRANSACTION_PATTERN,
         ARG_EXPIRES,
         ARG_LABEL,
+        ARG_TOKEN_READ,
+        ARG_TOKEN_WRITE,
         _ARG_USERS_END,
 };
 

@@ -1000,6 +1000,9 @@ struct drmq_caller_info {
         enum drmq_role role;
         const char *anonymous; /* auth.anonymous on the node */
         const char *note;      /* why a caller with a valid certificate is anonymous, or "" */
+        /* After a login with a limited token, its topic and its enum drmq_right. Otherwise "" and 0. */
+        const char *token_topic;
+        unsigned token_right;
 };
 int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret);
 
@@ -1060,6 +1063,25 @@ int drmq_token_create(drmq_client *c,
                       uint64_t lifetime_usec,
                       const char **ret_token,
                       uint64_t *ret_id);
+/* A limited token can only read, or only write, one topic, and only while its user may. */
+struct drmq_token_limit {
+        const char *topic; /* in a list, "" if the token has no limit */
+        unsigned right;    /* DRMQ_RIGHT_READ or DRMQ_RIGHT_WRITE */
+};
+/* Like drmq_token_create(). @limit may be NULL. Return: 0; -EOPNOTSUPP the cluster is too old. */
+int drmq_token_create_limited(drmq_client *c,
+                              const char *user,
+                              const char *label,
+                              uint64_t lifetime_usec,
+                              const struct drmq_token_limit *limit,
+                              const char **ret_token,
+                              uint64_t *ret_id);
+/* Like drmq_tokens_list(), with one limit for each token. */
+int drmq_tokens_list_limits(drmq_client *c,
+                            const char *user,
+                            const struct drmq_token_info **ret,
+                            const struct drmq_token_limit **ret_limits,
+                            size_t *ret_n);
 int drmq_token_revoke(drmq_client *c, uint64_t id);
 
 /* For how many microseconds from now a node will delay this client's requests because of a quota, as of the

@@ -132,12 +132,22 @@ _public_ int drmq_token_create(drmq_client *c,
                                uint64_t lifetime_usec,
                                const char **ret_token,
                                uint64_t *ret_id) {
+        return drmq_token_create_limited(c, user, label, lifetime_usec, NULL, ret_token, ret_id);
+}
+
+_public_ int drmq_token_create_limited(drmq_client *c,
+                                       const char *user,
+                                       const char *label,
+                                       uint64_t lifetime_usec,
+                                       const struct drmq_token_limit *limit,
+                                       const char **ret_token,
+                                       uint64_t *ret_id) {
         Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
         uint8_t random[TOKEN_RANDOM_BYTES], hash[AUTH_PROOF_BYTES];
         char text[TOKEN_TEXT_BYTES];
         int r;
 
-        assert_return(c && user && ret_token, -EINVAL);
+        assert_return(c && user && ret_token && (!limit || limit->topic), -EINVAL);
 
         io_random(c->io, random, sizeof(random));
         q.token_id = io_random_u64(c->io) | 1;
@@ -147,7 +157,12 @@ _public_ int drmq_token_create(drmq_client *c,
         q.token_hash = (ProtobufCBinaryData){ sizeof(hash), hash };
         q.lifetime_ms = lifetime_usec / USEC_PER_MSEC + (lifetime_usec % USEC_PER_MSEC != 0);
         q.label = (char *) (label ?: "");
-        r = change(c, CHANGE(TOKEN_CREATE), user, &q);
+        if (limit) {
+                q.token_topic = (char *) limit->topic;
+                q.token_right = limit->right;
+        }
+        /* An older node would ignore the new fields, but it rejects the new change. */
+        r = change(c, limit ? CHANGE(TOKEN_LIMITED) : CHANGE(TOKEN_CREATE), user, &q);
         if (r < 0)
                 return r;
 
@@ -176,6 +191,7 @@ struct listing {
         struct drmq_user_info *users;
         struct drmq_rule *rules;
         struct drmq_token_info *tokens;
+        struct drmq_token_limit *limits;
         size_t n_users, n_rules, n_tokens;
 };
 
@@ -210,7 +226,8 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
         l->users = client_keep(l->client, m->n_user * sizeof(*l->users));
         l->rules = client_keep(l->client, m->n_rule * sizeof(*l->rules));
         l->tokens = client_keep(l->client, m->n_token * sizeof(*l->tokens));
-        if (!l->caller || !l->users || !l->rules || !l->tokens)
+        l->limits = client_keep(l->client, m->n_token * sizeof(*l->limits));
+        if (!l->caller || !l->users || !l->rules || !l->tokens || !l->limits)
                 return client_no_memory(l->client);
 
         *l->caller = (struct drmq_caller_info){
@@ -218,6 +235,8 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                 .role = (enum drmq_role) m->caller_role,
                 .anonymous = keep(l, m->anonymous),
                 .note = keep(l, m->caller_note),
+                .token_topic = keep(l, m->caller_topic),
+                .token_right = m->caller_right,
         };
         for (size_t i = 0; i < m->n_user; i++)
                 take_user(l, m->user[i]);
@@ -236,6 +255,9 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                         .created_ms = m->token[i]->created_ms,
                         .expires_ms = m->token[i]->expires_ms,
                 };
+        for (size_t i = 0; i < m->n_token; i++)
+                l->limits[i] = (struct drmq_token_limit){ keep(l, m->token[i]->topic),
+                                                          m->token[i]->right };
         return l->failed ? client_no_memory(l->client) : 0;
 }
 
@@ -304,15 +326,26 @@ _public_ int drmq_tokens_list(drmq_client *c,
                               const char *user,
                               const struct drmq_token_info **ret,
                               size_t *ret_n) {
+        const struct drmq_token_limit *limits;
+
+        return drmq_tokens_list_limits(c, user, ret, &limits, ret_n);
+}
+
+_public_ int drmq_tokens_list_limits(drmq_client *c,
+                                     const char *user,
+                                     const struct drmq_token_info **ret,
+                                     const struct drmq_token_limit **ret_limits,
+                                     size_t *ret_n) {
         struct listing l;
         int r;
 
-        assert_return(c && ret && ret_n, -EINVAL);
+        assert_return(c && ret && ret_limits && ret_n, -EINVAL);
 
         r = list(c, LIST(TOKENS), user, &l);
         if (r < 0)
                 return r;
         *ret = l.tokens;
+        *ret_limits = l.limits;
         *ret_n = l.n_tokens;
         return 0;
 }

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "api/api.h"
+#include "api/start-offsets.h"
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "client/consumer.h"
@@ -736,6 +737,13 @@ _public_ int drmq_consumer_committed(drmq_consumer *k,
         if (r >= 0)
                 *ret_offset = c.offset;
         return r;
+}
+
+int subscription_set_starts(drmq_consumer *k,
+                            const char *topic,
+                            const uint64_t *offsets,
+                            size_t n) {
+        return k->consumer ? consumer_start_at(k->consumer, topic, offsets, n) : -ENOENT;
 }
 
 _public_ int drmq_consumer_position(drmq_consumer *k,

@@ -139,6 +139,8 @@ struct subscription {
         size_t n_wanted;
         enum consumer_from from;
         int64_t value;
+        uint64_t *starts; /* by partition number; they override the two fields above */
+        size_t n_starts;
         enum subscription_state state;
         bool was_read;      /* has been READING: what comes now are later partitions */
         bool is_late;       /* was not there: it is waited for, whatever becomes of single calls */

@@ -42,6 +42,7 @@ void subscription_free(struct subscription *s) {
                 map_remove(&k->topics, &s->by_topic);
         list_remove(&s->link);
         mem_free(s->topic);
+        mem_free(s->starts);
         mem_free(s->wanted);
         mem_free(s);
 }
@@ -370,6 +371,8 @@ static void subscription_on_positions(struct subscription *s,
 
 /* Whether "the first there is" is what was asked for. */
 static bool subscription_wants_begin(const struct subscription *s, size_t i) {
+        if (s->resolving[i]->number < s->n_starts)
+                return false;
         return s->was_read || s->from == CONSUMER_FROM_BEGINNING ||
                (s->from == CONSUMER_FROM_POSITION && s->bounds[i].position == UINT64_MAX);
 }
@@ -377,6 +380,8 @@ static bool subscription_wants_begin(const struct subscription *s, size_t i) {
 static uint64_t subscription_first_offset(const struct subscription *s, size_t i) {
         uint64_t begin = s->bounds[i].begin, end = s->bounds[i].end;
 
+        if (s->resolving[i]->number < s->n_starts)
+                return s->starts[s->resolving[i]->number];
         if (s->was_read) /* added later: nothing of it is missed */
                 return begin;
 

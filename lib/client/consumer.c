@@ -460,6 +460,21 @@ bool consumer_is_at_end(const struct consumer *k) {
         return true;
 }
 
+int consumer_start_at(struct consumer *k, const char *topic, const uint64_t *offsets, size_t n) {
+        struct subscription *s = subscription_find(k, topic);
+
+        if (!s)
+                return -ENOENT;
+        assert(!s->starts && n > 0);
+
+        s->starts = new (uint64_t, n);
+        if (!s->starts)
+                return -ENOMEM;
+        memcpy(s->starts, offsets, n * sizeof(*offsets));
+        s->n_starts = n;
+        return 0;
+}
+
 int consumer_position(const struct consumer *k,
                       const char *topic,
                       uint32_t partition,

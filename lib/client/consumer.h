@@ -129,6 +129,9 @@ int consumer_subscribe(struct consumer *k,
                        size_t n,
                        enum consumer_from from,
                        int64_t value);
+/* Call it right after consumer_subscribe(): partition i starts at @offsets[i], if i < @n.
+ * Return: 0; -ENOENT not subscribed; -ENOMEM. */
+int consumer_start_at(struct consumer *k, const char *topic, const uint64_t *offsets, size_t n);
 /* Return: 1 its partitions are known and are being read; 0 it waits for a topic that does not
  * exist; -EINPROGRESS not known yet; -ENOENT no such topic; -ENXIO no such partition; another error,
  * -EAGAIN where nobody leads. The subscription is gone after an error but -EINPROGRESS. */

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/format.h"
@@ -345,6 +346,20 @@ static char *without_zero_fraction(char *text) {
         return text;
 }
 
+/* Also accepts "5000.0" and "5e3". Changes @text. */
+static bool parse_whole_number(char *text, int64_t *ret) {
+        char *end;
+        double x;
+
+        if (!strpbrk(text, "eE"))
+                return parse_int64(without_zero_fraction(text), ret) >= 0;
+        x = strtod(text, &end);
+        if (*end || end == text || text[strspn(text, "0123456789.eE+-")] || x < 0 || x > 0x1p53)
+                return false;
+        *ret = (int64_t) x;
+        return (double) *ret >= x;
+}
+
 static int read_partition(struct json_message *m, struct json_text v) {
         int64_t partition;
         char *text;
@@ -354,8 +369,8 @@ static int read_partition(struct json_message *m, struct json_text v) {
         r = read_text(m, v, FIELD_PARTITION, &text, &n);
         if (r < 0 || !text)
                 return r;
-        if (strlen(text) != n || parse_int64(without_zero_fraction(text), &partition) < 0 ||
-            partition < 0 || partition >= DRMQ_PARTITION_ANY)
+        if (strlen(text) != n || !parse_whole_number(text, &partition) || partition < 0 ||
+            partition >= DRMQ_PARTITION_ANY)
                 return reject(m, "\"partition\" is not a valid partition number");
         m->outgoing.partition = (uint32_t) partition;
         return 0;
@@ -436,8 +451,7 @@ read_duration(struct json_message *m, struct json_text v, enum field field, int6
         r = read_text(m, v, field, &text, &n);
         if (r < 0 || !text)
                 return r;
-        if (is_string(v) || parse_int64(without_zero_fraction(text), ms) < 0 || *ms < 0 ||
-            *ms > JSON_DURATION_MAX_MS)
+        if (is_string(v) || !parse_whole_number(text, ms) || *ms < 0 || *ms > JSON_DURATION_MAX_MS)
                 return reject(
                         m,
                         "\"delay_ms\" and \"ttl_ms\" must be whole numbers of milliseconds, up to 10 years");
@@ -498,8 +512,8 @@ static int read_priority(struct json_message *m, const struct fields *f) {
         if (!is_set(v) && !f->has_two_priorities)
                 return 0;
         if (!f->has_two_priorities && read_text(m, v, FIELD_PRIORITY, &text, &n) >= 0 && text &&
-            strlen(text) == n && parse_int64(without_zero_fraction(text), &priority) >= 0 &&
-            priority >= 0 && priority <= DRMQ_PRIORITY_MAX) {
+            strlen(text) == n && parse_whole_number(text, &priority) && priority >= 0 &&
+            priority <= DRMQ_PRIORITY_MAX) {
                 m->priority = (unsigned) priority;
                 return 0;
         }

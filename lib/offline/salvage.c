@@ -482,8 +482,11 @@ static int append_shards(struct writer_log *l, const struct state *topics) {
 
 /* The new logs may have operations that need the old cluster's feature level. */
 static int append_feature_level(struct writer_log *l, const struct state *topics) {
-        const uint64_t level = MAX(topics->cluster.feature_level,
-                                   access_is_used(topics) ? (uint64_t) FEATURE_LEVEL_ACCESS : 0);
+        const uint64_t level =
+                MAX(topics->cluster.feature_level,
+                    limited_tokens_are_used(topics) ? (uint64_t) FEATURE_LEVEL_LIMITED_TOKENS
+                    : access_is_used(topics)        ? (uint64_t) FEATURE_LEVEL_ACCESS
+                                                    : 0);
         struct byte_writer w = {};
 
         if (level < FEATURE_LEVEL_POLICIES && topics->cluster.settings.n_nodes == 0)

@@ -38,6 +38,7 @@ static void token_free(struct access *a, struct access_token *t) {
         list_remove(&t->in_user);
         t->user->n_tokens--;
         mem_free(t->label);
+        mem_free(t->topic);
         mem_free(t);
 }
 
@@ -141,6 +142,10 @@ bool access_pattern_is_valid(enum access_resource resource, const char *pattern)
                 pattern[strspn(pattern, NAME_CHARACTERS "*")] == '\0');
 }
 
+bool access_limit_is_valid(const char *topic, uint64_t right) {
+        return topic_name_is_valid(topic) && (right == RIGHT_READ || right == RIGHT_WRITE);
+}
+
 const char *access_role_name(enum access_role role) {
         return role == ROLE_ADMIN ? "admin" : role == ROLE_MONITOR ? "monitor" : "user";
 }
@@ -167,6 +172,10 @@ static void write_token(struct byte_writer *w, const struct access_token *t) {
         byte_writer_uleb(w, (uint64_t) t->created_ms);
         byte_writer_uleb(w, (uint64_t) t->expires_ms);
         byte_writer_string(w, t->label);
+        if (t->topic) {
+                byte_writer_string(w, t->topic);
+                byte_writer_uleb(w, t->right);
+        }
 }
 
 void access_write_user(struct byte_writer *w, const struct access_user *u) {
@@ -192,7 +201,7 @@ void access_write_rule(struct byte_writer *w,
 }
 
 void access_write_token(struct byte_writer *w, const struct access_token *t) {
-        write_op(w, ACCESS_OP_TOKEN);
+        write_op(w, t->topic ? ACCESS_OP_TOKEN_LIMITED : ACCESS_OP_TOKEN);
         write_token(w, t);
 }
 
@@ -281,18 +290,22 @@ static struct access_user *read_name(const struct access *a, struct byte_reader 
         return name ? access_find_user(a, name) : NULL;
 }
 
-static int read_token(struct access *a, struct byte_reader *b) {
+static int read_token(struct access *a, struct byte_reader *b, bool is_limited) {
         struct access_user *u = read_name(a, b);
         const uint64_t id = byte_reader_le64(b);
         const uint8_t *hash = byte_reader_take(b, ACCESS_HASH_BYTES);
         const uint64_t created_ms = byte_reader_uleb(b);
         const uint64_t expires_ms = byte_reader_uleb(b);
         _cleanup_(mem_freep) char *label = byte_reader_string(b, ACCESS_LABEL_MAX);
+        _cleanup_(mem_freep) char *topic =
+                is_limited ? byte_reader_string(b, TOPIC_NAME_MAX) : NULL;
+        const uint64_t right = is_limited ? byte_reader_uleb(b) : 0;
         struct access_token *t;
 
         if (b->failed)
                 return byte_reader_result(b);
-        if (id == 0 || created_ms > INT64_MAX || expires_ms > INT64_MAX)
+        if (id == 0 || created_ms > INT64_MAX || expires_ms > INT64_MAX ||
+            (is_limited && !access_limit_is_valid(topic, right)))
                 return -EBADMSG;
         if (!u || access_find_token(a, id))
                 return 0;
@@ -306,6 +319,8 @@ static int read_token(struct access *a, struct byte_reader *b) {
         t->created_ms = (int64_t) created_ms;
         t->expires_ms = (int64_t) expires_ms;
         t->label = TAKE_PTR(label);
+        t->topic = TAKE_PTR(topic);
+        t->right = (unsigned) right;
         (void) map_insert(&a->tokens, &t->id, &t->by_id, NULL);
         list_append(&u->tokens, &t->in_user);
         u->n_tokens++;
@@ -329,7 +344,9 @@ int access_apply(struct access *a, struct byte_reader *b) {
                 u = read_name(a, b);
                 return read_rule(a, b, u, byte_reader_uleb(b));
         case ACCESS_OP_TOKEN:
-                return read_token(a, b);
+                return read_token(a, b, /* is_limited= */ false);
+        case ACCESS_OP_TOKEN_LIMITED:
+                return read_token(a, b, /* is_limited= */ true);
         case ACCESS_OP_TOKEN_REMOVE:
                 t = access_find_token(a, byte_reader_le64(b));
                 if (t)
@@ -356,6 +373,26 @@ static void write_rules(struct byte_writer *w, const struct map *rules) {
         }
 }
 
+static size_t count_limited_tokens(const struct access *a) {
+        size_t count = 0;
+
+        MAP_FOREACH(&a->tokens, n)
+                count += CONTAINER_OF(n, struct access_token, by_id)->topic != NULL;
+        return count;
+}
+
+static void write_tokens(struct byte_writer *w, const struct access *a, bool are_limited) {
+        const size_t n_limited = count_limited_tokens(a);
+
+        byte_writer_uleb(w, are_limited ? n_limited : a->tokens.n_nodes - n_limited);
+        MAP_FOREACH(&a->tokens, n) {
+                const struct access_token *t = CONTAINER_OF(n, struct access_token, by_id);
+
+                if ((t->topic != NULL) == are_limited)
+                        write_token(w, t);
+        }
+}
+
 void access_encode(const struct state *s, struct byte_writer *w) {
         const struct access *a = &s->access;
 
@@ -370,9 +407,7 @@ void access_encode(const struct state *s, struct byte_writer *w) {
                 byte_writer_uleb(w, u->id);
                 byte_writer_uleb(w, u->n_revocations);
         }
-        byte_writer_uleb(w, a->tokens.n_nodes);
-        MAP_FOREACH(&a->tokens, n)
-                write_token(w, CONTAINER_OF(n, struct access_token, by_id));
+        write_tokens(w, a, /* are_limited= */ false);
 }
 
 static int decode_user(struct access *a, struct byte_reader *b) {
@@ -399,7 +434,7 @@ int access_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_user(a, b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = read_token(a, b);
+                r = read_token(a, b, /* is_limited= */ false);
         return r;
 }
 
@@ -440,5 +475,21 @@ int transaction_rules_decode(struct state *s, struct byte_reader *b) {
                 for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                         r = read_rule(&s->access, b, u, RESOURCE_TRANSACTION);
         }
+        return r;
+}
+
+bool limited_tokens_are_used(const struct state *s) {
+        return count_limited_tokens(&s->access) > 0;
+}
+
+void limited_tokens_encode(const struct state *s, struct byte_writer *w) {
+        write_tokens(w, &s->access, /* are_limited= */ true);
+}
+
+int limited_tokens_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = read_token(&s->access, b, /* is_limited= */ true);
         return r;
 }

@@ -16,6 +16,7 @@
  *     rule          user, resource, pattern, rights (0 removes the rule)
  *     token         user, id (8 bytes), hash (32 bytes), created ms, expires ms, label
  *     token remove  id (8 bytes)
+ *     limited token the fields of a token, topic, right
  */
 
 #include "base/bytes.h"
@@ -26,6 +27,8 @@
 #define FEATURE_LEVEL_ACCESS 7u
 /* A verifier may be a credential for each hash. */
 #define FEATURE_LEVEL_CREDENTIALS 8u
+/* A token may be limited to one right on one topic. */
+#define FEATURE_LEVEL_LIMITED_TOKENS 8u
 
 #define USER_NAME_MAX 128u
 #define USER_NAME_RULE "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', or uid:NUMBER"
@@ -49,6 +52,7 @@ enum access_op {
         ACCESS_OP_RULE = 3,
         ACCESS_OP_TOKEN = 4,
         ACCESS_OP_TOKEN_REMOVE = 5,
+        ACCESS_OP_TOKEN_LIMITED = 6,
 };
 
 /* The values of the next four enums are also those of drmq.proto and drmq.h. */
@@ -113,6 +117,8 @@ struct access_token {
         int64_t created_ms;
         int64_t expires_ms; /* 0: never */
         char *label;
+        char *topic;    /* NULL: the token has all rights of its user */
+        unsigned right; /* with a topic: RIGHT_READ or RIGHT_WRITE */
 };
 
 struct access {
@@ -138,6 +144,7 @@ access_rule_rights(const struct access_user *u, enum access_resource resource, c
 
 bool user_name_is_valid(const char *name);
 bool access_pattern_is_valid(enum access_resource resource, const char *pattern);
+bool access_limit_is_valid(const char *topic, uint64_t right);
 bool access_pattern_matches(const char *pattern, const char *name);
 const char *access_role_name(enum access_role role);
 const char *access_resource_name(enum access_resource resource);
@@ -166,3 +173,8 @@ int access_decode(struct state *s, struct byte_reader *b);
 bool transaction_rules_are_used(const struct state *s);
 void transaction_rules_encode(const struct state *s, struct byte_writer *w);
 int transaction_rules_decode(struct state *s, struct byte_reader *b);
+/* Limited tokens are only in a section of their own, so a reader that misses it loses the tokens and not their
+ * limits. */
+bool limited_tokens_are_used(const struct state *s);
+void limited_tokens_encode(const struct state *s, struct byte_writer *w);
+int limited_tokens_decode(struct state *s, struct byte_reader *b);

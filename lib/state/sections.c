@@ -53,6 +53,7 @@ static const struct section sections[] = {
           transaction_dependencies_encode,
           transaction_dependencies_decode },
         { 29, queues_are_used, queues_encode, queues_decode },
+        { 31, limited_tokens_are_used, limited_tokens_encode, limited_tokens_decode },
         { 0 },
 };
 

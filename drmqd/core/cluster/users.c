@@ -169,6 +169,31 @@ static enum drmq_error change_rules(const struct change *c) {
         return DRMQ_ERROR_NONE;
 }
 
+static enum drmq_error validate_limit(const struct change *c) {
+        const Drmq__Proto__AccessChangeRequest *q = c->q;
+        const struct grants grants = user_grants(c->user);
+
+        if (broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_LIMITED_TOKENS)
+                return reject(c,
+                              DRMQ_ERROR_UNKNOWN_TYPE,
+                              "A limited token needs feature level %u. Upgrade all nodes",
+                              FEATURE_LEVEL_LIMITED_TOKENS);
+        if (!access_limit_is_valid(q->token_topic, q->token_right))
+                return reject(
+                        c,
+                        DRMQ_ERROR_INVALID_ARGUMENT,
+                        "A limited token needs the name of one topic, and the right read or write");
+        if (!(grants_rights(&grants, RESOURCE_TOPIC, q->token_topic) & q->token_right))
+                return reject(
+                        c,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "User %s may not %s topic \"%s\", so its token could not either. An administrator grants rights with drmqctl acl allow",
+                        q->user,
+                        q->token_right == RIGHT_READ ? "read" : "write to",
+                        q->token_topic);
+        return DRMQ_ERROR_NONE;
+}
+
 /* Also removes all tokens that have expired. */
 static enum drmq_error create_token(const struct change *c) {
         const Drmq__Proto__AccessChangeRequest *q = c->q;
@@ -211,6 +236,10 @@ static enum drmq_error create_token(const struct change *c) {
 
         memcpy(token.hash, q->token_hash.data, sizeof(token.hash));
         token.expires_ms = q->lifetime_ms > 0 ? token.created_ms + (int64_t) q->lifetime_ms : 0;
+        if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED) {
+                token.topic = q->token_topic;
+                token.right = q->token_right;
+        }
         access_write_token(c->w, &token);
         return DRMQ_ERROR_NONE;
 }
@@ -276,6 +305,8 @@ enum drmq_error users_validate_change(struct broker *b,
                 return change_rules(&c);
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
                 return create_token(&c);
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED:
+                return validate_limit(&c) ?: create_token(&c);
         default:
                 return reject(&c,
                               DRMQ_ERROR_UNKNOWN_TYPE,
@@ -390,6 +421,9 @@ static void list_tokens(struct rows *rows, struct access_user *u) {
                 row->created_ms = t->created_ms;
                 row->expires_ms = t->expires_ms;
                 row->label = t->label;
+                if (t->topic)
+                        row->topic = t->topic;
+                row->right = t->right;
         }
 }
 
@@ -461,6 +495,10 @@ void handle_access_list(struct request *r) {
         response.caller = r->conn->principal.name;
         response.caller_note = (char *) conn_certificate_note(r->conn, note);
         response.caller_role = grants.role;
+        if (grants.limit) {
+                response.caller_topic = grants.limit->topic;
+                response.caller_right = grants.limit->right;
+        }
         response.anonymous = (char *) anonymous_access_name(auth_anonymous(r->broker));
         request_answer(r, &response, NULL, 0, NULL, 0);
 }

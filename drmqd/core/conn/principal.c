@@ -116,6 +116,20 @@ grants_of(enum access_role role, unsigned rights, const struct access_user *u) {
         };
 }
 
+struct grants user_grants(const struct access_user *u) {
+        return grants_of(u->role, 0, u);
+}
+
+static struct grants login_grants(const struct conn *c, const struct access_user *u) {
+        const uint64_t id = c->principal.token_id;
+        const struct access_token *t =
+                id != 0 ? access_find_token(auth_state(c->broker), id) : NULL;
+
+        if (!t || !t->topic)
+                return user_grants(u);
+        return (struct grants){ .is_admitted = true, .role = ROLE_USER, .user = u, .limit = t };
+}
+
 bool conn_lacks_certificate(const struct conn *c) {
         return c->broker->auth->requires_certificate && c->stream && !c->stream->is_local &&
                !c->stream->is_encrypted;
@@ -156,7 +170,7 @@ struct grants conn_grants(struct conn *c) {
                 return grants_of(ROLE_MONITOR, 0, NULL);
         case PRINCIPAL_USER:
                 u = valid_user(c);
-                return u ? grants_of(u->role, 0, u) : (struct grants){ 0 };
+                return u ? login_grants(c, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
                 if (anonymous == ANONYMOUS_NONE || conn_lacks_certificate(c))
                         break;
@@ -190,13 +204,27 @@ static unsigned dead_letter_rights(const struct access_user *u, const char *name
         return access_rule_rights(u, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE);
 }
 
-unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name) {
+static unsigned
+rights_without_limit(const struct grants *g, enum access_resource resource, const char *name) {
         unsigned rights = g->rights;
 
         if (g->user && g->role != ROLE_ADMIN) {
                 rights |= access_rule_rights(g->user, resource, name);
                 if (resource == RESOURCE_TOPIC)
                         rights |= dead_letter_rights(g->user, name);
+        }
+        return rights;
+}
+
+unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name) {
+        unsigned rights = 0;
+
+        if (!g->limit)
+                rights = rights_without_limit(g, resource, name);
+        else if (resource == RESOURCE_TOPIC && streq(name, g->limit->topic)) {
+                const struct grants all = user_grants(g->user);
+
+                rights = rights_without_limit(&all, resource, name) & g->limit->right;
         }
         return rights != 0 ? rights | RIGHT_DESCRIBE : 0;
 }
@@ -206,7 +234,7 @@ unsigned grants_group_rights(const struct grants *g, const char *group, const ch
         char owner[TOPIC_NAME_MAX + 1];
         const char *origin = streq(group, REDRIVE_GROUP) ? dead_letter_split(topic, owner) : NULL;
 
-        if (!origin || !(grants_rights(g, RESOURCE_TOPIC, topic) & RIGHT_READ))
+        if (!origin || g->limit || !(grants_rights(g, RESOURCE_TOPIC, topic) & RIGHT_READ))
                 return rights;
         if (grants_rights(g, RESOURCE_TOPIC, origin) & RIGHT_WRITE)
                 rights |= RIGHT_READ;

@@ -45,6 +45,8 @@ struct grants {
         enum access_role role;
         unsigned rights;                /* enum access_right, on every topic and group */
         const struct access_user *user; /* its rules and quotas; NULL: it is no user */
+        /* The limited token that it logged in with, or NULL. With one, the role is ROLE_USER. */
+        const struct access_token *limit;
 };
 
 void principal_set(struct principal *p,
@@ -58,6 +60,8 @@ void principal_expect_password(struct principal *p, const struct access_user *ne
 void conn_init_principal(struct conn *c);
 
 struct grants conn_grants(struct conn *c);
+/* The rights of a login of @u with a password. */
+struct grants user_grants(const struct access_user *u);
 /* Whether the node requires a client certificate, and the client came by plain TCP. A cluster node needs
  * such a port for the other nodes, so the port accepts only them, tickets and the metrics token. */
 bool conn_lacks_certificate(const struct conn *c);

@@ -41,7 +41,7 @@ static const struct state *metadata(const struct check *k) {
 static struct rights_slot *
 cache_slot(const struct check *k, uint64_t partition_id, uint64_t group_id) {
         const uint64_t version = metadata(k)->access.version;
-        const struct access_user *u = k->grants.user;
+        const struct access_user *u = k->grants.limit ? NULL : k->grants.user;
         struct auth *a = k->conn->broker->auth;
         struct rights_slot *slot;
 
@@ -477,7 +477,7 @@ void check_access_list(struct check *k, const void *message) {
         const Drmq__Proto__AccessListRequest *q = message;
 
         if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
-            (!k->grants.user || (q->user[0] && !is_caller(k, q->user))))
+            (!k->grants.user || k->grants.limit || (q->user[0] && !is_caller(k, q->user))))
                 deny_operation(k, "list the cluster's users");
 }
 
@@ -492,6 +492,7 @@ void check_access_change(struct check *k, const void *message) {
         switch (q->change) {
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED:
                 if (is_own)
                         return;
                 break;
@@ -718,6 +719,7 @@ void describe_access_change(const struct broker *b, const void *message, char *d
                 "create a token for",
                 "revoke a token of",
                 "change a SCRAM credential of",
+                "create a limited token for",
         };
         const Drmq__Proto__AccessChangeRequest *q = message;
         const bool has_role = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD ||

@@ -84,6 +84,14 @@ static void report_denial(const struct check *k, const char *operation, char *te
                 (void) snprintf(text, PERMIT_TEXT_MAX, LOGINS_SUSPENDED);
         else if (!k->grants.is_admitted)
                 (void) snprintf(text, PERMIT_TEXT_MAX, "The login of user %s has expired", p->name);
+        else if (k->grants.limit)
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "This token may not %.200s. It is limited to %s topic \"%.200s\", and to the rights of its user",
+                        what,
+                        k->grants.limit->right == RIGHT_READ ? "reading" : "writing to",
+                        k->grants.limit->topic);
         else if (k->name && is_named && k->grants.user)
                 (void) snprintf(
                         text,
@@ -133,7 +141,7 @@ static void decide(struct check *k, const struct request_type *row, const void *
         k->what = row->what;
         if (k->grants.role == ROLE_ADMIN)
                 return;
-        if (k->grants.role < row->role)
+        if (k->grants.role < row->role || (k->grants.limit && !row->serves_limited))
                 k->error = DRMQ_ERROR_NOT_PERMITTED;
         else if (row->check)
                 row->check(k, message);

@@ -31,31 +31,31 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         /* Topics and messages */
         [FRAME_METADATA] = {
                 .name = "metadata", .client = handle_metadata,
-                .what = "use this cluster", .role = ROLE_USER, .is_change = true,
+                .what = "use this cluster", .role = ROLE_USER, .serves_limited = true, .is_change = true,
                 .descriptor = MESSAGE(metadata), .check = check_metadata, .describe = describe_metadata },
         [FRAME_PRODUCE] = {
                 .name = "produce", .client = handle_produce, .stages = HELD_HANDING_OVER,
-                .what = "produce", .role = ROLE_USER,
+                .what = "produce", .role = ROLE_USER, .serves_limited = true,
                 .descriptor = MESSAGE(produce), .check = check_produce },
         [FRAME_PRODUCE_ONCE] = {
                 .name = "produce_once", .client = handle_produce, .stages = HELD_HANDING_OVER,
-                .what = "produce", .role = ROLE_USER,
+                .what = "produce", .role = ROLE_USER, .serves_limited = true,
                 .descriptor = MESSAGE(produce), .check = check_produce },
         [FRAME_FETCH] = {
                 .name = "fetch", .client = handle_fetch, .stages = SERVED_HANDING_OVER,
-                .what = "consume", .role = ROLE_USER,
+                .what = "consume", .role = ROLE_USER, .serves_limited = true,
                 .check = check_fetch },
         [FRAME_OFFSETS] = {
                 .name = "offsets", .client = handle_offsets,
-                .what = "look up offsets", .role = ROLE_USER,
+                .what = "look up offsets", .role = ROLE_USER, .serves_limited = true,
                 .descriptor = MESSAGE(offsets), .check = check_offsets },
         [FRAME_PARTITION] = {
                 .name = "partition", .client = handle_partition, .peer = handle_partition,
-                .what = "describe partitions", .role = ROLE_USER,
+                .what = "describe partitions", .role = ROLE_USER, .serves_limited = true,
                 .descriptor = MESSAGE(partition), .check = check_partition },
         [FRAME_TOPIC_CREATE] = {
                 .name = "topic_create", .client = handle_topic_create, .peer = handle_topic_create,
-                .what = "create topics", .role = ROLE_USER, .is_change = true,
+                .what = "create topics", .role = ROLE_USER, .serves_limited = true, .is_change = true,
                 .descriptor = MESSAGE(topic_create), .check = check_topic_create,
                 .describe = describe_topic_create },
         [FRAME_TOPIC_ALTER] = {
@@ -253,7 +253,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "log in", .role = ROLE_USER },
         [FRAME_ACCESS_LIST] = {
                 .name = "access_list", .client = handle_access_list,
-                .what = "list the cluster's users", .role = ROLE_USER,
+                .what = "list the cluster's users", .role = ROLE_USER, .serves_limited = true,
                 .descriptor = MESSAGE(access_list), .check = check_access_list },
         [FRAME_ACCESS_CHANGE] = {
                 .name = "access_change", .client = handle_access_change, .peer = handle_access_change,

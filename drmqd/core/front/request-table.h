@@ -37,6 +37,7 @@ struct request_type {
         const char *what;      /* completes "may not" and "requested to" */
         enum access_role role; /* the lowest one that may make the request */
         bool is_change;        /* it is audited */
+        bool serves_limited;   /* a login with a limited token may make it too */
         /* Of the message that the next two get. NULL: they get none. */
         const ProtobufCMessageDescriptor *descriptor;
         /* Optional: checks topics and groups. It is not called for an administrator. */
