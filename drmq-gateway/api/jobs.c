@@ -129,9 +129,10 @@ static void change_done(struct change *x) {
 }
 
 static int parse_id(const json_t *id, struct drmq_job_id *ret) {
-        if (json_is_integer(id) && json_integer_value(id) >= 0) {
-                *ret = (struct drmq_job_id){ DRMQ_PARTITION_ANY,
-                                             (uint64_t) json_integer_value(id) };
+        uint64_t offset;
+
+        if (json_get_uint(id, &offset)) {
+                *ret = (struct drmq_job_id){ DRMQ_PARTITION_ANY, offset };
                 return 0;
         }
         return json_is_string(id) && strlen(json_string_value(id)) == json_string_length(id)

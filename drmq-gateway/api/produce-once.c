@@ -43,10 +43,6 @@ int produce_once(struct produce *p, const char *key) {
                                  400,
                                  "Idempotency-Key must have 1 to %u bytes.",
                                  DRMQ_IDEMPOTENCY_KEY_MAX);
-        if (p->n_messages == 0) {
-                produce_reply(p);
-                return 0;
-        }
         /* The operation keeps a copy of the messages. */
         if (!server_charge(q, q->body_size))
                 return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");

@@ -1,18 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Turns the body of a produce request into messages. JSON is read by the parser of drmq-send --json,
+/* Turns the body of a produce or ingest request into messages. JSON is read by the parser of drmq-send --json,
  * which builds no tree and keeps the digits of numbers. */
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "auth/token.h"
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/parse.h"
 
+#include "drmq-gateway/api/ingest-headers.h"
 #include "drmq-gateway/backend/produce.h"
 #include "drmq-gateway/server/server.h"
 #include "input/json.h"
+
+#define PARAMETERS "partition partitioner key header.* delay delay_ms ttl ttl_ms priority dedup_id"
+#define RAW_HINT                                                                                   \
+        "To store the body as it is, post it to /topics/TOPIC/ingest, or use Content-Type: application/octet-stream"
+/* "/", the number of a line, and a NUL. */
+#define LINE_SUFFIX_BYTES sizeof("/100000")
 
 struct parser {
         struct produce *produce;
@@ -116,7 +124,14 @@ static enum MHD_Result on_query(void *userdata,
                                 size_t value_size) {
         struct parser *s = userdata;
 
-        if (streq(name, "key")) {
+        /* A second "?" in place of "&" makes the token a part of another parameter. */
+        if (value && !streq(name, "token") && token_find_secret(value))
+                s->error = http_fail(
+                        s->request,
+                        400,
+                        "The query parameter \"%.64s\" contains a token, which is never stored. Separate parameters with \"&\".",
+                        name);
+        else if (streq(name, "key")) {
                 s->defaults.key = value ?: "";
                 s->defaults.key_size = value_size;
         } else if (streq(name, "dedup_id")) {
@@ -167,10 +182,10 @@ static int parse_query(struct parser *s) {
         const char *partitioner = http_query(q, "partitioner") ?: "murmur2";
         uint64_t partition = DRMQ_PARTITION_ANY, priority = 0;
 
-        if (http_query_allow(
-                    q,
-                    "partition partitioner key header.* delay delay_ms ttl ttl_ms priority dedup_id") <
-                    0 ||
+        if (http_query_allow(q,
+                             s->produce->is_ingest
+                                     ? "keep split key_header dedup_header " PARAMETERS
+                                     : PARAMETERS) < 0 ||
             http_query_uint(q, "priority", 0, DRMQ_PRIORITY_MAX, &priority) < 0 ||
             http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
             parse_query_duration(s, "delay", "delay_ms", &times->delay_ms) < 0 ||
@@ -219,14 +234,14 @@ static bool is_message_field(struct json_text name) {
 /* Rejects a field that drmq-send would ignore with a warning. */
 static int check_fields(struct parser *s, struct json_text object) {
         struct json_text name, value;
-        char why[256];
+        char why[400];
 
         while (json_text_next_field(&object, &name, &value))
                 if (!is_message_field(name)) {
                         (void) snprintf(
                                 why,
                                 sizeof(why),
-                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority dedup_id",
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority dedup_id. " RAW_HINT,
                                 (int) MIN(name.n, (size_t) 64),
                                 name.p);
                         return fail_message(s, 400, why);
@@ -264,10 +279,7 @@ static int parse_object(struct parser *s, struct json_text object) {
                 return fail_message(s, 413, "it is larger than the limit of 8M");
         if (r < 0 && !json_text_field(object, "value").p &&
             !json_text_field(object, "value_base64").p)
-                return fail_message(
-                        s,
-                        400,
-                        "the \"value\" field is missing. To send the body as it is, use Content-Type: application/octet-stream");
+                return fail_message(s, 400, "the \"value\" field is missing. " RAW_HINT);
         if (r < 0)
                 return fail_message(s, 400, m->error);
         if (*m->field_warning && check_fields(s, object) < 0)
@@ -295,8 +307,7 @@ static int parse_json(struct parser *s) {
         int r;
 
         s->stream.depth_max = HTTP_JSON_DEPTH_MAX;
-        s->stream.not_object =
-                "expected an object such as {\"value\":\"hello\"}. To send the body as it is, use Content-Type: application/octet-stream";
+        s->stream.not_object = "expected an object such as {\"value\":\"hello\"}. " RAW_HINT;
         s->message.headers_max = PRODUCE_HEADERS_MAX;
         while ((r = json_stream_next(&s->stream, &in, &object.p, &object.n)) > 0) {
                 p->is_bulk = p->is_bulk || p->n_messages > 0 || s->stream.element > 0;
@@ -313,6 +324,125 @@ static int parse_json(struct parser *s) {
         return 0;
 }
 
+/* ---- Raw bodies ---- */
+
+static int add_raw(struct parser *s, const char *value, size_t n) {
+        struct drmq_outgoing m = s->defaults;
+
+        m.value = value;
+        m.value_size = n;
+        message_times_apply(&s->message.default_times, s->now_ms, /* may_round= */ false, &m);
+        return add_with_headers(s, m);
+}
+
+/* Returns the length of the next line that is not empty, without its LF or CRLF, or 0 at the end. */
+static size_t next_line(const struct http_request *q, size_t *at, const char **ret) {
+        while (*at < q->body_size) {
+                const char *line = q->body + *at, *end = memchr(line, '\n', q->body_size - *at);
+                size_t n = end ? (size_t) (end - line) : q->body_size - *at;
+
+                *at += n + 1;
+                if (end && n > 0 && line[n - 1] == '\r')
+                        n--;
+                *ret = line;
+                if (n > 0)
+                        return n;
+        }
+        return 0;
+}
+
+/* Each line gets a copy of the key, the headers and the id, so a small body could become a huge one. */
+static int check_lines(struct parser *s, size_t n_lines, size_t id_bytes) {
+        const struct drmq_header *headers = s->produce->headers;
+        const uint64_t max = s->request->gateway->config.max_body;
+        size_t n_bytes = s->defaults.key_size + id_bytes;
+
+        if (n_lines > PRODUCE_MESSAGES_MAX)
+                return http_fail(s->request,
+                                 413,
+                                 "A request may have at most %u lines.",
+                                 PRODUCE_MESSAGES_MAX);
+        if (id_bytes > DRMQ_ID_MAX + 1)
+                return http_fail(
+                        s->request,
+                        400,
+                        "With split=lines, a de-duplication id may have at most %zu bytes.",
+                        DRMQ_ID_MAX + 1 - LINE_SUFFIX_BYTES);
+        for (size_t i = 0; i < s->n_default_headers; i++)
+                n_bytes += strlen(headers[i].name) + headers[i].value_size;
+        if ((uint64_t) n_bytes * n_lines > max)
+                return http_fail(
+                        s->request,
+                        413,
+                        "The keys, headers and ids of all lines are larger than the limit of %" PRIu64
+                        " bytes (--max-body).",
+                        max);
+        return 0;
+}
+
+/* With an id, message N gets the id "ID/N". */
+static int add_lines(struct parser *s) {
+        const char *id = TAKE_PTR(s->query_id), *line;
+        const size_t id_bytes = id ? strlen(id) + LINE_SUFFIX_BYTES : 0;
+        struct produce *p = s->produce;
+        size_t n_lines = 0, n;
+
+        p->is_bulk = true;
+        for (size_t at = 0; next_line(s->request, &at, &line) > 0;)
+                n_lines++;
+        if (check_lines(s, n_lines, id_bytes) < 0)
+                return -EINVAL;
+        if (id && n_lines > 0) {
+                p->line_ids = server_charge(s->request, n_lines * id_bytes)
+                                      ? mem_alloc(n_lines * id_bytes)
+                                      : NULL;
+                if (!p->line_ids)
+                        return fail_memory(s);
+        }
+        for (size_t at = 0; (n = next_line(s->request, &at, &line)) > 0; s->stream.object_line++) {
+                if (p->line_ids) {
+                        char *dest = p->line_ids + p->n_messages * id_bytes;
+
+                        (void) snprintf(dest, id_bytes, "%s/%zu", id, p->n_messages + 1);
+                        s->message.id = dest;
+                }
+                if (add_raw(s, line, n) < 0)
+                        return -EINVAL;
+        }
+        return 0;
+}
+
+static int parse_ingest(struct parser *s) {
+        struct http_request *q = s->request;
+        const char *split = http_query(q, "split"), *key, *id;
+        struct drmq_header kept[INGEST_KEPT_MAX];
+        const int n_kept = ingest_kept_headers(q, &s->produce->kept_names, kept);
+
+        if (n_kept < 0 || ingest_named_header(q, "key_header", "key", &key) < 0 ||
+            ingest_named_header(q, "dedup_header", "dedup_id", &id) < 0)
+                return -EINVAL;
+        if (split && !streq(split, "lines"))
+                return http_fail(q, 400, "\"split\" must be lines.");
+        if (id && strlen(id) > DRMQ_ID_MAX)
+                return http_fail(
+                        q,
+                        400,
+                        "The header that \"dedup_header\" names may have at most %u bytes.",
+                        DRMQ_ID_MAX);
+
+        for (int i = 0; i < n_kept; i++)
+                if (add_header(s, kept[i]) < 0)
+                        return -ENOMEM;
+        s->n_default_headers = s->produce->n_headers;
+        if (key) {
+                s->defaults.key = key;
+                s->defaults.key_size = strlen(key);
+        }
+        if (id)
+                s->query_id = id;
+        return split ? add_lines(s) : add_raw(s, q->body ?: "", q->body_size);
+}
+
 static bool has_type(const char *content_type, const char *type) {
         return strcspn(content_type, "; ") == strlen(type) &&
                strncasecmp(content_type, type, strlen(type)) == 0;
@@ -322,17 +452,8 @@ static int parse_body(struct parser *s) {
         const struct http_request *q = s->request;
         const char *type = http_header(q, "Content-Type") ?: "";
 
-        if (strcasecmp(http_header(q, "Content-Encoding") ?: "identity", "identity") != 0)
-                return http_fail(s->request,
-                                 415,
-                                 "Compressed bodies are not supported. Remove Content-Encoding.");
-        if (has_type(type, "application/octet-stream")) {
-                s->defaults.value = q->body ?: "";
-                s->defaults.value_size = q->body_size;
-                message_times_apply(
-                        &s->message.default_times, s->now_ms, /* may_round= */ false, &s->defaults);
-                return add_with_headers(s, s->defaults);
-        }
+        if (has_type(type, "application/octet-stream"))
+                return add_raw(s, q->body ?: "", q->body_size);
         s->produce->is_bulk =
                 has_type(type, "application/x-ndjson") || has_type(type, "application/jsonl");
         return parse_json(s);
@@ -344,12 +465,12 @@ int produce_parse(struct produce *p) {
 
         r = parse_query(&s);
         if (r >= 0)
-                r = parse_body(&s);
+                r = p->is_ingest ? parse_ingest(&s) : parse_body(&s);
         json_message_done(&s.message);
         if (r < 0)
                 return r;
 
         link_headers(p, s.n_default_headers);
-        p->results = new0(struct produce_result, p->n_messages);
+        p->results = new0(struct produce_result, MAX(p->n_messages, (size_t) 1));
         return p->results ? 0 : fail_memory(&s);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* POST /topics/{topic}/produce */
+/* POST /topics/{topic}/produce and /topics/{topic}/ingest */
 
 #include "drmq-gateway/backend/produce.h"
 
@@ -20,6 +20,8 @@ static void produce_free(struct http_request *q) {
         mem_free(p->queue);
         mem_free(p->priorities);
         mem_free((void *) p->ids);
+        mem_free(p->kept_names);
+        mem_free(p->line_ids);
         mem_free(p->messages);
         mem_free(p->headers);
         mem_free(p->results);
@@ -124,7 +126,7 @@ void produce_reply(struct produce *p) {
         (void) http_reply_response(q, 200, response);
 }
 
-static int produce(struct http_request *q) {
+static int start(struct http_request *q, bool is_ingest) {
         const char *key = http_header(q, "Idempotency-Key");
         struct produce *p = new0(struct produce, 1);
         int r;
@@ -132,6 +134,7 @@ static int produce(struct http_request *q) {
         if (!p)
                 return http_fail_errno(q, -ENOMEM, NULL);
         p->request = q;
+        p->is_ingest = is_ingest;
         p->begin_usec = now_monotonic_usec();
         q->userdata = p;
         q->on_free = produce_free;
@@ -141,7 +144,12 @@ static int produce(struct http_request *q) {
                 r = produce_parse(p);
         if (r < 0)
                 return r;
-        if (key && p->ids)
+        if (p->n_messages == 0) {
+                produce_reply(p);
+                return 0;
+        }
+        /* The sender of a webhook, who sets the header, is not the author of its URL. */
+        if (key && p->ids && !is_ingest)
                 return http_fail(
                         q, 400, "\"dedup_id\" and Idempotency-Key cannot be used together.");
         if (p->ids)
@@ -152,8 +160,17 @@ static int produce(struct http_request *q) {
         return 0;
 }
 
+static int produce(struct http_request *q) {
+        return start(q, /* is_ingest= */ false);
+}
+
+static int ingest(struct http_request *q) {
+        return start(q, /* is_ingest= */ true);
+}
+
 static const struct route routes[] = {
-        { "POST", "/topics/{topic}/produce", .handle = produce },
+        { "POST", "/topics/{topic}/produce", .handle = produce, .takes_url_token = true },
+        { "POST", "/topics/{topic}/ingest", .handle = ingest, .takes_url_token = true },
         {},
 };
 

@@ -5,6 +5,8 @@
  * occupies no thread.
  */
 
+#include "base/parse.h"
+
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/api/lease-token.h"
@@ -15,6 +17,7 @@
 #define LEASE_MS_MAX (UINT64_C(12) * 60 * 60 * 1000)
 #define DELAY_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 #define WAIT_MS_MAX 60000u
+#define TOPIC_RETRY_USEC (500 * USEC_PER_MSEC)
 
 /* ---- Operations ---- */
 
@@ -62,6 +65,56 @@ static void release_from(struct http_request *q, size_t first) {
                 (void) drmq_operation_set_ready_callback(op, on_released, op);
 }
 
+static int receive(struct http_request *q);
+
+/* "wait", a duration, or "wait_ms", in the body or in the query. Returns what is left of that time. */
+static int parse_wait(struct http_request *q, usec_t *ret) {
+        const usec_t max = WAIT_MS_MAX * USEC_PER_MSEC;
+        const char *text = NULL;
+        usec_t usec = 0;
+        uint64_t ms = 0;
+        int in_query, has_ms;
+
+        in_query = http_query_wait(q, max, &usec);
+        has_ms = in_query < 0 ? in_query : http_json_uint(q, "wait_ms", 0, WAIT_MS_MAX, &ms);
+        if (has_ms < 0 || http_json_string(q, "wait", &text) < 0)
+                return -EINVAL;
+        if (in_query + has_ms + (text != NULL) > 1)
+                return http_fail(q, 400, "Give only one \"wait\" or \"wait_ms\".");
+        if (text && (parse_duration(text, &usec) < 0 || usec > max))
+                return http_fail(
+                        q,
+                        400,
+                        "\"wait\" must be a duration such as 500ms or 30s, and at most 1min.");
+        *ret = usec_sub(q->begin_usec + usec + ms * USEC_PER_MSEC, now_monotonic_usec());
+        return 0;
+}
+
+static void on_receive_interrupted(struct http_request *q, _unused_ enum http_wakeup why) {
+        drop_operation(q);
+        (void) http_fail(q, 503, "The request was interrupted before it received messages.");
+}
+
+static void on_topic_timer(struct http_request *q, enum http_wakeup why) {
+        if (why == HTTP_TIMED_OUT && !q->gateway->is_stopping)
+                (void) receive(q);
+        else
+                on_receive_interrupted(q, why);
+}
+
+/* Starts the request again after a pause. When its time is over, a missing topic is an empty one. */
+static void await_topic(struct http_request *q) {
+        usec_t wait_usec = 0;
+
+        drop_operation(q);
+        if (parse_wait(q, &wait_usec) < 0)
+                return;
+        if (wait_usec == 0)
+                (void) http_reply_json(q, 200, json_pack("{s[]}", "messages"));
+        else
+                (void) http_watch(q, MIN(wait_usec, TOPIC_RETRY_USEC), on_topic_timer);
+}
+
 static void on_received(void *userdata) {
         struct http_request *q = userdata;
         const int n = drmq_operation_wait(q->userdata);
@@ -69,6 +122,10 @@ static void on_received(void *userdata) {
         struct writer w;
         int i;
 
+        if (n == -ENOENT && json_is_true(json_object_get(q->json, "wait_for_topic"))) {
+                await_topic(q);
+                return;
+        }
         if (n < 0) {
                 (void) (n == -ENOMEM ? http_fail_errno(q, n, HTTP_BUFFERS_FULL)
                                      : fail_client(q, n));
@@ -106,22 +163,24 @@ static void on_received(void *userdata) {
         (void) http_reply_writer(q, 200, "application/json", &w);
 }
 
-static void on_receive_interrupted(struct http_request *q, _unused_ enum http_wakeup why) {
-        drop_operation(q);
-        (void) http_fail(q, 503, "The request was interrupted before it received messages.");
-}
-
 static int receive(struct http_request *q) {
-        uint64_t n_max = 1, lease_ms = 0, wait_ms = 0, n_tries = 0;
+        uint64_t n_max = 1, lease_ms = 0, n_tries = 0;
+        bool waits_for_topic = false; /* on_received() acts on it */
+        usec_t wait_usec = 0;
         drmq_operation *op = NULL;
         const char *name = NULL;
         int r;
 
-        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 || http_query_allow(q, "") < 0 ||
-            http_json(q, "max_messages lease_ms wait_ms max_attempts consumer_id") < 0 ||
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 ||
+            http_query_allow(q, "wait wait_ms") < 0 ||
+            http_json(
+                    q,
+                    "max_messages lease_ms wait wait_ms wait_for_topic max_attempts consumer_id") <
+                    0 ||
             http_json_uint(q, "max_messages", 1, DRMQ_RECEIPTS_MAX, &n_max) < 0 ||
             http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0 ||
-            http_json_uint(q, "wait_ms", 0, WAIT_MS_MAX, &wait_ms) < 0 ||
+            parse_wait(q, &wait_usec) < 0 ||
+            http_json_bool(q, "wait_for_topic", &waits_for_topic) < 0 ||
             http_json_uint(q, "max_attempts", 1, UINT32_MAX, &n_tries) < 0 ||
             http_json_string(q, "consumer_id", &name) < 0)
                 return -EINVAL;
@@ -134,16 +193,14 @@ static int receive(struct http_request *q) {
                                  .n_max = (uint32_t) n_max,
                                  .n_tries = (uint32_t) n_tries,
                                  .lease_usec = lease_ms * USEC_PER_MSEC,
-                                 .wait_usec = wait_ms * USEC_PER_MSEC,
+                                 .wait_usec = wait_usec,
                          },
                          &op);
         r = await_operation(q, r, op, on_received);
         if (r < 0)
                 return r;
         /* The operation ends by itself: joining, holding and leaving each take one timeout at most. */
-        r = http_watch(q,
-                       wait_ms * USEC_PER_MSEC + 4 * q->gateway->config.timeout_usec,
-                       on_receive_interrupted);
+        r = http_watch(q, wait_usec + 4 * q->gateway->config.timeout_usec, on_receive_interrupted);
         if (r < 0)
                 drop_operation(q);
         return r;

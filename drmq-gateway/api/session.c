@@ -7,12 +7,13 @@
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/caller.h"
+#include "drmq-gateway/server/guard.h"
 
 #define SESSION_USEC ((usec_t) SESSION_LIFETIME_MS * USEC_PER_MSEC)
 
 static int get_session(struct http_request *q, drmq_client *c) {
         static const struct drmq_caller_info older_node = {
-                "anonymous", DRMQ_ROLE_ADMIN, "admin", ""
+                .name = "anonymous", .role = DRMQ_ROLE_ADMIN, .anonymous = "admin"
         };
         const struct drmq_caller_info *caller = &older_node;
         const struct drmq_node_info *node;
@@ -48,6 +49,16 @@ static int reply_with_cookie(struct http_request *q, const char *token) {
         return http_reply_response(q, 204, response);
 }
 
+/* A cookie from "/session/" would be valid only below that path. */
+static int redirect_without_slash(struct http_request *q) {
+        struct MHD_Response *response =
+                MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT);
+
+        if (response)
+                (void) MHD_add_response_header(response, "Location", "../session");
+        return http_reply_response(q, 308, response);
+}
+
 static int create_token(struct http_request *q, drmq_client *c) {
         const char *token;
         const int r = drmq_token_create(
@@ -73,7 +84,10 @@ static int log_in(struct http_request *q) {
                         400,
                         "The body must be a JSON object with the fields \"user\" and \"password\", which must not be empty.");
         if (q->allowed_origin)
-                return http_fail(q, 403, "Pages of other sites cannot start a session.");
+                return http_fail(
+                        q, 403, "Pages of other sites cannot start a session. " GUARD_PROXY_HINT);
+        if (q->own_path)
+                return redirect_without_slash(q);
         return caller_log_in(q, &credential, on_logged_in);
 }
 

@@ -3,7 +3,8 @@
 /*
  * Server-Sent Events. libmicrohttpd asks for bytes when the socket has room, and only then are
  * messages taken from the consumer, which in turn fetches only as they are taken. A slow client
- * therefore holds a fixed amount of memory. An event's id is the offset of its message.
+ * therefore holds a fixed amount of memory. An event's id is the offset of its message, or
+ * for a whole topic the cursor after it.
  */
 
 #include "drmq-gateway/api/stream.h"
@@ -20,6 +21,7 @@ struct stream {
         struct http_request *request;
         drmq_consumer *consumer; /* NULL: the stream ends after the buffered bytes */
         drmq_consumer *probe;
+        struct cursor cursor; /* empty for one partition */
         struct writer buffer;
         size_t n_sent, n_charged; /* of the buffer */
 };
@@ -30,6 +32,7 @@ static void stream_free(struct http_request *q) {
         drmq_consumer_free(s->consumer);
         drmq_consumer_free(s->probe);
         writer_done(&s->buffer);
+        cursor_done(&s->cursor);
         mem_free(s);
 }
 
@@ -58,6 +61,31 @@ static void end_with_problem(struct stream *s, unsigned status, const char *deta
         s->consumer = drmq_consumer_free(s->consumer);
 }
 
+const char *stream_error_text(struct http_request *q, int error) {
+        return error == -ENOMEM  ? HTTP_BUFFERS_FULL
+               : error == -EXDEV ? CURSOR_TOO_MANY
+                                 : drmq_client_error(http_client(q));
+}
+
+static void put_id(struct stream *s, int64_t offset) {
+        writer_put_string(&s->buffer, "id: ");
+        if (s->cursor.n > 0)
+                cursor_put(&s->buffer, &s->cursor);
+        else
+                writer_put_int(&s->buffer, offset);
+}
+
+static int advance_cursor(struct stream *s, const drmq_message *m) {
+        const uint32_t partition = drmq_message_partition(m);
+        int r = 0;
+
+        if (s->cursor.n > 0 && partition >= s->cursor.n) /* the topic has grown */
+                r = cursor_load(&s->cursor, s->consumer, s->request->topic, s->cursor.n);
+        if (partition < s->cursor.n)
+                s->cursor.offsets[partition] = drmq_message_offset(m) + 1;
+        return r;
+}
+
 static void refill(struct stream *s) {
         struct http_request *q = s->request;
         struct writer *w = &s->buffer;
@@ -72,8 +100,10 @@ static void refill(struct stream *s) {
                (r = drmq_consumer_poll(s->consumer, 1, 0)) > 0) {
                 const drmq_message *m = drmq_consumer_message(s->consumer, 0);
 
-                writer_put_string(w, "id: ");
-                writer_put_uint(w, drmq_message_offset(m));
+                r = advance_cursor(s, m);
+                if (r < 0)
+                        break;
+                put_id(s, (int64_t) drmq_message_offset(m));
                 writer_put_string(w, "\ndata: ");
                 message_put(w, m);
                 writer_put_string(w, "\n\n");
@@ -86,10 +116,7 @@ static void refill(struct stream *s) {
         }
         s->n_charged = w->n;
         if (r < 0)
-                end_with_problem(s,
-                                 http_status_of_errno(r),
-                                 r == -ENOMEM ? HTTP_BUFFERS_FULL
-                                              : drmq_client_error(http_client(q)));
+                end_with_problem(s, http_status_of_errno(r), stream_error_text(q, r));
 }
 
 static ssize_t on_read(void *userdata, _unused_ uint64_t position, char *dest, size_t n) {
@@ -114,36 +141,40 @@ static ssize_t on_read(void *userdata, _unused_ uint64_t position, char *dest, s
         return (ssize_t) n;
 }
 
-void stream_start(struct http_request *q, drmq_consumer *k, drmq_consumer *probe, uint64_t offset) {
+void stream_start(struct http_request *q,
+                  drmq_consumer *k,
+                  drmq_consumer *probe,
+                  uint64_t offset,
+                  struct cursor cursor) {
         struct stream *s = new0(struct stream, 1);
         struct MHD_Response *response;
 
         if (!s) {
                 drmq_consumer_free(k);
                 drmq_consumer_free(probe);
+                cursor_done(&cursor);
                 (void) http_fail_errno(q, -ENOMEM, NULL);
                 return;
         }
         s->request = q;
         s->consumer = k;
         s->probe = probe;
+        s->cursor = cursor;
         q->userdata = s;
         q->on_free = stream_free;
         (void) drmq_consumer_set_ready_callback(k, on_ready, s);
 
         /* With this id, a client that reconnects before its first message misses nothing. */
         writer_init_memory(&s->buffer);
-        writer_put_string(&s->buffer, "retry: 1000\nid: ");
-        writer_put_int(&s->buffer, (int64_t) offset - 1);
+        writer_put_string(&s->buffer, "retry: 1000\n");
+        put_id(s, (int64_t) offset - 1);
         writer_put_string(&s->buffer, "\n\n");
 
         response =
                 MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_BYTES, on_read, s, NULL);
-        if (response) {
-                (void) MHD_add_response_header(response, "Content-Type", "text/event-stream");
-                (void) MHD_add_response_header(response, "Cache-Control", "no-store");
-                (void) MHD_add_response_header(response, "X-Accel-Buffering", "no");
-        }
+        if (response)
+                (void) MHD_add_response_header(response, "Content-Type", HTTP_EVENTS);
+        response_mark_events(response);
         (void) http_reply_response(q, 200, response);
         if (http_watch(q, HEARTBEAT_USEC, on_wakeup) < 0)
                 s->consumer = drmq_consumer_free(s->consumer);

@@ -31,6 +31,7 @@ struct backend {
 
         /* These belong to caller.c. */
         bool is_verified;
+        bool is_limited; /* the credential is a limited token */
         char name[CREDENTIAL_USER_MAX + 1];
         struct login_attempt *login;
 };

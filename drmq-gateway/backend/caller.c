@@ -6,6 +6,7 @@
 #include <netdb.h>
 #include <stdio.h>
 
+#include "auth/token.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/messages.h"
@@ -33,6 +34,7 @@ struct login_attempt {
         struct list waiting;
         char host[HOST_BYTES];
         int result;
+        bool is_limited;
         char text[512]; /* the user's name, or the error message */
 };
 
@@ -64,6 +66,7 @@ static const char *printable(char *dest, size_t n, const char *text) {
         for (char *p = dest; *p; p++)
                 if (*p < ' ' || *p > '~')
                         *p = '?';
+        token_mask(dest);
         return dest;
 }
 
@@ -143,6 +146,7 @@ static void try_login(struct job *j, drmq_client *c) {
         const struct drmq_caller_info *caller;
 
         l->result = drmq_caller(c, &caller);
+        l->is_limited = l->result >= 0 && caller->token_right != 0;
         (void) snprintf(l->text,
                         sizeof(l->text),
                         "%s",
@@ -157,6 +161,7 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
 
         b->login = NULL;
         b->is_verified = l->result >= 0;
+        b->is_limited = l->is_limited;
         if (b->is_verified) {
                 (void) printable(b->name, sizeof(b->name), l->text);
                 charge(l->host, &b->credential, /* is_refund= */ true);
@@ -230,11 +235,39 @@ int caller_log_in(struct http_request *q,
         return 0;
 }
 
-int caller_identify(struct http_request *q) {
-        const char *authorization = http_header(q, "Authorization");
-        const char *cookies = http_header(q, "Cookie");
+/* The headers are ignored, because a webhook sender may have a use of its own for Authorization. */
+static int identify_by_url(struct http_request *q, const char *token) {
         _cleanup_(credential_forget) struct credential credential = {};
 
+        q->has_url_token = true;
+        if (!q->route->takes_url_token)
+                return http_fail(
+                        q,
+                        400,
+                        "Only ingest, produce, consume and stream take a token in the URL. Use the Authorization header.");
+        if (credential_from_token(token, &credential) < 0)
+                return http_fail(q, 401, "The query parameter \"token\" does not hold a token.");
+        return caller_log_in(q, &credential, routes_run);
+}
+
+int caller_check_url_token(struct http_request *q) {
+        if (!q->has_url_token || backend_of(q)->is_limited)
+                return 0;
+        return http_fail(
+                q,
+                403,
+                "A token in a URL must be limited to one topic. Revoke this token, because URLs get logged, and create one with: drmqctl tokens create USER --%s %s",
+                streq(q->route->method, "GET") ? "read" : "write",
+                q->topic);
+}
+
+int caller_identify(struct http_request *q) {
+        const char *authorization = http_header(q, "Authorization");
+        const char *cookies = http_header(q, "Cookie"), *token = http_query(q, "token");
+        _cleanup_(credential_forget) struct credential credential = {};
+
+        if (token)
+                return identify_by_url(q, token);
         if (q->route->takes_aws_credentials &&
             credential_from_aws(authorization, http_header(q, "X-Amz-Security-Token"), &credential))
                 return caller_log_in(q, &credential, routes_run);
@@ -278,9 +311,12 @@ void caller_finish(struct http_request *q) {
         const bool is_anonymous = b && b->credential.kind == CREDENTIAL_ANONYMOUS;
         char host[HOST_BYTES];
 
-        /* A shared cache does not know that a cookie makes a response private. */
-        if (q->has_session && !MHD_get_response_header(q->response, "Cache-Control"))
+        /* A shared cache does not know that a cookie or a token in the URL makes a response private. */
+        if ((q->has_session || q->has_url_token) &&
+            !MHD_get_response_header(q->response, "Cache-Control"))
                 (void) MHD_add_response_header(q->response, "Cache-Control", "no-store");
+        if (q->has_url_token)
+                (void) MHD_add_response_header(q->response, "Referrer-Policy", "no-referrer");
         if (b && q->status == (is_anonymous ? 401 : 403))
                 audit(q, is_anonymous ? "anonymous" : b->name, host_of(q, host), "not permitted");
         if (q->status != 401)
@@ -289,7 +325,8 @@ void caller_finish(struct http_request *q) {
         if (b && !is_anonymous)
                 backend_uncache(b);
         /* A browser would put its own password dialog over the dashboard. */
-        if (!q->has_session && !http_header(q, "X-Requested-With") && !http_header(q, "Upgrade"))
+        if (!q->has_session && !q->has_url_token && !http_header(q, "X-Requested-With") &&
+            !http_header(q, "Upgrade"))
                 (void) MHD_add_response_header(
                         q->response, "WWW-Authenticate", "Basic realm=\"DRMQ\", charset=\"UTF-8\"");
         (void) MHD_add_response_header(q->response, "WWW-Authenticate", "Bearer realm=\"DRMQ\"");

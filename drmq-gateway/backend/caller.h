@@ -17,6 +17,9 @@ int caller_log_in(struct http_request *q,
                   const struct credential *credential,
                   int (*next)(struct http_request *q));
 
+/* After the login: rejects a token in the URL that has no limit. */
+int caller_check_url_token(struct http_request *q);
+
 /* Before the response is sent: adds the challenge to a 401, and logs a denial. */
 void caller_finish(struct http_request *q);
 

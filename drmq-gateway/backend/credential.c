@@ -41,6 +41,10 @@ static int set_token(struct credential *c, const char *text, size_t n) {
         return copy_field(c->secret, CREDENTIAL_SECRET_MAX, text, n) ? 0 : -EINVAL;
 }
 
+int credential_from_token(const char *text, struct credential *ret) {
+        return set_token(ret, text, strlen(text));
+}
+
 static int parse_basic(const char *text, size_t n, struct credential *ret) {
         const char *pair, *colon;
         uint8_t *bytes;

@@ -28,6 +28,8 @@ struct credential {
 
 /* The value of an Authorization header, Basic or Bearer. Return: 0; -EINVAL; -ENOMEM. */
 int credential_from_authorization(const char *text, struct credential *ret);
+/* Return: 0; -EINVAL. */
+int credential_from_token(const char *text, struct credential *ret);
 /* The value of a Cookie header. Return: 1; 0 it has no well-formed session cookie. */
 int credential_from_cookies(const char *text, struct credential *ret);
 /* The Authorization and X-Amz-Security-Token headers of an AWS SDK; either may be NULL. The signature is

@@ -22,7 +22,7 @@ struct produce {
         void (*reply)(struct produce *p); /* optional; replaces the response of produce_reply() */
         bool needs_topic;                 /* never create the topic */
         usec_t begin_usec;
-        bool is_bulk;
+        bool is_ingest, is_bulk;
         enum drmq_partitioner partitioner; /* murmur2 or crc32 */
         char *warning;                     /* the first one, for the response */
 
@@ -31,7 +31,8 @@ struct produce {
         struct drmq_header *headers;
         struct produce_result *results;
         uint8_t *priorities;
-        const char **ids; /* NULL if the messages have none */
+        const char **ids;            /* NULL if the messages have none */
+        char *kept_names, *line_ids; /* of an ingest request; headers and ids point into them */
         size_t n_priorities_allocated, n_ids_allocated;
         unsigned priority_max;
         size_t n_messages, n_messages_allocated, n_headers, n_headers_allocated;

@@ -18,6 +18,7 @@
         X(group_status) \
         X(live) \
         X(session) \
+        X(tokens) \
         X(dashboard) \
         X(queues) \
         X(queue_admin) \

@@ -86,8 +86,13 @@ int guard_check(struct http_request *q) {
                 return http_fail(
                         q,
                         403,
-                        "The origin \"%.255s\" is not allowed. Start the gateway with --allow-origin to allow it.",
-                        origin);
+                        "The origin \"%.255s\" is not allowed, because it differs from \"Host: %.255s\". " GUARD_PROXY_HINT
+                        "%s",
+                        origin,
+                        host ?: "",
+                        strncmp(q->path, "/session", strlen("/session")) == 0
+                                ? ""
+                                : " For a page of another site, start the gateway with --allow-origin.");
 
         q->allowed_origin = origin;
         return streq(q->method, "OPTIONS") && http_header(q, "Access-Control-Request-Method")

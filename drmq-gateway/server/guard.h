@@ -6,6 +6,9 @@
 
 #include "drmq-gateway/server/http.h"
 
+#define GUARD_PROXY_HINT                                                                           \
+        "If a reverse proxy serves the gateway at this origin, make it pass on the Host header (nginx: proxy_set_header Host $http_host;), and start the gateway with --allow-host and that name."
+
 /* Returns 0 if the request may proceed. Otherwise it has been rejected, or was a CORS preflight. */
 int guard_check(struct http_request *q);
 /* Adds the CORS and security headers to q->response. */

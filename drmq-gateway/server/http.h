@@ -26,6 +26,7 @@
 #define HTTP_JSON_DEPTH_MAX 64u
 /* The limit of http_json(), because a parsed tree is many times larger than its text. */
 #define HTTP_JSON_BYTES_MAX ((size_t) 256 << 10)
+#define HTTP_EVENTS "text/event-stream"
 #define HTTP_BUFFERS_FULL "The gateway's buffers are full (--max-memory)."
 
 struct http_request;
@@ -42,6 +43,7 @@ struct route {
         /* Set one of these. handle() runs on the event loop and must not block; its result is ignored. */
         int (*handle)(struct http_request *q);
         http_work_t work;
+        bool takes_url_token;       /* the query parameter "token" may hold a limited token */
         bool is_undocumented;       /* not part of the API, so not in the OpenAPI document */
         bool is_open;               /* credentials are ignored, and the request has no backend */
         bool works_without_brokers; /* it also runs if the brokers cannot verify the login */
@@ -76,6 +78,7 @@ struct http_request {
         const char *action;        /* of an SQS request, or NULL */
         char *body;                /* NULL if it is empty */
         size_t body_size;
+        usec_t begin_usec; /* when the whole request had arrived */
 
         /* For the handler. on_free() runs on the event loop when the request is destroyed. */
         void *userdata;
@@ -90,7 +93,8 @@ struct http_request {
         bool has_session;  /* the credential is from the dashboard's cookie */
         usec_t retry_usec; /* for Retry-After; 0: one second */
         const struct route *route;
-        char *param_text;
+        char *param_text, *own_path;
+        bool has_url_token, is_problem_event;
         const char *params[HTTP_PARAMS_MAX];
         const char *allowed_origin;
         json_t *json;
@@ -115,12 +119,14 @@ const char *http_header(const struct http_request *q, const char *name);
 const char *http_query(const struct http_request *q, const char *name);
 
 /* Rejects query parameters that are not in @names, a list separated by spaces. A name that ends
- * with "*" is a prefix. */
+ * with "*" is a prefix. "_", which defeats caches, and the token of a route that takes one are always allowed. */
 int http_query_allow(struct http_request *q, const char *names);
 /* These return 1 if the parameter is present, and 0 without changing *@value if it is absent. */
 int http_query_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);
 int http_query_duration(struct http_request *q, const char *name, usec_t max, usec_t *value);
+/* Reads "wait", a duration, or "wait_ms". */
+int http_query_wait(struct http_request *q, usec_t max, usec_t *value);
 
 /* Parses the body as a JSON object into q->json, whatever its Content-Type. An empty body is {}.
  * Rejects fields that are not in @fields, a list separated by spaces; NULL allows any. */
@@ -131,6 +137,8 @@ int http_json_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);
 int http_json_string(struct http_request *q, const char *name, const char **value);
 int http_json_bool(struct http_request *q, const char *name, bool *value);
+/* Whether @v is a whole number that is not negative, also one that is written as 5.0 or 5e3. */
+bool json_get_uint(const json_t *v, uint64_t *ret);
 
 /* ---- Replying (reply.c) ---- */
 
@@ -165,6 +173,8 @@ static inline bool http_is_denial(int error) {
 }
 json_t *http_problem(unsigned status, const char *detail);
 int http_reply_problem(struct http_request *q, json_t *problem);
+/* Adds the headers of Server-Sent Events, other than Content-Type. @response may be NULL. */
+void response_mark_events(struct MHD_Response *response);
 
 /* ---- Waiting (backend.c, server.c) ---- */
 

@@ -11,3 +11,6 @@
  * @session is NULL for plain HTTP. */
 void reject_connection(
         struct gateway *g, int fd, gnutls_session_t session, unsigned status, const char *detail);
+/* Takes a plain connection above --max-connections. It gets status 503, or a problem event if its first bytes
+ * ask for an event stream. */
+void reject_surplus(struct gateway *g, int fd);

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "auth/token.h"
 #include "base/alloc.h"
 
 #include "drmq-gateway/server/server.h"
@@ -99,6 +100,7 @@ json_t *http_problem(unsigned status, const char *detail) {
                                 (int) (advice - detail),
                                 detail);
         }
+        token_mask(text);
         /* The detail may quote bytes of the request. */
         if (!utf8_is_valid(text, strlen(text)))
                 for (char *p = text; *p; p++)
@@ -117,6 +119,37 @@ json_t *http_problem(unsigned status, const char *detail) {
                          status_is_retriable(status));
 }
 
+void response_mark_events(struct MHD_Response *response) {
+        if (!response)
+                return;
+        (void) MHD_add_response_header(response, "Cache-Control", "no-store");
+        (void) MHD_add_response_header(response, "X-Accel-Buffering", "no");
+}
+
+/* EventSource never reconnects after a status other than 200. Takes @problem. */
+static int reply_problem_event(struct http_request *q, json_t *problem) {
+        struct MHD_Response *response;
+        struct writer w;
+
+        writer_init_memory(&w);
+        writer_put_string(&w, "retry: ");
+        writer_put_uint(&w, MAX(q->retry_usec, USEC_PER_SEC) / USEC_PER_MSEC);
+        writer_put_string(&w, "\nevent: problem\ndata: ");
+        writer_put_tree(&w, problem);
+        writer_put_string(&w, "\n\n");
+        response = response_from_writer(q, HTTP_EVENTS, &w);
+        response_mark_events(response);
+        q->is_problem_event = true;
+        (void) http_reply_response(q, 200, response);
+        return -EINVAL;
+}
+
+/* The routes that stream are the GET routes that take a token in the URL. A stopping gateway does not route. */
+static bool wants_events(const struct http_request *q) {
+        return streq(q->method, "GET") && (!q->route || q->route->takes_url_token) &&
+               strstr(http_header(q, "Accept") ?: "", HTTP_EVENTS);
+}
+
 int http_reply_problem(struct http_request *q, json_t *problem) {
         unsigned status = (unsigned) json_integer_value(json_object_get(problem, "status")) ?: 500;
         bool is_retriable = json_is_true(json_object_get(problem, "retriable"));
@@ -129,6 +162,8 @@ int http_reply_problem(struct http_request *q, json_t *problem) {
                 json_decref(problem);
                 return -EINVAL;
         }
+        if (is_retriable && wants_events(q))
+                return reply_problem_event(q, problem);
         response = response_from_json(q, "application/problem+json", problem);
         (void) snprintf(seconds,
                         sizeof(seconds),

@@ -38,6 +38,7 @@ static bool list_has(const char *list, const char *name) {
 
 struct query_check {
         const char *allowed, *unknown;
+        bool has_url_token;
 };
 
 static enum MHD_Result check_query(void *userdata,
@@ -46,14 +47,15 @@ static enum MHD_Result check_query(void *userdata,
                                    _unused_ const char *value) {
         struct query_check *check = userdata;
 
-        if (!*name || list_has(check->allowed, name))
+        if (!*name || streq(name, "_") || (check->has_url_token && streq(name, "token")) ||
+            list_has(check->allowed, name))
                 return MHD_YES;
         check->unknown = name;
         return MHD_NO;
 }
 
 int http_query_allow(struct http_request *q, const char *names) {
-        struct query_check check = { .allowed = names };
+        struct query_check check = { .allowed = names, .has_url_token = q->has_url_token };
 
         (void) MHD_get_connection_values(q->connection, MHD_GET_ARGUMENT_KIND, check_query, &check);
         if (!check.unknown)
@@ -74,13 +76,35 @@ static int fail_range(struct http_request *q, const char *name, uint64_t min, ui
                          max);
 }
 
+bool json_get_uint(const json_t *v, uint64_t *ret) {
+        const double x = json_real_value(v);
+
+        if (json_is_integer(v) && json_integer_value(v) >= 0) {
+                *ret = (uint64_t) json_integer_value(v);
+                return true;
+        }
+        /* From 2^53 on, the parser may have rounded the number. */
+        if (!json_is_real(v) || x < 0 || x >= 0x1p53)
+                return false;
+        *ret = (uint64_t) x;
+        return (double) *ret >= x;
+}
+
 int http_query_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value) {
         const char *text = http_query(q, name);
+        json_auto_t *number = NULL;
+        uint64_t n;
 
         if (!text)
                 return 0;
-        return parse_uint64_range(text, min, max, value) < 0 ? fail_range(q, name, min, max) : 1;
+        if (parse_uint64_range(text, min, max, value) >= 0)
+                return 1;
+        number = json_loads(text, JSON_DECODE_ANY, NULL);
+        if (!json_get_uint(number, &n) || n < min || n > max)
+                return fail_range(q, name, min, max);
+        *value = n;
+        return 1;
 }
 
 int http_query_duration(struct http_request *q, const char *name, usec_t max, usec_t *value) {
@@ -96,6 +120,18 @@ int http_query_duration(struct http_request *q, const char *name, usec_t max, us
                                  name,
                                  format_duration(limit, max));
         return 1;
+}
+
+int http_query_wait(struct http_request *q, usec_t max, usec_t *value) {
+        uint64_t ms = 0;
+        int r;
+
+        if (http_query(q, "wait") && http_query(q, "wait_ms"))
+                return http_fail(q, 400, "\"wait\" and \"wait_ms\" cannot be used together.");
+        r = http_query_uint(q, "wait_ms", 0, max / USEC_PER_MSEC, &ms);
+        if (r > 0)
+                *value = ms * USEC_PER_MSEC;
+        return r != 0 ? r : http_query_duration(q, "wait", max, value);
 }
 
 static bool is_too_deep(const char *text, size_t n) {
@@ -164,13 +200,13 @@ static json_t *field(const struct http_request *q, const char *name) {
 int http_json_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value) {
         json_t *v = field(q, name);
-        json_int_t n = json_integer_value(v);
+        uint64_t n;
 
         if (!v)
                 return 0;
-        if (!json_is_integer(v) || n < 0 || (uint64_t) n < min || (uint64_t) n > max)
+        if (!json_get_uint(v, &n) || n < min || n > max)
                 return fail_range(q, name, min, MIN(max, (uint64_t) INT64_MAX));
-        *value = (uint64_t) n;
+        *value = n;
         return 1;
 }
 

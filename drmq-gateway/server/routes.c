@@ -90,6 +90,8 @@ static int call(struct http_request *q, const struct route *route) {
 }
 
 int routes_run(struct http_request *q) {
+        if (caller_check_url_token(q) < 0)
+                return -EPERM;
         if (http_check_quota(q, DRMQ_QUOTA_REQUESTS) < 0)
                 return -EAGAIN;
         return q->route->handle ? q->route->handle(q) : http_work(q, q->route->work);
@@ -131,6 +133,20 @@ void routes_claim(struct http_request *q) {
                         q->route = areas[i]->claim(q);
 }
 
+/* Return: 0; -ENOMEM. */
+static int drop_trailing_slash(struct http_request *q) {
+        const size_t n = strlen(q->path);
+
+        if (n < 2 || q->path[n - 1] != '/')
+                return 0;
+        q->own_path = mem_strdup(q->path);
+        if (!q->own_path)
+                return -ENOMEM;
+        q->own_path[n - 1] = '\0';
+        q->path = q->own_path;
+        return 0;
+}
+
 int routes_dispatch(struct http_request *q) {
         const char *method = streq(q->method, "HEAD") ? "GET" : q->method;
 
@@ -138,6 +154,8 @@ int routes_dispatch(struct http_request *q) {
                 return caller_identify(q);
         if (q->has_bad_path)
                 return http_fail(q, 400, "The path contains an escaped slash or NUL.");
+        if (drop_trailing_slash(q) < 0)
+                return http_fail_errno(q, -ENOMEM, NULL);
         FOREACH_ROUTE(route)
         if (streq(route->method, method) && match(route->path, q->path, NULL))
                 return call(q, route);

@@ -18,6 +18,7 @@
 #include "batch/compress.h"
 
 #include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/server/encoding.h"
 #include "drmq-gateway/server/guard.h"
 #include "drmq-gateway/server/https.h"
 #include "drmq-gateway/server/reject.h"
@@ -31,8 +32,9 @@
 /* A request may always buffer this much, so that large requests cannot lock out small ones. */
 #define FREE_BYTES (16u << 10)
 #define LARGE_BATCH_BYTES (4u << 20)
-/* Holds a request's headers. libmicrohttpd zeroes it after each request, so its size costs time. */
-#define CONNECTION_BYTES (16u << 10)
+/* Holds a request's headers, and a second copy of its cookies. libmicrohttpd zeroes it after each request, so
+ * its size costs time, and memory for every connection. */
+#define CONNECTION_BYTES (24u << 10)
 
 struct connection {
         struct list link;
@@ -292,7 +294,7 @@ void server_on_reply(struct http_request *q) {
         q->body_size = q->body_capacity = 0;
 
         /* Only the result of a GET can be discarded: other requests have had their effect. */
-        if (q->status != 200 || !streq(q->method, "GET"))
+        if (q->status != 200 || q->is_problem_event || !streq(q->method, "GET"))
                 charge(q, q->response_size);
         else if (!server_charge(q, q->response_size)) {
                 MHD_destroy_response(TAKE_PTR(q->response));
@@ -354,6 +356,7 @@ static void request_free(struct http_request *q) {
         json_decref(q->json);
         mem_free(q->body);
         mem_free(q->param_text);
+        mem_free(q->own_path);
         mem_free(q);
 }
 
@@ -444,6 +447,16 @@ static enum MHD_Result send_response(struct http_request *q) {
         return MHD_queue_response(q->connection, q->status, q->response);
 }
 
+static int dispatch(struct http_request *q) {
+        q->begin_usec = now_monotonic_usec();
+        /* First, because a page of another site can read a response only with its CORS headers. */
+        if (guard_check(q) < 0)
+                return -EPERM;
+        if (q->gateway->is_stopping)
+                return http_fail(q, 503, "The gateway is stopping.");
+        return encoding_decode_body(q) < 0 ? -EINVAL : routes_dispatch(q);
+}
+
 static enum MHD_Result on_request(_unused_ void *userdata,
                                   _unused_ struct MHD_Connection *connection,
                                   const char *path,
@@ -468,10 +481,7 @@ static enum MHD_Result on_request(_unused_ void *userdata,
                 q->is_dispatched = true;
                 q->gateway->n_requests++;
                 routes_claim(q);
-                if (q->gateway->is_stopping)
-                        (void) http_fail(q, 503, "The gateway is stopping.");
-                else if (guard_check(q) >= 0)
-                        (void) routes_dispatch(q);
+                (void) dispatch(q);
         }
         if (!q->is_in_pool && q->status != 0)
                 return send_response(q);
@@ -540,14 +550,10 @@ on_accept(sd_event_source *source, int listener, _unused_ uint32_t events, void 
                                        ? 0
                                        : sd_event_source_set_enabled(source, SD_EVENT_OFF);
                 if (g->n_connections >= g->config.max_connections) {
-                        if (!is_https) /* There, a response would cost a handshake. */
-                                reject_connection(
-                                        g,
-                                        fd,
-                                        /* session= */ NULL,
-                                        503,
-                                        "The gateway has too many connections (--max-connections).");
-                        fd_close(fd);
+                        if (is_https) /* There, a response would cost a handshake. */
+                                fd_close(fd);
+                        else
+                                reject_surplus(g, fd);
                         continue;
                 }
                 s->is_accepting_unix = address.ss_family == AF_UNIX;

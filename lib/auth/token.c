@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #define PREFIX "drmq_"
+#define DIGITS "0123456789abcdef"
 
 void token_format(char dest[static TOKEN_TEXT_BYTES],
                   uint64_t id,
@@ -15,7 +16,7 @@ void token_format(char dest[static TOKEN_TEXT_BYTES],
 }
 
 uint64_t token_id(const void *text, size_t n) {
-        static const char digits[] = "0123456789abcdef";
+        static const char digits[] = DIGITS;
         const char *p = text;
         uint64_t id = 0;
 
@@ -29,6 +30,22 @@ uint64_t token_id(const void *text, size_t n) {
                 id = id << 4 | (uint64_t) (digit - digits);
         }
         return id;
+}
+
+const char *token_find_secret(const char *text) {
+        while ((text = strstr(text, PREFIX))) {
+                text += strlen(PREFIX);
+                if (strspn(text, DIGITS) == 16 && text[16] == '_' && strspn(text + 17, DIGITS) > 0)
+                        return text + 17;
+        }
+        return NULL;
+}
+
+void token_mask(char *text) {
+        for (const char *secret; (secret = token_find_secret(text));) {
+                text += secret - text;
+                memset(text, '*', strspn(text, DIGITS));
+        }
 }
 
 int token_hash(const void *text, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]) {

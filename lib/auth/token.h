@@ -20,5 +20,9 @@ void token_format(char dest[static TOKEN_TEXT_BYTES],
                   const uint8_t random[static TOKEN_RANDOM_BYTES]);
 /* Returns the id, or 0 if the text is not of this form. */
 uint64_t token_id(const void *text, size_t n);
+/* Returns the secret part of the first token in @text, which may be cut off, or NULL. */
+const char *token_find_secret(const char *text);
+/* Overwrites the secret parts of all tokens in @text. */
+void token_mask(char *text);
 /* Return: 0; -ENOMEM. */
 int token_hash(const void *text, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]);

@@ -5,7 +5,7 @@
 #   build   what compiles the tree        check   what `make check` runs        more   fuzzing, lint, valgrind, crash tests
 #   systemd   what `make check-systemd` needs in addition to check
 #   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
-#   dashboard   what bundles the dashboard        browser   what lints it and tests it
+#   dashboard   what bundles the dashboard        browser   what lints it and tests it, also behind a proxy
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
 #   java   what fetches and runs Apache Kafka   bullmq   the peer of `make bench-jobs`
 #   sqs   what installs the clients that `make check-sqs` runs
@@ -16,7 +16,7 @@ build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c
         zlib1g-dev libjansson-dev libssl-dev libedit-dev libmicrohttpd-dev libgnutls28-dev libwslay-dev)
 check=(bats curl g++ iproute2 jq openssl perl procps systemd strace tzdata zstd)
 dashboard=(esbuild node-react node-react-dom)
-browser=(chromium)
+browser=(chromium nginx-light)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.
 command -v npm >/dev/null || browser+=(npm)
 kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)

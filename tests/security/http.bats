@@ -52,6 +52,11 @@ GET /topics/{topic}/usage 403 200
 GET /topics/{topic}/partitions/{partition} 403 200
 GET /topics/{topic}/partitions/{partition}/consume 403 200
 GET /topics/{topic}/partitions/{partition}/stream 403 200
+GET /topics/{topic}/consume 403 200
+GET /topics/{topic}/stream 403 200
+POST /topics/{topic}/ingest 403 200 {"order":42}
+POST /topics/{topic}/tokens 403 201 {"right":"read"}
+DELETE /tokens/{token_id} 403 204
 PATCH /topics/{topic}/settings 403 204 {"retention_ms":86400000}
 POST /consumer-groups/{group}/topics/{topic}/receive 403 200
 POST /consumer-groups/{group}/topics/{topic}/extend 403 200 {"lease":"LEASE","lease_ms":60000}
@@ -121,6 +126,7 @@ is_rejected() { # STATUS PATTERN
                 path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
                 path=${path/'{partition}'/0} path=${path/'{offset}'/0} path=${path/'{schedule}'/s1} n=$((n + 1))
                 [[ $path != */jobs ]] || path+='?state=ready'
+                [[ $path != /tokens/* ]] || path=/tokens/$(drmqctl tokens list app | tail -n 1 | cut -f1)
                 if [[ $data == *LEASE* ]]; then
                         call app POST /consumer-groups/g1/topics/orders-2/receive
                         data=${data/LEASE/$(jq -r '.messages[0].lease' "$reply")}
@@ -132,7 +138,7 @@ is_rejected() { # STATUS PATTERN
                                 try -u "guess$((n % 10)):wrong" && is_rejected 401 'wrong user name or password' &&
                                 try -u 'nobody:the secret of nobody' &&
                                 if [ "$without" = 403 ]; then
-                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition)'
+                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users)'
                                 else
                                         replies "$without" && [[ ! $body =~ orders|secrets|spies ]]
                                 fi &&

@@ -126,3 +126,17 @@ opens_with_features() {
         old feature_state | diff state -
         [ "$(kafka_offset "$node")" = '42 a note' ]
 }
+
+@test "a limited token needs the current level, and never becomes an unlimited one in the release" {
+        old start_drmqd_as "$node"
+        drmqctl users add ann --admin --no-password
+        run ! drmqctl tokens create ann --read orders
+        stop_drmqd "$node"
+        start_drmqd_as "$node" --set cluster.feature_level="$release_level"
+        run ! drmqctl tokens create ann --read orders
+        [[ $output == *'needs feature level 8'* && -z $(drmqctl tokens list) ]]
+        stop_drmqd "$node"
+
+        tar -xzf "$BATS_TEST_DIRNAME/../golden/limited-tokens/killed.tar.gz"
+        run ! old drmqctl log salvage data --to copy
+}

@@ -169,6 +169,26 @@ serves_store() { # NODE
         [ "$status" -eq 6 ]
 }
 
+@test "limited tokens keep their limits when they are read, salvaged, and restored from a backup" {
+        mkdir "$(drmqd_dir tokens)" "$(drmqd_dir salvaged-tokens)" "$(drmqd_dir restored-tokens)"
+        tar -C "$(drmqd_dir tokens)" -xzf "$golden/limited-tokens/killed.tar.gz"
+        drmqctl log dump "$(drmqd_dir tokens)/data" --shard 0 | grep -q 'create a limited token of user ann'
+        drmqctl log salvage "$(drmqd_dir tokens)/data" --to "$(drmqd_dir salvaged-tokens)/data"
+        for node in tokens salvaged-tokens restored-tokens; do
+                start_drmqd_as $node
+                export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$node/socket
+                if [ $node = tokens ]; then
+                        drmq-snapshot create --to tokens.tar.zst
+                        drmq-snapshot restore tokens.tar.zst --data-dir "$(drmqd_dir restored-tokens)/data"
+                fi
+                limits=$(drmqctl tokens list --json | jq -sr 'flatten | map(.right + " " + .topic) | sort | join(",")')
+                first=$(drmq-recv --token-file "$golden/limited-tokens/read" orders -e) || true
+                run drmq-recv --token-file "$golden/limited-tokens/write" orders -e
+                stop_drmqd $node
+                [ "$limits/$first/$status" = "read orders,write orders/hello/6" ]
+        done
+}
+
 @test "a directory with a paused balancer and a pinned leader is read" {
         mkdir "$(drmqd_dir paused)"
         tar -C "$(drmqd_dir paused)" -xzf "$golden/balancing/stopped.tar.gz"
