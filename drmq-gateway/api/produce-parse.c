@@ -314,6 +314,12 @@ static int parse_json(struct parser *s) {
                 if (parse_object(s, object) < 0)
                         return -EINVAL;
         }
+        if (r < 0 && p->n_messages == 0 && !strstr(s->stream.error, RAW_HINT)) {
+                char why[400];
+
+                (void) snprintf(why, sizeof(why), "%.256s. " RAW_HINT, s->stream.error);
+                return fail_message(s, 400, why);
+        }
         if (r < 0)
                 return fail_message(s, 400, s->stream.error);
         if (p->n_messages == 0)
