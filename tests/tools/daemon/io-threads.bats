@@ -6,7 +6,7 @@
 load ../../lib/drmq
 topic=t$BATS_TEST_NUMBER
 
-setup_file() { start_drmqd --set node.io_threads=2 --set limits.request_bytes=17M --set limits.idle=3s; }
+setup_file() { start_drmqd --set node.io_threads=2 --set limits.request_bytes=17M; }
 teardown_file() { stop_drmqd; }
 teardown() {
         [ -z "${child:-}" ] || kill -KILL "$child" 2>/dev/null || true
