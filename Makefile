@@ -303,6 +303,7 @@ $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
 $(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
+$(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 
@@ -522,6 +523,7 @@ $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
 $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o
+$(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 

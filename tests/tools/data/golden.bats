@@ -326,6 +326,16 @@ serves_store() { # NODE
         [[ $output == *'drmq_dedup_ids_limit{shard="1"} 500'* ]]
 }
 
+@test "a log with a deletion after the end of a lease is read" {
+        mkdir "$(drmqd_dir late)"
+        tar -C "$(drmqd_dir late)" -xzf "$golden/late-delete/killed.tar.gz"
+        drmqctl log dump "$(drmqd_dir late)/data" --shard 1 | grep -w deleted
+        start_drmqd_as late
+        run drmq-recv -b "unix:$(drmqd_dir late)/socket" jobs -g sqs -n 1
+        stop_drmqd late
+        [ "$output" = kept ]
+}
+
 @test "a directory with Kafka configs, message limits and a compaction lag is read" {
         local data
         data=$(drmqd_dir tuned)/data

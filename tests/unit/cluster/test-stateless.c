@@ -323,6 +323,60 @@ TEST(a_held_lease_keeps_its_deadline_across_restarts, .timeout_sec = 60) {
         cluster_fixture_done(&f);
 }
 
+TEST(a_receipt_deletes_a_message_after_its_lease_unless_it_is_leased_again, .timeout_sec = 60) {
+        struct receipt first, second;
+        struct cluster_fixture f;
+        struct positions p;
+
+        begin(&f);
+        ASSERT_EQ(send_to(&f, "t", "k", 'a', 1, &p), 0);
+        ASSERT_EQ(receive(&f, 45000, 0, &first), 1);
+        ASSERT_OK(settle(&f, &first, SETTLE_ABANDON, 0));
+        ASSERT_EQ(receive(&f, 1000, 0, &second), 2);
+        ASSERT_ERROR(settle(&f, &first, SETTLE_DELETE, 0), ESTALE);
+        restart_all(&f);
+
+        ASSERT_ERROR(settle(&f, &second, SETTLE_ACK, 0), ESTALE);
+        ASSERT_OK(settle(&f, &second, SETTLE_DELETE, 0));
+        ASSERT_OK(settle(&f, &second, SETTLE_ACK, 0)); /* it is finished */
+        cluster_fixture_done(&f);
+}
+
+static int send_within(struct cluster_fixture *f, uint32_t max_age_ms) {
+        const struct producer_message m = { .topic = "t",
+                                            .timestamp_ms = sim_world_wall_ms(f->world) };
+        struct positions p;
+        struct client c;
+
+        client_begin(&c, f);
+        ASSERT_OK(
+                once_new(c.roster,
+                         &(struct once_config){ .key = "id",
+                                                .is_id = true,
+                                                .max_age_ms = max_age_ms,
+                                                .messages = &m,
+                                                .n_messages = 1,
+                                                .deadline_usec = io_now(sim_process_io(c.process)) +
+                                                                 TIMEOUT_USEC },
+                         &c.once));
+        return send_end(&c, f, 1, &p);
+}
+
+TEST(an_id_that_is_older_than_the_window_of_its_request_is_replaced, .timeout_sec = 60) {
+        struct cluster_fixture f;
+
+        begin(&f);
+        ASSERT_EQ(send_within(&f, 10000), 0);
+        cluster_fixture_run(&f, 7 * USEC_PER_SEC);
+        ASSERT_EQ(send_within(&f, 10000), 1);
+        cluster_fixture_run(&f, 4 * USEC_PER_SEC);
+        ASSERT_EQ(send_within(&f, 0), 1);
+        ASSERT_EQ(send_within(&f, 10000), 0);
+        ASSERT_EQ(send_within(&f, 10000), 1);
+        ASSERT_EQ(n_stored(&f), 2);
+        cluster_fixture_done(&f);
+}
+
 TEST(held_leases_end_on_time_after_the_clocks_were_ahead, .timeout_sec = 60) {
         const int64_t ahead_ms = INT64_C(3600) * 1000;
         struct receipt before, after, again;
