@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # The dashboard in Chromium, against a cluster of three nodes. The scenarios are in drmq-gateway/web/tests.
+# shellcheck disable=SC2154,SC2030,SC2031 # set by the helpers; each test has its own $DRMQ_BROKERS
 
 load gateway
 
@@ -22,7 +23,7 @@ teardown_file() {
 }
 
 scenario() {
-        cd "$BATS_TEST_TMPDIR"
+        cd "$BATS_TEST_TMPDIR" || return
         node "$BATS_TEST_DIRNAME/../../drmq-gateway/web/tests/$1.js" 3>&-
 }
 
@@ -78,7 +79,7 @@ start_nginx() {
                 sed "s|http://127.0.0.1:8080|$url|"
                 echo '} }'
         } >"$dir/nginx.conf"
-        PATH=$PATH:/usr/sbin nginx -c "$dir/nginx.conf" -e "$dir/log" </dev/null >>"$dir/log" 2>&1 3>&- &
+        PATH=$PATH:/usr/sbin nginx -c "$dir/nginx.conf" -e stderr </dev/null >>"$dir/log" 2>&1 3>&- &
         disown
         proxy=http://localhost:$port/drmq
         wait_until curl -sf --noproxy '*' -o /dev/null "$proxy/health"

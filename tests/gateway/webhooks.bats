@@ -42,8 +42,8 @@ values_of() { sed -n 's/^data: //p' "$1" | jq -r .value | sort | xargs; }
 has_values() { [ "$(values_of "$1")" = "$2" ]; }
 
 @test "ingest stores any body as it is, and produce points to it" {
-        for body in '{"order":42}' '{"value":1,"order":42}' '[1]' 'a=1'; do
-                http POST "/topics/$topic/produce" -d "$body"
+        for data in '{"order":42}' '{"value":1,"order":42}' '[1]' 'a=1'; do
+                http POST "/topics/$topic/produce" -d "$data"
                 problem 400 /ingest
         done
         printf '{"value": 1}\r\n\0\377%%41+' >sent
