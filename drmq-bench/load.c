@@ -27,7 +27,7 @@ struct run {
         uint64_t burst;
         int epoll, timer;
         usec_t timer_usec;
-        usec_t wake_usec; /* no connection has an earlier one */
+        struct connection *host; /* of other connections, or NULL */
         usec_t measure_usec, stop_usec, interval_usec, cpu_usec;
         uint64_t n_before_interval;
         bool is_measuring;
@@ -65,12 +65,21 @@ static void count_done(struct load *l, uint64_t n) {
         l->n_messages += n;
 }
 
+/* The response may have arrived during a call for another connection. */
+static void note_room(struct connection *c, size_t n) {
+        struct load *l = c->load;
+
+        c->n_in_flight -= n;
+        l->n_in_flight -= n;
+        if (l->plan->rate == 0)
+                c->wake_usec = l->wake_usec = 0;
+}
+
 void load_acknowledged(struct connection *c, const uint64_t *tags, size_t n) {
         struct load *l = c->load;
         usec_t now;
 
-        c->n_in_flight -= n;
-        l->n_in_flight -= n;
+        note_room(c, n);
         l->is_failing = false;
         if (l->plan->workload == WORKLOAD_LATENCY)
                 return;
@@ -91,8 +100,7 @@ void load_acknowledged(struct connection *c, const uint64_t *tags, size_t n) {
 }
 
 void load_failed(struct connection *c, size_t n) {
-        c->n_in_flight -= n;
-        c->load->n_in_flight -= n;
+        note_room(c, n);
         c->load->n_failed += n;
         c->load->is_failing = true;
 }
@@ -175,6 +183,8 @@ static int send_burst(struct run *run, struct connection *c, uint64_t n) {
 }
 
 static int dispatch(struct connection *c) {
+        if (c->host)
+                return 0;
         c->load->now_usec = now_monotonic_usec();
         return c->load->driver->dispatch(c);
 }
@@ -182,7 +192,7 @@ static int dispatch(struct connection *c) {
 /* Does the work that the driver has at hand, and notes when the connection needs attention again. */
 static int schedule(struct run *run, struct connection *c) {
         const struct load *l = run->load;
-        usec_t wait = l->driver->wait_usec(c);
+        usec_t wait = c->host ? USEC_INFINITY : l->driver->wait_usec(c);
 
         if (wait == 0) {
                 const int r = dispatch(c);
@@ -194,7 +204,7 @@ static int schedule(struct run *run, struct connection *c) {
         if (l->plan->rate == 0 && room_of(c) > 0)
                 wait = 0;
         c->wake_usec = usec_add(l->now_usec, wait);
-        run->wake_usec = MIN(run->wake_usec, c->wake_usec);
+        run->load->wake_usec = MIN(run->load->wake_usec, c->wake_usec);
         return 0;
 }
 
@@ -207,17 +217,17 @@ static int serve(struct run *run, struct connection *c) {
 }
 
 static int serve_expired(struct run *run, usec_t now) {
-        if (now < run->wake_usec)
+        if (now < run->load->wake_usec)
                 return 0;
 
-        run->wake_usec = USEC_INFINITY;
+        run->load->wake_usec = USEC_INFINITY;
         for (size_t i = 0; i < run->n_connections; i++) {
                 struct connection *c = &run->connections[i];
                 const int r = c->wake_usec <= now ? serve(run, c) : 0;
 
                 if (r < 0)
                         return r;
-                run->wake_usec = MIN(run->wake_usec, c->wake_usec);
+                run->load->wake_usec = MIN(run->load->wake_usec, c->wake_usec);
         }
         return 0;
 }
@@ -334,7 +344,7 @@ static int keep_time(struct run *run, usec_t now) {
 static usec_t next_wake_usec(const struct run *run, usec_t now) {
         const struct load *l = run->load;
         const struct plan *p = l->plan;
-        usec_t wake = MIN(run->wake_usec, now + PROGRESS_USEC);
+        usec_t wake = MIN(run->load->wake_usec, now + PROGRESS_USEC);
 
         if (!run->is_measuring)
                 wake = MIN(wake, run->measure_usec);
@@ -404,6 +414,8 @@ static int measure(struct run *run) {
                         r = serve_expired(run, now);
                 if (r >= 0 && l->plan->rate > 0)
                         r = send_due(run, now);
+                if (r >= 0 && run->host) /* the others may have set its timers */
+                        r = schedule(run, run->host);
                 if (r >= 0 && !is_finished(run))
                         r = wait_and_serve(run);
         } while (r >= 0 && !is_finished(run));
@@ -455,7 +467,9 @@ static int set_up(struct run *run) {
                                           .is_producer = run->n_connections++ < p->n_producers,
                                           .fd = -EBADF };
                 r = l->driver->open(c);
-                if (r >= 0)
+                if (c->host)
+                        run->host = c->host;
+                else if (r >= 0)
                         r = watch(run, c->fd, c);
         }
         return r;

@@ -19,6 +19,8 @@ struct connection {
         bool is_at_end; /* set by the driver: a consumer has read everything */
         int fd;         /* set by the driver: readable if dispatch() has work */
         void *state;    /* of the driver */
+        /* Set by the driver instead of fd: the producer whose dispatch() also serves this one. */
+        struct connection *host;
         uint64_t n_in_flight;
         usec_t wake_usec;
 };
@@ -58,6 +60,7 @@ struct load {
         size_t n_intervals, n_intervals_allocated;
 
         usec_t start_usec;
+        usec_t wake_usec;     /* no connection has an earlier one */
         usec_t now_usec;      /* when the current dispatch() began */
         usec_t progress_usec; /* since when the load has been waiting for the broker */
 };

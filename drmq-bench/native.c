@@ -89,22 +89,41 @@ static int open_member(const struct plan *p, struct native *native, struct clien
         return r;
 }
 
+/* The producers share a loop. Consumers do not, because each of them has to be polled. */
+static int open_client(struct connection *c, struct native *native, struct client *k) {
+        const struct plan *p = c->load->plan;
+        const struct client *host;
+        int r;
+
+        if (!c->is_producer || !native->first_producer) {
+                if (c->is_producer)
+                        native->first_producer = c;
+                return connect_new(p->brokers, p->timeout_usec, &k->client);
+        }
+
+        c->host = native->first_producer;
+        host = c->host->state;
+        r = drmq_client_new_shared(host->client, &k->client);
+        return r < 0 ? log_error_errno(r, "Cannot create a client: %m") : 0;
+}
+
 static int native_open(struct connection *c) {
         const struct plan *p = c->load->plan;
+        struct native *native = c->load->userdata;
         struct client *k = new0(struct client, 1);
         int r;
 
         if (!k)
                 return log_oom();
         c->state = k;
-        r = connect_new(p->brokers, p->timeout_usec, &k->client);
+        r = open_client(c, native, k);
         if (r < 0)
                 return r;
 
         if (c->is_producer)
                 r = open_producer(c, k);
         else
-                r = p->is_shared ? open_member(p, c->load->userdata, k) : open_consumer(p, k);
+                r = p->is_shared ? open_member(p, native, k) : open_consumer(p, k);
         if (r < 0)
                 return connect_error(k->client,
                                      r,
@@ -210,10 +229,13 @@ static usec_t native_wait_usec(struct connection *c) {
 }
 
 static void native_close(struct connection *c) {
+        struct native *native = c->load->userdata;
         struct client *k = c->state;
 
         if (!k)
                 return;
+        if (native->first_producer == c)
+                native->first_producer = NULL;
         drmq_producer_free(k->producer);
         drmq_consumer_free(k->consumer);
         drmq_member_free(k->member);

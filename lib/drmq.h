@@ -51,6 +51,11 @@ const char *drmq_version(void);
  * client; drmq_default_brokers() tells them).
  */
 int drmq_client_new(const char *brokers, drmq_client **ret);
+/* Creates a client with connections of its own that shares the event loop, the brokers and the TLS
+ * settings of @other. It starts with a copy of the login and the timeout. Clients that share a loop
+ * belong to one thread at a time, and have one descriptor. Dispatching one of them serves all. They may
+ * be freed in any order. */
+int drmq_client_new_shared(drmq_client *other, drmq_client **ret);
 /* Takes NULL, returns NULL. Producers and consumers of it may be freed before or after: until the
  * last one has gone they go on working. */
 drmq_client *drmq_client_free(drmq_client *c);
@@ -65,7 +70,7 @@ int drmq_client_set_timeout(drmq_client *c, uint64_t timeout_usec);
 /* Sets the PEM files for tls:// brokers: the trusted CAs, a client certificate and its key. NULL stands
  * for $DRMQ_CA, $DRMQ_CERT and $DRMQ_CERT_KEY; without those, for the system's CAs, no certificate, and
  * a key in the certificate's file. Return: 0; -EPROTOTYPE the brokers are not tls:// addresses; -EINVAL a
- * file cannot be loaded. */
+ * file cannot be loaded; -EBUSY the client shares its loop. */
 int drmq_client_set_tls(drmq_client *c,
                         const char *ca_file,
                         const char *certificate_file,

@@ -22,27 +22,37 @@ struct kept {
         uint8_t data[] __attribute__((aligned(16)));
 };
 
-struct drmq_client {
+/* The part that clients from drmq_client_new_shared() have in common. It is freed with the last of them. */
+struct client_shared {
+        struct list clients;
         struct io_loop *loop;
-        struct io *io;
+        struct address *addresses;
+        size_t n_addresses;
         struct tls_context *tls; /* NULL: the brokers are not tls:// addresses */
+        int wake_fd;             /* drmq_client_interrupt() writes to it */
+        struct loop_source wake;
+        bool is_running;     /* inside of io_loop_run(), or of a partition callback */
+        usec_t polled_usec;  /* when the loop last began to look for events */
+        usec_t checked_usec; /* when up_usec was last updated for all clients */
+};
+
+struct drmq_client {
+        struct client_shared *shared;
+        struct list link; /* shared->clients */
+        struct io *io;
         struct roster *roster;
         usec_t timeout_usec;
-        int wake_fd; /* drmq_client_interrupt() writes to it */
-        struct loop_source wake;
         atomic_bool is_interrupted;
         unsigned n_refs; /* the caller's, and one of each producer and consumer */
         struct list producers, consumers, members;
         struct list operations;
         bool is_nonblocking;
-        bool is_running; /* inside of io_loop_run(), or of a partition callback */
         /* The caller's loop, where it is attached to one: its sources for our loop's descriptor and
          * deadline. */
         sd_event *outer;
         sd_event_source *outer_io, *outer_time;
-        usec_t polled_usec; /* when the loop last began to look for events */
-        usec_t up_usec;     /* when a node was last seen to be there, or the wait began */
-        struct list kept;   /* what the last call handed out */
+        usec_t up_usec;   /* when a node was last seen to be there, or the wait began */
+        struct list kept; /* what the last call handed out */
         struct slice answer_table,
                 answer_body; /* borrow, while the on_answer() of client_call() runs */
         bool is_in_doubt;    /* then too: an attempt before may have been carried out */
@@ -113,10 +123,12 @@ char *client_keep_address(drmq_client *c, const char *address);
 void client_forget(drmq_client *c);
 
 /* Return: 0; -EINVAL only some of the addresses are tls:// ones; -ENOMEM. */
-int client_init_tls(drmq_client *c, const struct address *addresses, size_t n);
+int client_init_tls(struct client_shared *s);
 
 /* Takes the credentials from the environment. Return: 0; -ENOMEM. */
 int client_init_login(drmq_client *c);
+/* Like drmq_client_copy_login(), but sends no request. */
+int client_copy_credentials(drmq_client *c, const drmq_client *from);
 
 /* Names a change in all its attempts, so that it is done once, also where one of them comes late. */
 static inline uint64_t client_new_call(const drmq_client *c) {

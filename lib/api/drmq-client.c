@@ -29,6 +29,8 @@
 /* What one dispatch handles at most. */
 #define DISPATCH_STEPS_MAX 32u
 #define DISPATCH_CALLS_MAX 32u
+/* How often the connections of the other clients on a loop are checked while it runs. */
+#define CHECK_UP_USEC (10 * USEC_PER_MSEC)
 
 _public_ const char *drmq_version(void) {
         return DRMQ_VERSION;
@@ -169,59 +171,74 @@ void client_forget(drmq_client *c) {
 /* ---- Life ---- */
 
 static void on_wake(struct loop_source *source, _unused_ uint32_t events) {
-        const drmq_client *c = CONTAINER_OF(source, drmq_client, wake);
+        const struct client_shared *s = CONTAINER_OF(source, struct client_shared, wake);
         uint64_t n;
 
-        (void) !read(c->wake_fd, &n, sizeof(n)); /* is_interrupted says the rest */
+        (void) !read(s->wake_fd, &n, sizeof(n)); /* is_interrupted says the rest */
 }
 
-_public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
-        struct address *addresses = NULL;
-        char *standard = NULL;
-        size_t n_addresses = 0;
-        drmq_client *c;
+/* Frees @s unless it has a client. */
+static struct client_shared *shared_release(struct client_shared *s) {
+        if (!s || !list_is_empty(&s->clients))
+                return NULL;
+
+        io_loop_free(s->loop);
+        tls_context_free(s->tls);
+        fd_close(s->wake_fd);
+        address_array_free(s->addresses, s->n_addresses);
+        return mem_free(s);
+}
+DEFINE_CLEANUP(struct client_shared *, shared_release)
+
+static int shared_new(const char *brokers, struct client_shared **ret) {
+        _cleanup_(shared_releasep) struct client_shared *s = new0(struct client_shared, 1);
         int r;
 
-        assert_return(ret, -EINVAL);
+        if (!s)
+                return -ENOMEM;
+        list_init(&s->clients);
+        s->wake_fd = -EBADF;
+        s->wake.on_ready = on_wake;
 
-        if (!brokers) {
-                r = drmq_default_brokers(&standard);
-                if (r < 0) {
-                        free(standard);
-                        return r;
-                }
-        }
-        r = parse_address_list(brokers ?: standard, DEFAULT_PORT, &addresses, &n_addresses);
-        free(standard);
+        r = parse_address_list(brokers, DEFAULT_PORT, &s->addresses, &s->n_addresses);
         if (r < 0)
                 return r == -ENOMEM ? r : -EINVAL;
 
-        c = new0(drmq_client, 1);
+        s->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+        r = s->wake_fd < 0 ? -errno : io_loop_new(/* config= */ NULL, &s->loop);
+        if (r >= 0)
+                r = io_loop_watch(s->loop, &s->wake, s->wake_fd, EPOLLIN);
+        if (r >= 0)
+                r = client_init_tls(s);
+        if (r >= 0)
+                *ret = TAKE_PTR(s);
+        return r;
+}
+
+/* @from: the client whose login and timeout are copied, or NULL. On failure, @s is released. */
+static int client_new(struct client_shared *s, const drmq_client *from, drmq_client **ret) {
+        drmq_client *c = new0(drmq_client, 1);
+        int r;
+
         if (!c) {
-                address_array_free(addresses, n_addresses);
+                shared_release(s);
                 return -ENOMEM;
         }
+        c->shared = s;
+        list_append(&s->clients, &c->link);
+        c->io = io_loop_io(s->loop);
         c->n_refs = 1;
         list_init(&c->kept);
         list_init(&c->producers);
         list_init(&c->consumers);
         list_init(&c->members);
         list_init(&c->operations);
-        c->timeout_usec = CLIENT_TIMEOUT_USEC;
-        c->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-        c->wake.on_ready = on_wake;
-        r = c->wake_fd < 0 ? -errno : io_loop_new(/* config= */ NULL, &c->loop);
-        if (r >= 0)
-                r = io_loop_watch(c->loop, &c->wake, c->wake_fd, EPOLLIN);
-        if (r >= 0)
-                r = client_init_tls(c, addresses, n_addresses);
+        c->timeout_usec = from ? from->timeout_usec : CLIENT_TIMEOUT_USEC;
+        r = roster_new(c->io, s->addresses, s->n_addresses, &c->roster);
         if (r >= 0) {
-                c->io = io_loop_io(c->loop);
-                r = roster_new(c->io, addresses, n_addresses, &c->roster);
+                roster_credentials(c->roster)->client_name = program_invocation_short_name;
+                r = from ? client_copy_credentials(c, from) : client_init_login(c);
         }
-        if (r >= 0)
-                r = client_init_login(c);
-        address_array_free(addresses, n_addresses);
         if (r < 0) {
                 drmq_client_free(c);
                 return r;
@@ -229,6 +246,27 @@ _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
 
         *ret = c;
         return 0;
+}
+
+_public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
+        struct client_shared *s = NULL;
+        char *standard = NULL;
+        int r;
+
+        assert_return(ret, -EINVAL);
+
+        r = brokers ? 0 : drmq_default_brokers(&standard);
+        if (r >= 0)
+                r = shared_new(brokers ?: standard, &s);
+        free(standard);
+        return r < 0 ? r : client_new(s, /* from= */ NULL, ret);
+}
+
+_public_ int drmq_client_new_shared(drmq_client *other, drmq_client **ret) {
+        assert_return(other, -EINVAL);
+        assert_return(ret, -EINVAL);
+
+        return client_check_idle(other) ?: client_new(other->shared, other, ret);
 }
 
 drmq_client *client_ref(drmq_client *c) {
@@ -244,9 +282,8 @@ void client_unref(drmq_client *c) {
         client_forget(c);
         operations_free_orphans(c);
         roster_free(c->roster);
-        io_loop_free(c->loop);
-        tls_context_free(c->tls);
-        fd_close(c->wake_fd);
+        list_remove(&c->link);
+        shared_release(c->shared);
         mem_free(c);
 }
 
@@ -276,7 +313,7 @@ _public_ void drmq_client_interrupt(drmq_client *c) {
                 return;
 
         atomic_store(&c->is_interrupted, true);
-        (void) !write(c->wake_fd, &one, sizeof(one)); /* full: it is awake already (I1) */
+        (void) !write(c->shared->wake_fd, &one, sizeof(one)); /* full: it is awake already (I1) */
         errno = saved;
 }
 
@@ -292,11 +329,26 @@ usec_t client_deadline(const drmq_client *c) {
 }
 
 int client_check_idle(drmq_client *c) {
-        if (!c->is_running)
+        if (!c->shared->is_running)
                 return 0;
 
         client_say(c, "a delivery or partition callback must not call functions on its client");
         return -EDEADLK;
+}
+
+/* An outage does not begin before the loop could have noticed it. Any client may run the loop. */
+static void client_note_up(drmq_client *c) {
+        struct client_shared *s = c->shared;
+
+        if (roster_is_up(c->roster))
+                c->up_usec = s->polled_usec;
+        if (s->polled_usec < s->checked_usec + CHECK_UP_USEC)
+                return;
+
+        s->checked_usec = s->polled_usec;
+        LIST_FOREACH(&s->clients, other, drmq_client, link)
+                if (roster_is_up(other->roster))
+                        other->up_usec = s->polled_usec;
 }
 
 /* Return: 1 something was handled; 0 nothing was there; negative errno, said. */
@@ -307,13 +359,11 @@ static int client_step(drmq_client *c, usec_t wait_usec) {
         if (r < 0)
                 return r;
 
-        c->polled_usec = now_monotonic_usec();
-        /* Until it is looked, nobody knows better: an outage does not begin before that. */
-        if (roster_is_up(c->roster))
-                c->up_usec = c->polled_usec;
-        c->is_running = true;
-        r = io_loop_run(c->loop, wait_usec);
-        c->is_running = false;
+        c->shared->polled_usec = now_monotonic_usec();
+        client_note_up(c);
+        c->shared->is_running = true;
+        r = io_loop_run(c->shared->loop, wait_usec);
+        c->shared->is_running = false;
         if (r == -ECHILD)
                 client_say(
                         c,
@@ -411,7 +461,30 @@ _public_ int drmq_client_set_nonblocking(drmq_client *c, bool on) {
 _public_ int drmq_client_fd(drmq_client *c) {
         assert_return(c, -EINVAL);
 
-        return io_loop_fd(c->loop);
+        return io_loop_fd(c->shared->loop);
+}
+
+static drmq_client *client_to_call(const struct client_shared *s) {
+        LIST_FOREACH(&s->clients, c, drmq_client, link)
+                if (producers_have_call(c) || consumers_have_call(c) || members_have_call(c) ||
+                    operations_have_call(c))
+                        return c;
+        return NULL;
+}
+
+/* Runs one ready callback. The clients of a loop take turns. Return: whether there was one. */
+static bool shared_call(struct client_shared *s) {
+        drmq_client *c = client_to_call(s);
+
+        if (!c)
+                return false;
+
+        list_remove(&c->link);
+        list_append(&s->clients, &c->link);
+        client_ref(c); /* the callback may free it */
+        (void) (producers_call(c) || consumers_call(c) || members_call(c) || operations_call(c));
+        client_unref(c);
+        return true;
 }
 
 _public_ uint64_t drmq_client_wait_usec(drmq_client *c) {
@@ -419,11 +492,10 @@ _public_ uint64_t drmq_client_wait_usec(drmq_client *c) {
 
         assert_return(c, UINT64_MAX);
 
-        if (producers_have_call(c) || consumers_have_call(c) || members_have_call(c) ||
-            operations_have_call(c))
+        if (client_to_call(c->shared))
                 return 0;
         /* Sockets and completions show in the descriptor; the rest is here. */
-        deadline = io_loop_deadline(c->loop);
+        deadline = io_loop_deadline(c->shared->loop);
         return deadline == USEC_INFINITY ? UINT64_MAX : usec_sub(deadline, now_monotonic_usec());
 }
 
@@ -437,15 +509,11 @@ _public_ int drmq_client_dispatch(drmq_client *c) {
         for (unsigned i = 0; i < DISPATCH_STEPS_MAX; i++) {
                 r = client_step(c, 0);
                 did = did || r > 0;
-                if (r <= 0 || !io_loop_has_more(c->loop))
+                if (r <= 0 || !io_loop_has_more(c->shared->loop))
                         break;
         }
-        for (unsigned i = 0; i < DISPATCH_CALLS_MAX && r >= 0; i++) {
-                if (!producers_call(c) && !consumers_call(c) && !members_call(c) &&
-                    !operations_call(c))
-                        break;
+        for (unsigned i = 0; i < DISPATCH_CALLS_MAX && r >= 0 && shared_call(c->shared); i++)
                 did = 1;
-        }
         client_unref(c);
         return r < 0 ? r : did;
 }
@@ -482,13 +550,16 @@ _public_ int drmq_client_attach_event(drmq_client *c, struct sd_event *event, in
         assert_return(c, -EINVAL);
         assert_return(event, -EINVAL);
 
-        if (c->outer) {
-                client_say(c, "the client is already attached to an event loop");
-                return -EBUSY;
-        }
+        LIST_FOREACH(&c->shared->clients, other, drmq_client, link)
+                if (other->outer) {
+                        client_say(c,
+                                   "%s is already attached to an event loop",
+                                   other == c ? "the client" : "a client that shares its loop");
+                        return -EBUSY;
+                }
 
         c->outer = sd_event_ref(event);
-        r = sd_event_add_io(event, &c->outer_io, io_loop_fd(c->loop), EPOLLIN, on_outer_io, c);
+        r = sd_event_add_io(event, &c->outer_io, io_loop_fd(c->shared->loop), EPOLLIN, on_outer_io, c);
         if (r >= 0)
                 r = sd_event_add_time(event,
                                       &c->outer_time,

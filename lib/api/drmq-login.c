@@ -45,7 +45,6 @@ int client_init_login(drmq_client *c) {
         char secret[PASSWORD_BYTES_MAX + 1];
         int r;
 
-        credentials->client_name = program_invocation_short_name;
         if (!path && user)
                 return credentials_set(
                         credentials,
@@ -117,14 +116,25 @@ static int on_metadata(int r, const ProtobufCMessage *answer, void *userdata) {
         return r;
 }
 
+int client_copy_credentials(drmq_client *c, const drmq_client *from) {
+        const struct credentials *source = roster_credentials(from->roster);
+        int r;
+
+        r = set(c, source->kind, source->user, source->secret);
+        if (r >= 0 && source->path && follow_file(roster_credentials(c->roster), source->path) < 0)
+                return client_no_memory(c);
+        if (r >= 0 && credentials_set_ticket(roster_credentials(c->roster),
+                                             source->ticket_user,
+                                             source->ticket_password) < 0)
+                return client_no_memory(c);
+        return r;
+}
+
 _public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
         const Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
-        const struct credentials *source;
-        int r;
 
         assert_return(c && from && c != from, -EINVAL);
 
-        source = roster_credentials(from->roster);
         /* Without a ticket, the other client is anonymous, and its calls say so. */
         if (roster_may_get_ticket(from->roster)) {
                 const usec_t timeout_usec = from->timeout_usec;
@@ -139,12 +149,5 @@ _public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
                                       from);
                 from->timeout_usec = timeout_usec;
         }
-        r = set(c, source->kind, source->user, source->secret);
-        if (r >= 0 && source->path && follow_file(roster_credentials(c->roster), source->path) < 0)
-                return client_no_memory(c);
-        if (r >= 0 && credentials_set_ticket(roster_credentials(c->roster),
-                                             source->ticket_user,
-                                             source->ticket_password) < 0)
-                return client_no_memory(c);
-        return r;
+        return client_copy_credentials(c, from);
 }

@@ -177,7 +177,7 @@ _public_ drmq_operation *drmq_operation_free(drmq_operation *op) {
         op->on_ready = NULL;
         if (op->receiver) {
                 receiver_cancel(op->receiver);
-                if (!c->is_nonblocking && !c->is_running)
+                if (!c->is_nonblocking && !c->shared->is_running)
                         (void) operation_run(op); /* after an interruption it stays as an orphan */
         }
         if (op->receiver && operation_result(op) == -EINPROGRESS)

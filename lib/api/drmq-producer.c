@@ -162,12 +162,12 @@ _public_ int drmq_producer_set_partitioner(drmq_producer *p, enum drmq_partition
 
 static uint32_t on_pick(void *userdata, const void *key, size_t key_size, uint32_t n_partitions) {
         drmq_producer *p = userdata;
-        bool was_running = p->client->is_running;
+        bool was_running = p->client->shared->is_running;
         uint32_t i;
 
-        p->client->is_running = true; /* it may call nothing of the client */
+        p->client->shared->is_running = true; /* it may call nothing of the client */
         i = p->pick(p->pick_userdata, key, key_size, n_partitions);
-        p->client->is_running = was_running;
+        p->client->shared->is_running = was_running;
         return i;
 }
 
@@ -391,7 +391,8 @@ static int producer_look_after(drmq_producer *p, bool is_due) {
         if (!is_due && p->config.linger_usec > 0) /* without linger, every message seals one */
                 return 0;
         now = now_monotonic_usec();
-        if (now < c->polled_usec + EAGER_POLL_USEC && now < io_loop_deadline(c->loop))
+        if (now < c->shared->polled_usec + EAGER_POLL_USEC &&
+            now < io_loop_deadline(c->shared->loop))
                 return 0;
         return client_poll(c);
 }
@@ -631,7 +632,7 @@ _public_ int drmq_producer_flush_timeout(drmq_producer *p, uint64_t timeout_usec
 _public_ int drmq_producer_fd(drmq_producer *p) {
         assert_return(p, -EINVAL);
 
-        return io_loop_fd(p->client->loop);
+        return io_loop_fd(p->client->shared->loop);
 }
 
 _public_ uint64_t drmq_producer_wait_usec(drmq_producer *p) {

@@ -29,24 +29,24 @@ static int new_context(const char *ca_file,
                 ret);
 }
 
-int client_init_tls(drmq_client *c, const struct address *addresses, size_t n) {
+int client_init_tls(struct client_shared *s) {
         int r;
 
-        for (size_t i = 1; i < n; i++)
-                if (addresses[i].is_tls != addresses[0].is_tls)
+        for (size_t i = 1; i < s->n_addresses; i++)
+                if (s->addresses[i].is_tls != s->addresses[0].is_tls)
                         return -EINVAL;
-        if (!addresses[0].is_tls)
+        if (!s->addresses[0].is_tls)
                 return 0;
 
-        r = new_context(NULL, NULL, NULL, &c->tls);
-        io_loop_set_client_tls(c->loop, c->tls);
+        r = new_context(NULL, NULL, NULL, &s->tls);
+        io_loop_set_client_tls(s->loop, s->tls);
         return r;
 }
 
 char *client_keep_address(drmq_client *c, const char *address) {
         _cleanup_(mem_freep) char *text = NULL;
 
-        if (!c->tls || !*address || strncmp(address, "unix:", strlen("unix:")) == 0)
+        if (!c->shared->tls || !*address || strncmp(address, "unix:", strlen("unix:")) == 0)
                 return client_keep_string(c, address);
         text = mem_asprintf(TLS_SCHEME "%s", address);
         return text ? client_keep_string(c, text) : NULL;
@@ -61,9 +61,16 @@ _public_ int drmq_client_set_tls(drmq_client *c,
 
         assert_return(c, -EINVAL);
 
-        if (!c->tls) {
+        if (!c->shared->tls) {
                 client_say(c, "the brokers are not " TLS_SCHEME " addresses");
                 return -EPROTOTYPE;
+        }
+        /* A certificate is an identity, which must not change for the other clients. */
+        if (c->link.next != c->link.prev) {
+                client_say(c,
+                           "the client shares its TLS settings with other clients; "
+                           "set them before calling drmq_client_new_shared()");
+                return -EBUSY;
         }
         if (new_context(ca_file, certificate_file, key_file, &context) < 0)
                 return client_no_memory(c);
@@ -77,8 +84,8 @@ _public_ int drmq_client_set_tls(drmq_client *c,
                 return -EINVAL;
         }
 
-        tls_context_free(c->tls);
-        c->tls = TAKE_PTR(context);
-        io_loop_set_client_tls(c->loop, c->tls);
+        tls_context_free(c->shared->tls);
+        c->shared->tls = TAKE_PTR(context);
+        io_loop_set_client_tls(c->shared->loop, c->shared->tls);
         return 0;
 }

@@ -474,7 +474,7 @@ void producer_transaction_free(drmq_producer *p) {
 
         /* A commit with an unknown outcome is left to arrive. */
         if (t->producer_id >= 0 && (t->stage == STAGE_IDLE || t->stage == STAGE_OPEN) &&
-            t->pid == getpid() && !p->client->is_running) {
+            t->pid == getpid() && !p->client->shared->is_running) {
                 memcpy(text, p->client->text, sizeof(text));
                 release(p);
                 memcpy(p->client->text, text, sizeof(text));

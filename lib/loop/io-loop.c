@@ -13,6 +13,7 @@
 #include "loop/io-loop.h"
 
 #include <limits.h>
+#include <sys/mman.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
 
@@ -29,7 +30,22 @@
 
 /* A child process shares its parent's epoll instance and sockets, so it must leave them alone. */
 static bool is_inherited(const struct io_loop *l) {
-        return getpid() != l->pid;
+        return l->is_ours ? !*l->is_ours : getpid() != l->pid;
+}
+
+/* With the marker, is_inherited() needs no system call. */
+static void make_fork_marker(struct io_loop *l) {
+        bool *p = mmap(NULL, sizeof(bool), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+        l->pid = getpid();
+        if (p == MAP_FAILED)
+                return;
+        if (madvise(p, sizeof(bool), MADV_WIPEONFORK) < 0) {
+                (void) munmap(p, sizeof(bool));
+                return;
+        }
+        *p = true;
+        l->is_ours = p;
 }
 
 /* Sources. */
@@ -299,7 +315,7 @@ static int make_jobs(struct io_loop *l, const struct io_loop_config *config) {
 }
 
 static int make_sources(struct io_loop *l) {
-        l->pid = getpid();
+        make_fork_marker(l);
         l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
         if (l->epoll_fd < 0)
                 return -errno;
@@ -382,6 +398,8 @@ struct io_loop *io_loop_free(struct io_loop *l) {
         fd_close(l->signal_fd);
         fd_close(l->wake_fd);
         fd_close(l->epoll_fd);
+        if (l->is_ours)
+                (void) munmap(l->is_ours, sizeof(bool));
         io_base_done(&l->base);
         return mem_free(l);
 }

@@ -20,6 +20,7 @@ struct io_loop {
         struct epoll_event ready[LOOP_READY_MAX]; /* the last batch of events */
         size_t n_ready, n_handled;
         pid_t pid;      /* of the process that created the loop */
+        bool *is_ours;  /* in a page that fork(2) clears in the child; NULL: not supported */
         bool is_nested; /* another event loop may wait for epoll_fd */
         bool is_exiting;
         int exit_status;
