@@ -13,6 +13,7 @@
 #     drip frame|http|greeting                  a byte each 20 ms: how long it is listened to, in ms
 #     bytes                                     what is on standard input, as it is; prints nothing but "ended MS"
 #     late-hello                                a request, then the hello of a node: prints "ended" if the connection ends
+#     deaf PARTITION-ID                         fetches the first batch, and reads nothing for a minute
 #     ask N PARTITION-ID                        does it no harm: N connections, "ready N", and at a line on standard input each asks
 #                                               for the partition's end and for its messages, as the leader has them; "asked N",
 #                                               and then what each was answered: "offsets END", "fetch END", or "refused CODE",
@@ -293,6 +294,12 @@ my %verbs = (
                 syswrite $s, frame(PEER_HELLO, 0, '', '');
                 defined answer($s) and die "answered\n";
                 print "ended\n";
+        },
+        deaf => sub {
+                my $s = greet();
+
+                syswrite $s, frame(FETCH, 1, "\x20\x01", pack('Q<Q<VV', shift, 0, 1, 0));
+                sleep 60;
         },
         ask => sub {
                 my ($n, $partition) = @_;

@@ -46,6 +46,22 @@ metric_is() { # NAME VALUE
         done
 }
 
+own_has() { # PATTERN
+        drmqctl -b "unix:$(drmqd_dir own)/socket" metrics | grep -q "^$1"
+}
+
+@test "a reader that takes nothing is disconnected, and its budget comes back" {
+        local own=(-b "unix:$(drmqd_dir own)/socket") id
+
+        start_drmqd_as own --set node.io_threads=1 --set limits.idle=2s
+        head -c 6000000 /dev/urandom | base64 -w 0 | drmq-send "${own[@]}" "$topic"
+        id=$(drmqctl "${own[@]}" topics describe "$topic" --json | jq '.partitions[0].id')
+        "$BATS_TEST_DIRNAME/../../lib/hostile.pl" "$(cat "$(drmqd_dir own)/address")" deaf "$id" 3>&- &
+        child=$!
+        patience=30 wait_until own_has 'drmq_connections_ended_total{cause="unread"} [1-9]'
+        own_has 'drmq_fetches_used_bytes 0'
+}
+
 @test "a client cannot turn its connection into a link" {
         [ "$(timeout 60 "$BATS_TEST_DIRNAME/../../lib/hostile.pl" "$(cat "$(drmqd_dir)/address")" late-hello)" = ended ]
         drmqctl status
