@@ -10,10 +10,10 @@ shopt -s inherit_errexit
 # The row NAME-NODES is the function row_NAME. Rows that use the same servers are adjacent. The number after a row is about
 # the seconds that it needs on two cores, with the fewest rounds and with starting its servers.
 plan=(
-        kafka-small-1:58 kafka-large-1:22 kafka-consume-1:15 kafka-share-1:28 kafka-producer-tool-1:24 kafka-consumer-tool-1:20
+        kafka-small-1:58 kafka-large-1:28 kafka-consume-1:15 kafka-share-1:28 kafka-producer-tool-1:24 kafka-consumer-tool-1:26
         kafka-partitions-1:42 kafka-start-1:28
-        kafka-small-3:110 kafka-large-3:30 kafka-consume-3:20 kafka-share-3:36 kafka-delivery-3:24 kafka-partitions-3:45
-        kafka-pause-3:70
+        kafka-small-3:110 kafka-large-3:30 kafka-consume-3:20 kafka-share-3:36 kafka-delivery-3:24 kafka-partitions-3:52
+        kafka-pause-3:55
         small-1:22 read-1:14 large-1:10 producers-1:11 queue-1:14 single-1:10 tls-1:9
         small-3:36 large-3:14 producers-3:15 single-3:11 delivery-3:11
         failover-3:600 sustained-3:600
@@ -99,6 +99,7 @@ for row in "${all_rows[@]}"; do
         note "$SECONDS s: $row"
         nodes=${row##*-}
         row_end=$((SECONDS + (budget - SECONDS) * ${chosen[$row]} / weights))
+        least_rounds=$((10 * (budget - SECONDS) < 9 * weights ? 2 : 3))
         weights=$((weights - ${chosen[$row]}))
         # A background job stops at its first error, unlike a command whose status is tested.
         "row_${row%-*}" 2>"$work/errors" &

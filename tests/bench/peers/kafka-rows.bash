@@ -76,8 +76,8 @@ warm_up_and_compare() { # TURN SIDE...
 compare_producers() { # PARTITIONS NAME=VALUE...
         local load=(produce "seconds=$duration" "${@:2}") sides=(drmq kafka kafka-synced)
 
-        # Creating and deleting another 3,000 replicas would take too long.
-        [ "$row" != kafka-partitions-3 ] || sides=(drmq kafka)
+        # A second topic of that size would take Kafka too long to create and to delete.
+        [ "$1" -lt 1000 ] || sides=(drmq kafka)
         prepare "$1" "${sides[@]}"
         warm_up_and_compare client_turn "${sides[@]}"
 }
@@ -153,7 +153,7 @@ producer_tool_turn() {
                 --topic "$row" --num-records "$tool_count" --record-size 100 --throughput -1 --command-property "$large_batches"
 }
 row_kafka-producer-tool() {
-        local tool_count=$((messages * 2 / 5))
+        local tool_count=$((messages / 3))
 
         prepare 6 drmq kafka
         warm_up_new_brokers
@@ -167,7 +167,7 @@ consumer_tool_turn() {
                 'BEGIN { FS = ", " } $5 + 0 >= count { print $NF }' --topic "$row" --num-records "$tool_count" --group "$row-$round"
 }
 row_kafka-consumer-tool() {
-        local tool_count=$((messages * 2 / 5))
+        local tool_count=$((messages / 3))
 
         prepare 6 drmq kafka
         fill "$tool_count" "$large_batches"

@@ -117,13 +117,13 @@ row_failover() {
         drmqctl topics create "$row" >/dev/null
         drmq-bench failover "$row" --rate 5000 --duration "$long" --json --no-progress >"$work/failover" &
         load_pid=$!
-        trap 'kill -KILL "$load_pid"' EXIT
+        trap 'kill -KILL "$load_pid" 2>/dev/null' EXIT
         begin=$EPOCHREALTIME
         for ((i = 0; i < kills; i++)); do
                 sleep_until "$begin + ($i + 1 / 2) * $long / $kills"
                 wait_whole
                 leader=$(cluster_leader 1)
-                kill -0 "$load_pid" || die "the load ended before kill $((i + 1)); use a higher -l or a lower -k"
+                kill -0 "$load_pid" 2>/dev/null || die "the load ended before kill $((i + 1)); use a higher -l or a lower -k"
                 cluster_kill "$leader"
                 sleep_until "$begin + ($i + 2 / 3) * $long / $kills"
                 cluster_node_start "$leader"

@@ -74,7 +74,7 @@ take_turns() {
 
         sync -f "$work"
         for ((round = 1; round <= rounds; round++)); do
-                ((round <= ${least_rounds:-3} || SECONDS + took <= row_end)) || break
+                ((round <= least_rounds || SECONDS + took <= row_end)) || break
                 begin=$SECONDS
                 for i in "${!sides[@]}"; do "$1" "${sides[(i + round) % ${#sides[@]}]}"; done
                 "$root/tests/bench/peers/disk.py" "$work" "${disk_seconds:-0.05}" | record disk
