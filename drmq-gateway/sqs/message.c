@@ -320,7 +320,7 @@ static int parse_attributes(struct sqs_outgoing *m, json_t *map, struct sqs_erro
                 if (parse_attribute(m, name, object, a, error) < 0)
                         return -EINVAL;
                 add_header(m, name, a->value);
-                if (!streq(a->type.data, "String")) {
+                if (bytes_compare(a->type, bytes_of("String")) != 0) {
                         char *header = mem_asprintf(HEADER_TYPE "%s", name);
 
                         if (!header)
