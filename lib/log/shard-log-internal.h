@@ -105,6 +105,7 @@ struct zero_job {
         struct io_file *made; /* what run() made */
         uint64_t from_pos;
         uint64_t to_pos;
+        uint64_t need_pos; /* a group waits for this much; the rest does not take the reserve */
         bool may_use_reserve;
         bool is_retry; /* space was short */
         uint64_t reserve_bytes;
@@ -227,7 +228,8 @@ struct shard_log {
         bool is_short_of_space; /* all do; is_below_reserve too */
         uint64_t wanted_bytes;  /* the largest entry that got it since there was space */
         uint64_t free_bytes;
-        uint64_t total_bytes;        /* 0: never looked */
+        uint64_t admitted_bytes; /* of messages, before zero_admit() checks the free space again */
+        uint64_t total_bytes;    /* 0: never looked */
         struct io_timer space_timer; /* the next attempt to zero ahead, after -ENOSPC */
         bool space_is_set;
 
@@ -300,6 +302,9 @@ int shard_log_adopt(struct shard_log *l, struct recovered *found, size_t n_kept)
 void zero_init(struct shard_log *l);
 void zero_done(struct zero_job *z);
 void zero_ahead(struct shard_log *l);
+/* Call before appending @n bytes of messages that do not fit the zeroed space. Sets is_below_reserve if
+ * they would need the reserve. */
+void zero_admit(struct shard_log *l, size_t n);
 /* Of the reserve that is set, what holds for a file system of this size. */
 uint64_t zero_reserve(const struct shard_log *l);
 

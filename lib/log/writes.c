@@ -164,8 +164,7 @@ static void release_group(struct shard_log *l, struct group *g) {
                 l->spare = g;
 }
 
-/* Whether an entry of @n bytes fits what is zeroed. Asked only while there is no room on the
- * disk. */
+/* Whether an entry of @n bytes fits what is zeroed. */
 static bool
 has_zeroed_room(const struct shard_log *l, bool has_messages, size_t n, bool is_accepted) {
         const struct group *g = list_last(&l->groups, struct group, link);
@@ -849,6 +848,8 @@ static int append(struct shard_log *l, const struct entry *e, bool is_accepted) 
                 l->is_over_budget = true;
                 return -EAGAIN;
         }
+        if (entry_has_messages(e) && !has_zeroed_room(l, /* has_messages= */ true, n, is_accepted))
+                zero_admit(l, n);
         if (!has_room(l, e, n, is_accepted)) {
                 l->wanted_bytes = MAX(l->wanted_bytes, (uint64_t) n);
                 return -ENOSPC;

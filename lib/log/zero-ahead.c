@@ -5,7 +5,8 @@
  *
  *  Z1  One job at most, and none beside a roll (J3 of writes.c).
  *  Z2  A step ahead of need leaves the reserve alone. What somebody waits for takes from it: it was
- *      accepted, or is of a kind that is never refused before the disk is full.
+ *      accepted, or is of a kind that is never refused before the disk is full. A busy log may never
+ *      get ahead of need, so messages are also checked against the free space when they are appended.
  *  Z3  Where the open file cannot grow, what is prepared of the next one is given back first, unless
  *      a roll waits for it: so at most once a segment.
  *  Z4  While space is short, a step is tried every second, if only of nothing; where one succeeds that
@@ -37,6 +38,8 @@
 #define PAGE_BYTES 4096u
 /* Free space with which a full disk is one of which only the reserve is left. */
 #define ROOM_BYTES_MIN (2 * ZERO_STEP_BYTES_MIN)
+/* Messages beyond the zeroed space cause one check of the free space for this many bytes. */
+#define ADMIT_BYTES_MAX (UINT64_C(1) << 20)
 /* The reserve is no more than this part of the file system. */
 #define RESERVE_PART 8u
 
@@ -47,10 +50,10 @@ static uint64_t effective_reserve(uint64_t reserve_bytes, uint64_t total_bytes) 
 }
 
 /* Whether the step would leave too little (Z2). */
-static bool is_refused(const struct zero_job *z) {
+static bool takes_reserve(const struct zero_job *z) {
         const uint64_t reserve = effective_reserve(z->reserve_bytes, z->total_bytes);
 
-        if (z->may_use_reserve || (reserve == 0 && z->wanted_bytes == 0))
+        if (reserve == 0 && z->wanted_bytes == 0)
                 return false;
 
         return z->free_bytes < z->to_pos - z->from_pos + z->wanted_bytes + reserve +
@@ -67,9 +70,11 @@ static int run_zero(struct io_job *job) {
                 return r == -ENOENT ? 0 : r;
         }
 
-        if (io_space(job->io, z->dir, &z->free_bytes, &z->total_bytes) >= 0 && is_refused(z)) {
-                z->is_refused = true;
-                return -ENOSPC;
+        if (io_space(job->io, z->dir, &z->free_bytes, &z->total_bytes) >= 0 && takes_reserve(z)) {
+                z->is_refused = !z->may_use_reserve;
+                if (z->is_refused)
+                        return -ENOSPC;
+                z->to_pos = MIN(z->to_pos, MAX(z->need_pos, z->from_pos + ZERO_STEP_BYTES_MIN));
         }
 
         if (z->from_pos == z->to_pos)
@@ -210,10 +215,10 @@ static void on_zero_done(struct io_job *job, int r) {
                 shard_log_newest(l)->zeroed_pos = z->to_pos;
         zero_done(z);
 
-        if (!z->may_use_reserve || z->reserve_bytes == 0)
-                note_space(l);
-        else
+        if (z->may_use_reserve && z->reserve_bytes > 0)
                 l->is_short_of_space = false;
+        else if (z->is_retry) /* an older step knows less than zero_admit() */
+                note_space(l);
         shard_log_try_start(l);
 }
 
@@ -270,6 +275,7 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         z->allocates = l->groups_are_large && !z->makes;
         z->from_pos = from_pos;
         z->to_pos = to_pos;
+        z->need_pos = ALIGN_TO(need_pos, PAGE_BYTES);
         z->may_use_reserve = may_use_reserve;
         z->is_retry = is_short(l);
         z->is_refused = false;
@@ -312,6 +318,30 @@ void zero_ahead(struct shard_log *l) {
                         l, /* is_next= */ true, 0, false); /* whole, before it is written to */
         else if (is_short(l))
                 start_zeroing(l, /* is_next= */ false, 0, false); /* of nothing: Z4 */
+}
+
+void zero_admit(struct shard_log *l, size_t n) {
+        const struct segment *s = shard_log_newest(l);
+        const uint64_t zeroed_bytes = s->zeroed_pos - MIN(s->zeroed_pos, s->end_pos);
+        uint64_t need_bytes;
+
+        if (is_short(l) || l->config.reserve_bytes == 0)
+                return;
+        if (n <= l->admitted_bytes) {
+                l->admitted_bytes -= n;
+                return;
+        }
+
+        l->admitted_bytes = 0;
+        if (io_space(l->io, l->config.dir, &l->free_bytes, &l->total_bytes) < 0 ||
+            l->total_bytes == 0)
+                return;
+
+        need_bytes = zero_reserve(l) + n + l->pending_bytes - MIN(l->pending_bytes, zeroed_bytes);
+        if (l->free_bytes < need_bytes)
+                note_short(l, /* is_refused= */ true);
+        else
+                l->admitted_bytes = MIN(l->free_bytes - need_bytes, ADMIT_BYTES_MAX);
 }
 
 static void on_space_timer(struct io_timer *t, void *userdata) {

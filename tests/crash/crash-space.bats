@@ -118,6 +118,19 @@ n_log_bytes() {
         [ "$(drmq-recv "$topic" -e | tr -d '\0' | xargs)" = 'first a b' ]
 }
 
+@test "a large atomic send into small segments leaves the reserve for its abort" {
+        daemon_options=(--set log.segment_size=1M --set log.reserve=4M)
+        daemon_start
+        drmq-send "$topic" first
+        fill $((30 * 1024 * 1024))
+        seq -f '%01000g' 60000 >"$dir/large"
+        run timeout 60 drmq-send "$topic" --atomic --timeout 3s <"$dir/large"
+        [ "$status" -ne 0 ]
+        [[ $output == *'transaction was aborted'* && $output != *'could not be notified'* ]]
+        run ! grep 'No disk space is left' "$dir/daemon.log"
+        [ "$(drmq-recv "$topic" -e)" = first ]
+}
+
 @test "a disk that is filled and freed under load costs no message" {
         daemon_options=(--set log.segment_size=1M --set log.reserve=16M)
         daemon_start

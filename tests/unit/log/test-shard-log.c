@@ -1648,6 +1648,35 @@ TEST(messages_leave_the_reserve_to_all_else_and_go_on_when_there_is_more) {
         log_fixture_done(&f);
 }
 
+/* A group is always waiting for space, so no step of zeroing is ever ahead of need. */
+TEST(a_backlog_of_messages_leaves_the_reserve) {
+        static const size_t segment_mib[] = { 1, 4, 64 }, entry_kib[] = { 100, 900, 5000 };
+        const uint64_t capacity = 40 * MIB, reserve = 4 * MIB;
+
+        for (size_t i = 0; i < ELEMENTSOF(segment_mib) * ELEMENTSOF(entry_kib); i++) {
+                struct log_fixture f;
+                int r;
+
+                log_fixture_init(&f, 1);
+                f.config.segment_bytes = segment_mib[i / ELEMENTSOF(entry_kib)] * MIB;
+                f.config.reserve_bytes = reserve;
+                f.entry_bytes = entry_kib[i % ELEMENTSOF(entry_kib)] * 1024;
+                sim_disk_set_capacity(f.disk, capacity);
+                ASSERT_OK(log_fixture_open(&f));
+                while ((r = log_fixture_append(&f, 1)) != -ENOSPC) {
+                        shard_log_flush(f.log);
+                        ASSERT_TRUE(r >= 0 || (r == -EAGAIN && sim_disk_run_job(f.disk)));
+                }
+                sim_disk_run_jobs(f.disk);
+
+                ASSERT_GE(capacity - sim_disk_used_bytes(f.disk), reserve - MIB);
+                ASSERT_GE(sim_disk_used_bytes(f.disk), capacity - reserve - 10 * MIB);
+                ASSERT_OK(append_admin(&f, 100 * 1000));
+                ASSERT_EQ(f.synced_index, shard_log_last_index(f.log));
+                log_fixture_done(&f);
+        }
+}
+
 TEST(a_full_disk_of_which_a_part_of_the_reserve_is_freed_takes_what_is_not_a_message) {
         struct shard_log_stats stats;
         struct log_fixture f;
