@@ -217,6 +217,7 @@ int shard_log_adopt(struct shard_log *l, struct recovered *found, size_t n_kept)
         l->builder = TAKE_PTR(found->builder);
         l->next_file = NULL;
         l->next_zeroed_pos = 0;
+        zero_done(&l->zero); /* a paused step */
 
         l->last_index = l->written_index = l->durable_index = found->last_index;
         l->last_term = l->written_term = l->durable_term = found->last_term;

@@ -97,14 +97,19 @@ struct sync_job {
 struct zero_job {
         struct io_job job;
         const char *dir; /* borrows */
-        char *path;      /* owns; NULL: idle */
+        char *path;      /* owns; NULL: no step is under way or paused */
         bool gives_back; /* it unlinks the next file, no more */
         bool is_next;
         bool makes;           /* the file is not there yet */
         bool allocates;       /* the zeroes are not written, where the file system can do without */
         struct io_file *made; /* what run() made */
-        uint64_t from_pos;
+        uint64_t from_pos;    /* moves on with each piece of a paced step */
+        uint64_t piece_pos;   /* where this run ends; below to_pos, it does not sync */
         uint64_t to_pos;
+        uint64_t step_bytes; /* of the whole step */
+        /* The step is spread over pace_bytes of the log, up to this value of stats.bytes_since_open. */
+        uint64_t pace_bytes; /* 0: it runs at once */
+        uint64_t due_bytes;
         uint64_t need_pos; /* a group waits for this much; the rest does not take the reserve */
         bool may_use_reserve;
         bool is_retry; /* space was short */

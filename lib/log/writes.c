@@ -370,6 +370,7 @@ static void finish_roll(struct shard_log *l) {
         l->builder = TAKE_PTR(w->next_builder);
         l->next_file = io_file_unref(l->next_file);
         l->next_zeroed_pos = 0;
+        zero_done(&l->zero); /* a paused step is for a file that is now closed or renamed */
         note_durable(l, old->last_index, old->last_term); /* J6 */
         if (l->roll_index > 0 && old->last_index >= l->roll_index) {
                 l->roll_index = 0;

@@ -15,6 +15,9 @@
  *  Z5  While groups are large the disk is what is short, and zeroes that are written first halve what
  *      it takes: the space is allocated instead, as ranges that read as zeroes. While they are small
  *      it is the sync that takes its time, and an overwrite syncs fastest.
+ *  Z6  A sync of the log waits for the zeroes that were written since the last one. So a step ahead of
+ *      need is written in small pieces, which keep pace with the log, and pauses between them. Only
+ *      its last piece syncs, and only then does the step count. An idle log leaves it paused.
  */
 #include <inttypes.h>
 
@@ -26,6 +29,8 @@
 #define ZERO_STEP_BYTES_MAX (UINT64_C(16) << 20)
 /* The first step after shard_log_roll_anyway(). The cleaner rolls to free space, even if the log is quiet. */
 #define ZERO_STEP_BYTES_CLEANED (UINT64_C(256) << 10)
+/* Z6. With one message in flight, pieces of 256 KiB gave a p99 that was 1.5 times as high. */
+#define PACED_PIECE_BYTES (UINT64_C(64) << 10)
 #define SPACE_RETRY_USEC USEC_PER_SEC
 /* A step of zeroing that begins so soon after the last one is twice as large; so late, half as
  * large. */
@@ -75,6 +80,7 @@ static int run_zero(struct io_job *job) {
                 if (z->is_refused)
                         return -ENOSPC;
                 z->to_pos = MIN(z->to_pos, MAX(z->need_pos, z->from_pos + ZERO_STEP_BYTES_MIN));
+                z->piece_pos = z->to_pos;
         }
 
         if (z->from_pos == z->to_pos)
@@ -89,9 +95,11 @@ static int run_zero(struct io_job *job) {
                 return r;
         r = z->allocates ? io_allocate(file, z->from_pos, z->to_pos) : -EOPNOTSUPP;
         if (r == -EOPNOTSUPP)
-                r = segment_zero(file, z->from_pos, z->to_pos);
+                r = segment_zero(file, z->from_pos, z->piece_pos);
         if (r < 0)
                 return r;
+        if (z->piece_pos < z->to_pos)
+                return io_write_back(file, z->from_pos, z->piece_pos); /* Z6 */
 
         r = io_fdatasync(file);
         return r < 0 ? -EIO : 0; /* whatever it is: nothing is known of the file any more */
@@ -207,6 +215,12 @@ static void on_zero_done(struct io_job *job, int r) {
                 return;
         }
 
+        if (z->piece_pos < z->to_pos) {
+                z->from_pos = z->piece_pos;
+                shard_log_try_start(l);
+                return;
+        }
+
         if (z->makes)
                 l->next_file = TAKE_PTR(z->made);
         if (z->is_next)
@@ -235,6 +249,45 @@ static void look_at_groups(struct shard_log *l) {
         l->zero_group_bytes = l->stats.bytes_since_open;
 }
 
+/* Returns over how many bytes of the log a step may be spread. A quarter of the time is kept in hand. */
+static uint64_t pace_of(const struct shard_log *l, const struct zero_job *z) {
+        const uint64_t segment_bytes = l->config.segment_bytes;
+        const uint64_t zeroed_pos = shard_log_newest(l)->zeroed_pos;
+        uint64_t n = zeroed_pos - MIN(zeroed_pos, l->plan.pos);
+
+        if (z->may_use_reserve || z->makes || z->allocates || z->step_bytes == 0)
+                return 0;
+        if (z->is_next) {
+                const uint64_t n_steps =
+                        (segment_bytes - z->from_pos + z->step_bytes - 1) / z->step_bytes;
+
+                /* If the open file still grows, its next step has to wait for this one. */
+                n = MIN(zeroed_pos < segment_bytes ? n / 2 : n,
+                        (segment_bytes - MIN(segment_bytes, l->plan.pos)) / n_steps);
+        }
+        return n / 4 * 3;
+}
+
+/* Submits as much of the step as is due (Z6), or all of it if anything may be waiting for it. */
+static void continue_zeroing(struct shard_log *l) {
+        struct zero_job *z = &l->zero;
+        const uint64_t left_bytes =
+                z->due_bytes - MIN(z->due_bytes, l->stats.bytes_since_open + l->pending_bytes);
+
+        z->piece_pos = z->to_pos;
+        if (left_bytes > 0 && l->n_rolls == 0 && l->roll_index == 0 && !l->truncate_is_pending &&
+            !is_short(l)) {
+                const uint64_t due_pos =
+                        z->to_pos - z->step_bytes * MIN(left_bytes, z->pace_bytes) / z->pace_bytes;
+
+                z->piece_pos = due_pos - due_pos % PACED_PIECE_BYTES;
+                if (z->piece_pos <= z->from_pos)
+                        return;
+        }
+        z->job.n_bytes = (size_t) (z->piece_pos - z->from_pos);
+        io_submit(l->io, IO_LANE_BACKGROUND, &z->job);
+}
+
 /* Of the open file, or of the next one, from where it is zeroed on; at least up to @need_pos. */
 static void
 start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use_reserve) {
@@ -254,9 +307,9 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         look_at_groups(l);
 
         /* No further than the segment will need, but as far as one large group does. Who asked for a
-         * roll waits for the next file: it begins small. So does one that is allocated from there on. */
+         * roll waits for the next file: it begins small. So does any other, because making it is not paced. */
         step_bytes = l->zero_step_bytes;
-        if (is_next && (l->roll_index > 0 || (l->groups_are_large && !l->next_file)))
+        if (is_next && (l->roll_index > 0 || !l->next_file))
                 step_bytes = ZERO_STEP_BYTES_MIN;
         if (is_next && l->roll_index > 0 && l->roll_takes_reserve && !is_short(l) &&
             !l->groups_are_large)
@@ -281,8 +334,10 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         z->is_refused = false;
         z->reserve_bytes = l->config.reserve_bytes;
         z->wanted_bytes = l->wanted_bytes;
-        z->job.n_bytes = (size_t) (to_pos - from_pos);
-        io_submit(l->io, IO_LANE_BACKGROUND, &z->job);
+        z->step_bytes = to_pos - from_pos;
+        z->pace_bytes = pace_of(l, z);
+        z->due_bytes = l->stats.bytes_since_open + l->pending_bytes + z->pace_bytes;
+        continue_zeroing(l);
 }
 
 /* For the group that waits first, then ahead of what is planned. The next file is zeroed whole while
@@ -293,14 +348,20 @@ void zero_ahead(struct shard_log *l) {
         const struct segment *s =
                 shard_log_newest(l); /* there is one where something may be appended */
         const uint64_t need_pos = first ? group_end(first) + SEGMENT_FOOTER_BYTES : 0;
+        const bool waits = first && need_pos > (first->rolls ? l->next_zeroed_pos : s->zeroed_pos);
         const bool roll_is_near =
                 l->n_rolls > 0 || l->roll_index > 0 || l->plan.pos > l->config.segment_bytes / 2;
 
         if (io_job_is_pending(&l->zero.job) || l->has_failed || l->write.next)
                 return; /* a roll that is under way has both files to itself (Z1) */
 
-        if (first && need_pos > (first->rolls ? l->next_zeroed_pos : s->zeroed_pos) &&
-            !(l->is_short_of_space && l->space_is_set))
+        /* A paused step gives way to a group that waits, which may use the reserve. */
+        if (waits)
+                zero_done(&l->zero);
+
+        if (l->zero.path)
+                continue_zeroing(l);
+        else if (waits && !(l->is_short_of_space && l->space_is_set))
                 start_zeroing(l, first->rolls, need_pos, /* may_use_reserve= */ true);
         else if (l->roll_index > 0 && l->roll_takes_reserve && !l->next_file &&
                  !l->is_short_of_space)

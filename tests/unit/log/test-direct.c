@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* When the log writer bypasses the page cache, and how it paces its zeroes. */
+#include "base/bytes.h"
 #include "base/random.h"
 #include "log/direct.h"
 #include "log/segment.h"
@@ -100,6 +101,7 @@ static struct {
         int open_error;
         struct io_file *uncached;
         unsigned n_uncached;
+        uint64_t zero_bytes;
         uint64_t written_back_bytes;
         int write_back_error;
 } spy;
@@ -122,6 +124,8 @@ static ssize_t spy_pwrite(struct io_file *f, const void *p, size_t n, uint64_t p
                 ASSERT_EQ((uintptr_t) p % 4096, pos % 4096);
                 ASSERT_EQ((n | pos) % io_sector_size(f), 0);
         }
+        if (bytes_are_zero(p, n))
+                spy.zero_bytes += n;
         return spy.real->pwrite(f, p, n, pos);
 }
 
@@ -246,4 +250,99 @@ TEST(zeroes_reach_the_device_in_small_pieces) {
         ASSERT_ERROR(segment_zero(file, 0, MIB), EIO);
         file = io_file_unref(file);
         log_fixture_done(&f);
+}
+
+/* Opens a log in which each commit takes 4 KiB. */
+static void open_padded(struct log_fixture *f, uint64_t seed, uint64_t segment_bytes) {
+        init(f, seed);
+        f->config.direct_mode = DIRECT_NEVER;
+        f->config.segment_bytes = segment_bytes;
+        f->io->sector_bytes = IO_SECTOR_BYTES_MAX;
+        f->entry_bytes = 100;
+        ASSERT_OK(log_fixture_open(f));
+}
+
+/* Returns how many zeroes were written after the commit, which must not have waited for any. */
+static uint64_t commit(struct log_fixture *f) {
+        const uint64_t before = spy.zero_bytes;
+
+        ASSERT_OK(log_fixture_append(f, 1));
+        ASSERT_TRUE(sim_disk_run_job(f->disk));
+        ASSERT_EQ(f->synced_index, shard_log_last_index(f->log));
+        sim_disk_run_jobs(f->disk);
+        return spy.zero_bytes - before;
+}
+
+TEST(zeroing_keeps_pace_with_small_commits) {
+        const unsigned n_commits = 9000; /* more than two segments */
+        unsigned n_bursts = 0;
+        struct log_fixture f;
+        uint64_t n_syncs;
+
+        open_padded(&f, 1, 16 * MIB);
+        n_syncs = sim_disk_n_syncs(f.disk);
+        for (unsigned i = 0; i < n_commits; i++) {
+                const uint64_t n = commit(&f);
+
+                ASSERT_LE(n, MIB + MIB / 8);
+                n_bursts += n > MIB / 8;
+        }
+        ASSERT_EQ(shard_log_n_segments(f.log), 3);
+        ASSERT_EQ(n_bursts, 2); /* the first step of each new file */
+        ASSERT_EQ(spy.zero_bytes, 47 * MIB); /* each byte once; the log began with 1 MiB */
+        ASSERT_LE(sim_disk_n_syncs(f.disk) - n_syncs, n_commits + 30);
+        log_fixture_done(&f);
+}
+
+TEST(a_paused_step_of_zeroing_holds_nothing_up) {
+        enum { IDLE, LARGE_ENTRY, ROLL, TRUNCATE, POWER_CUT, KILL, N_EVENTS };
+
+        /* The step is for the open file, then for the next one. */
+        for (unsigned i = 0; i < 2 * N_EVENTS; i++) {
+                const unsigned n_commits = i < N_EVENTS ? 100 : 700;
+                struct log_fixture f;
+                uint64_t zero_bytes, last;
+
+                open_padded(&f, i + 1, 4 * MIB);
+                while (commit(&f) != MIB / 16 || f.synced_index < n_commits)
+                        ASSERT_LT(f.synced_index, n_commits + 50);
+                zero_bytes = spy.zero_bytes;
+                last = f.synced_index;
+
+                switch (i % N_EVENTS) {
+                case IDLE:
+                        sim_disk_advance(f.disk, USEC_PER_MINUTE);
+                        sim_disk_run_jobs(f.disk);
+                        ASSERT_LE(spy.zero_bytes - zero_bytes, MIB / 16);
+                        break;
+                case LARGE_ENTRY:
+                        f.entry_bytes = 3 * MIB;
+                        ASSERT_OK(log_fixture_write(&f, 1));
+                        ASSERT_EQ(f.synced_index, ++last);
+                        break;
+                case ROLL:
+                        ASSERT_OK(shard_log_roll(f.log));
+                        sim_disk_run_jobs(f.disk);
+                        ASSERT_EQ(f.n_rolled, 1);
+                        break;
+                case TRUNCATE:
+                        ASSERT_OK(shard_log_truncate(f.log, --last));
+                        sim_disk_run_jobs(f.disk);
+                        ASSERT_EQ(f.n_truncated, 1);
+                        break;
+                default:
+                        (i % N_EVENTS == KILL ? log_fixture_kill : log_fixture_power_cut)(&f);
+                        ASSERT_OK(log_fixture_open(&f));
+                        ASSERT_EQ(f.report.n_damaged_regions, 0);
+                }
+
+                f.entry_bytes = 20000;
+                for (unsigned k = 0; k < 300; k++)
+                        ASSERT_OK(log_fixture_write(&f, 1));
+                log_fixture_power_cut(&f);
+                ASSERT_OK(log_fixture_open(&f));
+                ASSERT_EQ(f.report.n_damaged_regions, 0);
+                ASSERT_EQ(shard_log_last_index(f.log), last + 300);
+                log_fixture_done(&f);
+        }
 }

@@ -1752,7 +1752,7 @@ TEST(the_reserve_is_an_eighth_of_a_small_file_system_at_most) {
 
 TEST(what_is_prepared_of_the_next_file_is_given_back_when_the_open_one_cannot_grow) {
         struct log_fixture f;
-        uint64_t size, used, last;
+        uint64_t size, open_size, used, last;
 
         log_fixture_init(&f, 1);
         f.config.segment_bytes = 16 * MIB;
@@ -1765,11 +1765,16 @@ TEST(what_is_prepared_of_the_next_file_is_given_back_when_the_open_one_cannot_gr
         }
         used = sim_disk_used_bytes(f.disk);
         last = shard_log_last_index(f.log);
+        open_size = file_size(&f, FIRST_FILE);
 
         sim_disk_set_capacity(f.disk, used);
-        ASSERT_ERROR(fill(&f), ENOSPC);
+        for (unsigned i = 0; i < 5; i++) { /* a step for the next file may fail first */
+                ASSERT_ERROR(fill(&f), ENOSPC);
+                run_for_a_second(&f);
+        }
         ASSERT_ERROR(sim_disk_peek_size(f.disk, LOG_FIXTURE_DIR "/next.new", &size), ENOENT);
-        ASSERT_GT(shard_log_last_index(f.log), last + 60); /* into what was given back */
+        ASSERT_GT(shard_log_last_index(f.log), last);
+        ASSERT_GE(file_size(&f, FIRST_FILE), open_size + 3 * MIB); /* into what was given back */
         ASSERT_EQ(f.error, 0);
         log_fixture_done(&f);
 }
