@@ -72,7 +72,11 @@ static int run_zero(struct io_job *job) {
 
         if (z->gives_back) {
                 r = io_unlink(job->io, z->path);
-                return r == -ENOENT ? 0 : r;
+                if (r < 0)
+                        return r == -ENOENT ? 0 : r;
+                /* A file system may keep the blocks until the unlink is durable. */
+                r = io_sync_dir(job->io, z->dir);
+                return r == -ENOSPC || r == -EDQUOT ? 0 : r;
         }
 
         if (io_space(job->io, z->dir, &z->free_bytes, &z->total_bytes) >= 0 && takes_reserve(z)) {
