@@ -127,7 +127,7 @@ n_log_bytes() {
         run timeout 60 drmq-send "$topic" --atomic --timeout 3s <"$dir/large"
         [ "$status" -ne 0 ]
         [[ $output == *'transaction was aborted'* && $output != *'could not be notified'* ]]
-        run ! grep 'No disk space is left' "$dir/daemon.log"
+        [[ $(<"$dir/daemon.log") != *'No disk space is left'* ]]
         [ "$(drmq-recv "$topic" -e)" = first ]
 }
 
