@@ -119,11 +119,11 @@ n_log_bytes() {
 }
 
 @test "a large atomic send into small segments leaves the reserve for its abort" {
-        daemon_options=(--set log.segment_size=1M --set log.reserve=4M)
+        daemon_options=(--set log.segment_size=1M --set log.reserve=3M)
         daemon_start
         drmq-send "$topic" first
-        fill $((30 * 1024 * 1024))
-        seq -f '%01000g' 60000 >"$dir/large"
+        fill $((7 * 1024 * 1024))
+        seq -f '%01000g' 20000 >"$dir/large"
         run timeout 60 drmq-send "$topic" --atomic --timeout 3s <"$dir/large"
         [ "$status" -ne 0 ]
         [[ $output == *'transaction was aborted'* && $output != *'could not be notified'* ]]
