@@ -288,7 +288,7 @@ TEST(zeroing_keeps_pace_with_small_commits) {
                 n_bursts += n > MIB / 8;
         }
         ASSERT_EQ(shard_log_n_segments(f.log), 3);
-        ASSERT_EQ(n_bursts, 2); /* the first step of each new file */
+        ASSERT_EQ(n_bursts, 2);              /* the first step of each new file */
         ASSERT_EQ(spy.zero_bytes, 47 * MIB); /* each byte once; the log began with 1 MiB */
         ASSERT_LE(sim_disk_n_syncs(f.disk) - n_syncs, n_commits + 30);
         log_fixture_done(&f);
