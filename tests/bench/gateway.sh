@@ -1,11 +1,20 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# drmq-gateway in front of one node, under wrk: 200 connections with one 50-byte message per request, the same load over the
-# native protocol, and NDJSON requests of 1,000 messages on 8 connections. Each round lasts a second per 500,000 of -n.
+# drmq-gateway in front of one node, under wrk: gateway.sh [OPTION]... [PART]... The default is all parts.
+#   produce   200 connections with one 50-byte message per request, the same load over the native protocol, and NDJSON
+#             requests of 1,000 messages on 8 connections. Each round lasts a second per 500,000 of -n.
+#   sqs       SQS send, receive and delete against the gateway's own routes: 200 connections, one message per request. The two
+#             take turns of up to two seconds per action, in an order that is reversed in every other round.
+#   polls     the gateway's memory while 4,000 SQS long polls wait for 20 seconds
 # shellcheck disable=SC2086 # lists of numbers, one for each round
 . "$(dirname "$0")/bench.bash"
 bench_begin gateway "$@"
+shift $((OPTIND - 1))
+[ $# -gt 0 ] || set -- produce sqs polls
+for part; do
+        [[ $part == @(produce|sqs|polls) ]] || die "unknown part $part. The parts are: produce sqs polls"
+done
 command -v wrk >/dev/null || die "wrk is not installed"
 cp "$bin/drmq-gateway" "$work/bin/"
 duration=$((messages / 500000 > 1 ? messages / 500000 : 1))
@@ -22,18 +31,29 @@ function done(summary, latency)
 end
 END
 
-# load TOPIC CONNECTIONS MESSAGES_PER_REQUEST: with a new gateway. Sets $rate (messages/s), $p99 (ms), $peak (KiB) and
-# $cpu (microseconds of the gateway per message).
-load() {
-        local topic=$1 pid url n errors
-
-        drmqctl topics create "$topic"
+# Sets $pid and $url.
+start_gateway() {
         : >"$work/gateway.log"
         drmq-gateway -b "$node_address" --listen 127.0.0.1:0 2>>"$work/gateway.log" &
         pid=$!
         started+=("$pid")
         wait_for grep -q 'Listening on' "$work/gateway.log"
         url=$(sed -n 's/.*Listening on //p' "$work/gateway.log")
+}
+
+stop_gateway() {
+        kill "$pid"
+        wait "$pid"
+        unset 'started[-1]'
+}
+
+# load TOPIC CONNECTIONS MESSAGES_PER_REQUEST: with a new gateway. Sets $rate (messages/s), $p99 (ms), $peak (KiB) and
+# $cpu (microseconds of the gateway per message).
+load() {
+        local topic=$1 n errors
+
+        drmqctl topics create "$topic"
+        start_gateway
 
         read -r _ n rate p99 errors < <(wrk -t 1 -c "$2" -d "${duration}s" -s "$work/produce.lua" "${url}topics/$topic/produce" -- "$3" |
                 grep '^result')
@@ -42,28 +62,91 @@ load() {
         rate=$((rate * $3))
         peak=$(memory "$pid" VmHWM)
         cpu=$(awk -v n=$((n * $3)) -v hz="$(getconf CLK_TCK)" '{ print ($14 + $15) / hz * 1e6 / n }' "/proc/$pid/stat")
-        kill "$pid"
-        wait "$pid"
-        unset 'started[-1]'
+        stop_gateway
+}
+
+part_produce() {
+        local single='' single_p99='' single_peak='' single_cpu='' native='' bulk='' bulk_peak='' bulk_cpu='' round
+
+        for ((round = 0; round < rounds; round++)); do
+                load "single-$round" 200 1
+                single+=" $rate" single_p99+=" $p99" single_peak+=" $peak" single_cpu+=" $cpu"
+                native+=" $(figures messages_per_second drmq-bench -b "$node_address" send native --producers 200 --in-flight 1 \
+                        --size 50 --duration "$duration")"
+                load "bulk-$round" 8 1000
+                bulk+=" $rate" bulk_peak+=" $peak" bulk_cpu+=" $cpu"
+        done
+
+        figure 'HTTP, 200 connections, one message per request' '>=25000' "$(median $single)" /s
+        figure '  p99' '<14' "$(median $single_p99)" ms
+        figure '  the native protocol under the same load' - "$(median $native)" /s
+        figure '  HTTP to native' '>=0.5' "$(calc "$(median $single) / $(median $native)")"
+        figure '  peak memory of the gateway' '<35' "$(calc "$(median $single_peak) * 1024 / 1e6")" MB
+        figure '  CPU time of the gateway per message' - "$(calc "$(median $single_cpu)")" us
+        figure 'NDJSON, 8 connections, 1,000 messages per request' '>=250000' "$(median $bulk)" /s
+        figure '  peak memory of the gateway' '<35' "$(calc "$(median $bulk_peak) * 1024 / 1e6")" MB
+        figure '  CPU time of the gateway per message' - "$(calc "$(median $bulk_cpu)")" us
+}
+
+create_queue() {
+        curl -fsS --noproxy '*' -o /dev/null "$url" -H 'X-Amz-Target: AmazonSQS.CreateQueue' -d "{\"QueueName\":\"$1\"}"
+}
+
+# queue_load CONNECTIONS API ACTION TOPIC SECONDS: prints the rate; see gateway-queue.lua.
+queue_load() {
+        wrk -t 1 -c "$1" -d 60s --timeout 60s -s "$root/tests/bench/gateway-queue.lua" "$url" -- "${@:2}" "$work/handles" |
+                sed -n 's/^result //p' | grep . || die "failed: ${*:2}"
+}
+
+part_sqs() {
+        local round apis api action
+        local -A rate rates ratios
+
+        start_gateway
+        for ((round = 0; round < rounds; round++)); do
+                apis='own sqs'
+                ((round % 2 == 0)) || apis='sqs own'
+                drmqctl topics create "own-$round" --cleanup acked
+                create_queue "sqs-$round"
+                for api in $apis; do
+                        for action in send receive delete; do
+                                rate[$api.$action]=$(queue_load 200 "$api" "$action" "$api-$round" 2)
+                                rates[$api.$action]+=" ${rate[$api.$action]}"
+                        done
+                        drmqctl topics delete "$api-$round" --yes
+                done
+                for action in send receive delete; do
+                        ratios[$action]+=" $(calc "${rate[sqs.$action]} / ${rate[own.$action]}")"
+                done
+        done
+        stop_gateway
+
+        for action in send receive delete; do
+                figure "SQS $action, 200 connections" - "$(median ${rates[sqs.$action]})" /s
+                figure "  the gateway's own route" - "$(median ${rates[own.$action]})" /s
+                figure '  SQS to own route' '>=0.7' "$(median ${ratios[$action]})"
+                note "ratios of the rounds:${ratios[$action]}"
+        done
+}
+
+has_polls() {
+        curl -fsS --noproxy '*' "${url}metrics?scope=gateway" |
+                awk '$1 == "drmq_gateway_requests" { n = $2 } END { exit n <= 4000 }'
+}
+
+part_polls() {
+        local load_pid
+
+        ulimit -Sn "$(ulimit -Hn)"
+        start_gateway
+        create_queue idle
+        queue_load 4000 sqs poll idle 20 >/dev/null &
+        load_pid=$!
+        wait_for has_polls
+        wait "$load_pid"
+        figure 'Peak memory of the gateway with 4,000 waiting long polls' '<160' "$(calc "$(memory "$pid" VmHWM) * 1024 / 1e6")" MB
+        stop_gateway
 }
 
 start_node node
-single='' single_p99='' single_peak='' single_cpu='' native='' bulk='' bulk_peak='' bulk_cpu=''
-for ((round = 0; round < rounds; round++)); do
-        load "single-$round" 200 1
-        single+=" $rate" single_p99+=" $p99" single_peak+=" $peak" single_cpu+=" $cpu"
-        native+=" $(figures messages_per_second drmq-bench -b "$node_address" send native --producers 200 --in-flight 1 \
-                --size 50 --duration "$duration")"
-        load "bulk-$round" 8 1000
-        bulk+=" $rate" bulk_peak+=" $peak" bulk_cpu+=" $cpu"
-done
-
-figure 'HTTP, 200 connections, one message per request' '>=25000' "$(median $single)" /s
-figure '  p99' '<14' "$(median $single_p99)" ms
-figure '  the native protocol under the same load' - "$(median $native)" /s
-figure '  HTTP to native' '>=0.5' "$(calc "$(median $single) / $(median $native)")"
-figure '  peak memory of the gateway' '<35' "$(calc "$(median $single_peak) * 1024 / 1e6")" MB
-figure '  CPU time of the gateway per message' - "$(calc "$(median $single_cpu)")" us
-figure 'NDJSON, 8 connections, 1,000 messages per request' '>=250000' "$(median $bulk)" /s
-figure '  peak memory of the gateway' '<35' "$(calc "$(median $bulk_peak) * 1024 / 1e6")" MB
-figure '  CPU time of the gateway per message' - "$(calc "$(median $bulk_cpu)")" us
+for part; do "part_$part"; done
