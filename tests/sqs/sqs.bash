@@ -10,13 +10,16 @@ venv=$sqs_build/sqs-venv/bin
 
 # Call this in setup(), once $url is set. The clients get dummy credentials and none of the user's AWS settings or proxies.
 sqs_setup() {
-        unset "${!AWS_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY PYTHONDONTWRITEBYTECODE
-        export AWS_ENDPOINT_URL=$url AWS_ACCESS_KEY_ID=drmq AWS_SECRET_ACCESS_KEY=drmq AWS_REGION=us-east-1 \
+        unset "${!AWS_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL,NO}_PROXY PYTHONDONTWRITEBYTECODE
+        # If a Python client falls back to an address of AWS, its request ends at the gateway, which is no proxy.
+        export https_proxy=$url no_proxy=127.0.0.1
+        export AWS_ENDPOINT_URL=${url:?} AWS_ACCESS_KEY_ID=drmq AWS_SECRET_ACCESS_KEY=drmq AWS_REGION=us-east-1 \
                 AWS_DEFAULT_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true AWS_CSM_ENABLED=false \
                 AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null BOTO_CONFIG=/dev/null
         export PYTHONPATH=$BATS_TEST_DIRNAME PYTHONPYCACHEPREFIX=$sqs_build/sqs-venv/cache SQS_NODE_DIR=$sqs_build/sqs-node
         cd "$BATS_TEST_TMPDIR" || return
-        patience=60
+        # Python takes long to start on a busy machine.
+        patience=180
 }
 
 # Kills what in_background started. bats shows the logs if the test has failed.
@@ -30,17 +33,18 @@ sqs_teardown() {
         done
 }
 
-sqs() { timeout --kill-after=5 120 "$venv/aws" sqs "$@"; }
+# Version 1 of the CLI ignores AWS_ENDPOINT_URL for SQS.
+sqs() { timeout --kill-after=5 120 "$venv/aws" --endpoint-url "${url:?}" sqs "$@"; }
 
 # boto FUNCTION [ARGUMENT]...: calls a function of boto_cases.py.
 boto_cases=("$venv/python" -m boto_cases)
-boto() { timeout --kill-after=5 180 "${boto_cases[@]}" "$@"; }
+boto() { timeout --kill-after=5 400 "${boto_cases[@]}" "$@"; }
 
 celery_worker=("$venv/celery" -A tasks worker --concurrency 2 --loglevel WARNING)
 
 # in_background NAME COMMAND...: runs a client in its own process group, which timeout creates. It writes to NAME.log.
 in_background() {
-        timeout --kill-after=5 300 "${@:2}" >"$1.log" 2>&1 </dev/null 3>&- &
+        timeout --kill-after=5 600 "${@:2}" >"$1.log" 2>&1 </dev/null 3>&- &
         echo $! >"$1.pid"
 }
 

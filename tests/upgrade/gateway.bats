@@ -27,7 +27,7 @@ setup_file() {
 }
 
 teardown_file() {
-        for name in old new mixed; do stop_gateway "$name-gateway"; done
+        for name in old new mixed current; do stop_gateway "$name-gateway"; done
         stop_drmqd old
         stop_drmqd new
 }
@@ -130,4 +130,18 @@ verb_options() {
         replies 200
         http GET /topics/web -H "Authorization: Bearer $(cat "$BATS_FILE_TMPDIR/token")"
         problem 403
+}
+
+@test "the current gateway rejects SQS requests for the released daemon, and says why" {
+        local queue='"QueueUrl":"http://localhost/000000000000/jobs"' request
+
+        use_node old
+        start_gateway_as current-gateway
+        for request in 'CreateQueue "QueueName":"fresh"' 'ListQueues ' 'GetQueueUrl "QueueName":"jobs"' "DeleteQueue $queue" \
+                "PurgeQueue $queue" "SendMessage $queue,\"MessageBody\":\"x\"" "ReceiveMessage $queue"; do
+                http POST / -H "X-Amz-Target: AmazonSQS.${request%% *}" -d "{${request#* }}"
+                replies 400 '(.__type | endswith("#UnsupportedOperation")) and (.message | test("feature level 8"))'
+        done
+        [ "$(all_of jobs | tail -n 1)" = poison ]
+        run -2 drmqctl topics describe fresh
 }
