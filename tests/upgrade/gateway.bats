@@ -143,5 +143,5 @@ verb_options() {
                 replies 400 '(.__type | endswith("#UnsupportedOperation")) and (.message | test("feature level 8"))'
         done
         [ "$(all_of jobs | tail -n 1)" = poison ]
-        run -2 drmqctl topics describe fresh
+        [[ $(drmqctl topics list) != *fresh* ]]
 }
