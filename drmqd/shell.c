@@ -637,11 +637,6 @@ static int shell_start(struct shell *s) {
         if (r < 0)
                 return start_failed(r, "Cannot start the I/O threads (node.io_threads)");
 
-        r = io_loop_batch_sockets(s->loop);
-        if (r < 0)
-                log_debug("Cannot use io_uring, so each socket needs its own system calls: %s",
-                          strerrordesc_np(-r));
-
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);
         if (r < 0)

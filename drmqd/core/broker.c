@@ -280,6 +280,8 @@ static bool broker_resume_conns(struct broker *b) {
 }
 
 static void on_settle(struct broker *b) {
+        struct conn *c;
+
         if (b->stage == BROKER_FAILED)
                 return; /* nothing is answered any more */
 
@@ -289,7 +291,8 @@ static void on_settle(struct broker *b) {
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
                 broker_release_held(b);
         do {
-                conns_settle(b);
+                while ((c = list_pop(&b->dirty_conns, struct conn, dirty)))
+                        conn_settle(c);
                 fetch_resume(b);
                 snapshots_resume(b);
                 cluster_settle(b);

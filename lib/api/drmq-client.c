@@ -263,17 +263,10 @@ _public_ int drmq_client_new(const char *brokers, drmq_client **ret) {
 }
 
 _public_ int drmq_client_new_shared(drmq_client *other, drmq_client **ret) {
-        int r;
-
         assert_return(other, -EINVAL);
         assert_return(ret, -EINVAL);
 
-        r = client_check_idle(other);
-        if (r < 0)
-                return r;
-
-        (void) io_loop_batch_sockets(other->shared->loop); /* it only saves system calls */
-        return client_new(other->shared, other, ret);
+        return client_check_idle(other) ?: client_new(other->shared, other, ret);
 }
 
 drmq_client *client_ref(drmq_client *c) {
@@ -566,8 +559,7 @@ _public_ int drmq_client_attach_event(drmq_client *c, struct sd_event *event, in
                 }
 
         c->outer = sd_event_ref(event);
-        r = sd_event_add_io(
-                event, &c->outer_io, io_loop_fd(c->shared->loop), EPOLLIN, on_outer_io, c);
+        r = sd_event_add_io(event, &c->outer_io, io_loop_fd(c->shared->loop), EPOLLIN, on_outer_io, c);
         if (r >= 0)
                 r = sd_event_add_time(event,
                                       &c->outer_time,

@@ -222,13 +222,6 @@ ssize_t io_stream_read(struct io_stream *s, void *p, size_t n) {
         return s->io->ops->read(s, p, n);
 }
 
-void io_write_many(struct io *io, struct io_write *writes, size_t n) {
-        assert(n <= IO_WRITES_MAX);
-
-        if (io->ops->write_many)
-                io->ops->write_many(io, writes, n);
-}
-
 ssize_t io_stream_writev(struct io_stream *s, const struct iovec *iov, size_t n_iov) {
         return s->io->ops->writev(s, iov, n_iov);
 }

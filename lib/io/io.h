@@ -147,16 +147,6 @@ struct io_stream {
         const char *error_text; /* why TLS failed, if a read returned IO_TLS_FAILED; else NULL */
 };
 
-/* One write of io_write_many(). */
-struct io_write {
-        struct io_stream *stream;
-        const void *data;
-        size_t size;
-        size_t n_written; /* starts at 0 */
-};
-
-#define IO_WRITES_MAX 64u
-
 struct io_ops {
         usec_t (*now)(struct io *io);
         int64_t (*wall_ms)(struct io *io);
@@ -209,7 +199,6 @@ struct io_ops {
         void (*expect)(struct io_stream *s, void *p, size_t n);
         void (*recall)(struct io_stream *s);
         void (*close_stream)(struct io_stream *s);
-        void (*write_many)(struct io *io, struct io_write *writes, size_t n); /* may be NULL */
 };
 
 struct io {
@@ -301,9 +290,6 @@ int io_connect(struct io *io,
 /* Return: bytes; 0 the peer ended; -EAGAIN nothing now; another error: the stream is broken for
  * good. */
 ssize_t io_stream_read(struct io_stream *s, void *p, size_t n);
-/* Writes to up to IO_WRITES_MAX different streams at once, if that is cheaper than one by one. It may write
- * nothing, and reports no error: the caller passes the rest to io_stream_writev(). */
-void io_write_many(struct io *io, struct io_write *writes, size_t n);
 /* Return: bytes taken (may be fewer than given); -EAGAIN no room now; another error as above. */
 ssize_t io_stream_writev(struct io_stream *s, const struct iovec *iov, size_t n_iov);
 /* Which events the handler is called for from now on. */

@@ -35,8 +35,7 @@ static bool is_inherited(const struct io_loop *l) {
 
 /* With the marker, is_inherited() needs no system call. */
 static void make_fork_marker(struct io_loop *l) {
-        bool *p = mmap(
-                NULL, sizeof(bool), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        bool *p = mmap(NULL, sizeof(bool), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
         l->pid = getpid();
         if (p == MAP_FAILED)
@@ -184,8 +183,6 @@ int io_loop_run(struct io_loop *l, usec_t wait_usec) {
                 return errno == EINTR ? 0 : -errno;
 
         l->n_ready = (size_t) n;
-        if (l->batch && l->n_ready >= SOCKET_BATCH_MIN)
-                stream_read_ahead(l);
         for (l->n_handled = 0; l->n_handled < l->n_ready && !l->is_exiting;) {
                 const struct epoll_event e = l->ready[l->n_handled++];
 
@@ -398,9 +395,6 @@ struct io_loop *io_loop_free(struct io_loop *l) {
                 job->io = NULL;
         inbox_free(l->inbox);
 
-        socket_batch_free(l->batch);
-        while (l->n_spare_reads > 0)
-                mem_free(l->spare_reads[--l->n_spare_reads]);
         fd_close(l->signal_fd);
         fd_close(l->wake_fd);
         fd_close(l->epoll_fd);
@@ -408,14 +402,6 @@ struct io_loop *io_loop_free(struct io_loop *l) {
                 (void) munmap(l->is_ours, sizeof(bool));
         io_base_done(&l->base);
         return mem_free(l);
-}
-
-int io_loop_batch_sockets(struct io_loop *l) {
-        const int r = l->batch ? 0 : socket_batch_new(&l->batch);
-
-        if (r >= 0)
-                l->base.ops.write_many = stream_write_many;
-        return r;
 }
 
 struct io *io_loop_io(struct io_loop *l) {

@@ -72,10 +72,6 @@ int io_loop_watch_signals(struct io_loop *l,
                           io_loop_signal_t handler,
                           void *userdata);
 
-/* From now on, small reads and writes on several plain sockets share one system call (socket-batch.h).
- * Return: 0; a negative errno if that is not possible, in which case the loop works as before. */
-int io_loop_batch_sockets(struct io_loop *l);
-
 /* Borrows. */
 struct io *io_loop_io(struct io_loop *l);
 /* From now on, every io_connect() uses TLS with @context. Borrows. */

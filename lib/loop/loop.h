@@ -8,7 +8,6 @@
 #include "io/io-posix.h"
 #include "loop/io-loop.h"
 #include "loop/log-writer.h"
-#include "loop/socket-batch.h"
 #include "loop/worker.h"
 
 /* The number of events that one io_loop_run() handles at most. */
@@ -52,10 +51,6 @@ struct io_loop {
         struct list streams; /* all of them */
         struct list broken;  /* connections that failed, and whose handler may have to be told */
         struct list lookups; /* all of them (stream.c) */
-
-        struct socket_batch *batch; /* NULL: each read and write is a system call */
-        struct read_ahead *spare_reads[LOOP_READY_MAX]; /* unused buffers; mem_free() */
-        size_t n_spare_reads;
 
         uint64_t received_bytes, sent_bytes; /* on all streams, including closed ones */
 };

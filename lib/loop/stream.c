@@ -51,16 +51,6 @@
 /* How long a name server may be silent before the next one is asked, and how often they are. */
 #define RESOLVER_SEC 1
 #define RESOLVER_ROUNDS 4
-/* A stream is read ahead after so many reads in a row that were smaller than the buffer. That excludes bulk
- * transfers, and the exchange before io_stream_encrypt(). */
-#define READ_AHEAD_BYTES 2048u
-#define READ_AHEAD_AFTER 8u
-
-/* Input that has left the socket but has not been read by the owner. It is reported as in I6. */
-struct read_ahead {
-        size_t begin, end;
-        uint8_t data[READ_AHEAD_BYTES];
-};
 
 enum stream_state {
         STREAM_LOOKING_UP,
@@ -109,9 +99,7 @@ struct stream {
         struct loop_source source;
         bool in_handler;
         bool is_in_hurry;
-        bool *is_gone;            /* I2 */
-        struct read_ahead *ahead; /* NULL: none */
-        unsigned n_small_reads;   /* in a row, up to READ_AHEAD_AFTER */
+        bool *is_gone; /* I2 */
 
         /* Until it stands. */
         struct lookup *lookup; /* that it waits for (I4) */
@@ -149,10 +137,6 @@ static bool tell(struct stream *s, unsigned events) {
         return true;
 }
 
-static bool holds_input(const struct stream *s) {
-        return s->ahead || (s->tls && tls_conn_has_input(s->tls));
-}
-
 /* I6 */
 static void report_late(struct stream *s) {
         if (list_is_empty(&s->broken_link))
@@ -177,7 +161,7 @@ static void register_events(struct stream *s) {
         } else {
                 if (s->tls && tls_conn_has_output(s->tls))
                         events |= EPOLLOUT;
-                if ((s->wanted & IO_STREAM_READABLE) && holds_input(s))
+                if (s->tls && (s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls))
                         report_late(s);
                 if (s->wanted & IO_STREAM_READABLE)
                         events |= EPOLLIN;
@@ -387,7 +371,7 @@ int stream_start_tls(struct io_stream *stream, struct tls_context *context) {
         struct stream *s = stream_of(stream);
         int r;
 
-        if (s->state != STREAM_OPEN || s->tls || s->offload || s->ahead || !context)
+        if (s->state != STREAM_OPEN || s->tls || s->offload || !context)
                 return -EOPNOTSUPP;
         r = tls_conn_new(context, s->host, &s->tls);
         if (r < 0)
@@ -809,127 +793,12 @@ ssize_t socket_writev(int fd, const struct iovec *iov, size_t n_iov) {
         }
 }
 
-static bool is_plain_socket(const struct stream *s) {
-        return s->state == STREAM_OPEN && s->error == 0 && !s->tls && !s->offload;
-}
-
-static void note_read(struct stream *s, size_t n) {
-        s->loop->received_bytes += n;
-        s->n_small_reads = n < READ_AHEAD_BYTES ? MIN(s->n_small_reads + 1, READ_AHEAD_AFTER) : 0;
-}
-
-static void release_ahead(struct stream *s) {
-        struct io_loop *l = s->loop;
-
-        if (l->n_spare_reads < ELEMENTSOF(l->spare_reads))
-                l->spare_reads[l->n_spare_reads++] = TAKE_PTR(s->ahead);
-        else
-                s->ahead = mem_free(s->ahead);
-}
-
-/* Returns the stream of the event if it can be read ahead. */
-static struct stream *stream_to_read(const struct epoll_event *e) {
-        struct loop_source *source = e->data.ptr;
-        struct stream *s;
-
-        if (source->on_ready != on_stream_event || e->events != EPOLLIN)
-                return NULL;
-        s = CONTAINER_OF(source, struct stream, source);
-        return is_plain_socket(s) && !s->ahead && (s->wanted & IO_STREAM_READABLE) &&
-                               s->n_small_reads == READ_AHEAD_AFTER
-                       ? s
-                       : NULL;
-}
-
-void stream_read_ahead(struct io_loop *l) {
-        struct socket_transfer transfers[LOOP_READY_MAX];
-        struct stream *streams[LOOP_READY_MAX];
-        size_t n = 0;
-
-        for (size_t i = 0; i < l->n_ready; i++) {
-                struct stream *s = stream_to_read(l->ready + i);
-
-                if (!s)
-                        continue;
-                s->ahead = l->n_spare_reads > 0 ? l->spare_reads[--l->n_spare_reads]
-                                                : new0(struct read_ahead, 1);
-                if (!s->ahead)
-                        break;
-                streams[n] = s;
-                transfers[n++] = (struct socket_transfer){
-                        .fd = s->fd,
-                        .result = -EAGAIN,
-                        .data = s->ahead->data,
-                        .size = READ_AHEAD_BYTES,
-                };
-        }
-        if (n >= SOCKET_BATCH_MIN)
-                socket_batch_receive(l->batch, transfers, n);
-
-        for (size_t i = 0; i < n; i++) {
-                struct stream *s = streams[i];
-                const int k = transfers[i].result;
-
-                if (k > 0) {
-                        s->ahead->begin = 0;
-                        s->ahead->end = (size_t) k;
-                        note_read(s, (size_t) k);
-                        continue;
-                }
-                /* The owner's own read finds the end of the stream again, but not an error. */
-                release_ahead(s);
-                if (k < 0 && k != -EAGAIN && k != -EINTR)
-                        s->error = k;
-        }
-}
-
-static ssize_t take_ahead(struct stream *s, void *p, size_t n) {
-        struct read_ahead *a = s->ahead;
-
-        n = MIN(n, a->end - a->begin);
-        memcpy(p, a->data + a->begin, n);
-        a->begin += n;
-        if (a->begin == a->end)
-                release_ahead(s);
-        return (ssize_t) n;
-}
-
-void stream_write_many(struct io *io, struct io_write *writes, size_t n_writes) {
-        struct socket_transfer transfers[SOCKET_BATCH_MAX];
-        struct io_write *chosen[SOCKET_BATCH_MAX];
-        struct io_loop *l = loop_of(io);
-        size_t n = 0;
-
-        for (struct io_write *w = writes; w < writes + n_writes && n < SOCKET_BATCH_MAX; w++) {
-                const struct stream *s = stream_of(w->stream);
-
-                if (!is_plain_socket(s))
-                        continue;
-                chosen[n] = w;
-                transfers[n++] = (struct socket_transfer){
-                        .fd = s->fd,
-                        .data = (void *) w->data,
-                        .size = w->size,
-                };
-        }
-        if (n < SOCKET_BATCH_MIN)
-                return;
-
-        socket_batch_send(l->batch, transfers, n);
-        for (size_t i = 0; i < n; i++) {
-                chosen[i]->n_written = (size_t) MAX(transfers[i].result, 0);
-                l->sent_bytes += chosen[i]->n_written;
-        }
-}
-
 ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
         struct stream *s = stream_of(stream);
         ssize_t k;
 
         assert(n > 0);
 
-        if (s->ahead)
-                return take_ahead(s, p, n);
         if (s->error < 0)
                 return s->error;
         if (s->state != STREAM_OPEN)
@@ -941,7 +810,7 @@ ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
         if (k == IO_TLS_FAILED && s->tls)
                 s->stream.error_text = tls_conn_text(s->tls); /* it does not change any more */
         if (k >= 0)
-                note_read(s, (size_t) k);
+                s->loop->received_bytes += (uint64_t) k;
         else if (k != -EAGAIN)
                 s->error = (int) k; /* the kernel tells it once only */
         else if (s->offload && !(s->wanted & IO_STREAM_READABLE))
@@ -979,7 +848,7 @@ static void on_offload_change(void *userdata) {
 bool stream_offload(struct io_stream *stream) {
         struct stream *s = stream_of(stream);
 
-        if (s->state != STREAM_OPEN || s->error < 0 || s->offload || s->ahead)
+        if (s->state != STREAM_OPEN || s->error < 0 || s->offload)
                 return s->offload != NULL;
 
         s->offload = offload_new(s->loop, s->fd, s->tls, on_offload_change, s);
@@ -1044,7 +913,6 @@ void stream_close(struct io_stream *stream) {
         io_timer_cancel(s->stream.io, &s->next_timer);
         drop_socket(s);
         tls_conn_free(s->tls);
-        mem_free(s->ahead);
         mem_free(s->host);
         list_remove(&s->broken_link);
         list_remove(&s->link);
@@ -1068,7 +936,7 @@ void stream_tell_broken(struct io_loop *l) {
                         continue;
                 }
                 if (s->state == STREAM_OPEN) { /* I6 */
-                        if ((s->wanted & IO_STREAM_READABLE) && holds_input(s) &&
+                        if ((s->wanted & IO_STREAM_READABLE) && tls_conn_has_input(s->tls) &&
                             tell(s, IO_STREAM_READABLE))
                                 register_events(s);
                         continue;

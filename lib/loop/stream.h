@@ -59,9 +59,6 @@ int stream_connect(struct io *io,
                    struct io_stream **ret);
 ssize_t stream_read(struct io_stream *stream, void *p, size_t n);
 ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t n_iov);
-void stream_write_many(struct io *io, struct io_write *writes, size_t n);
-/* Reads from the streams in l->ready with one system call, before their handlers run. */
-void stream_read_ahead(struct io_loop *l);
 void stream_want(struct io_stream *stream, unsigned events);
 void stream_finish(struct io_stream *stream);
 void stream_hurry(struct io_stream *stream);

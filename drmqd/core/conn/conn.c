@@ -316,38 +316,6 @@ static void conn_write(struct conn *c) {
         c->broker->conn_events->on_drained(c);
 }
 
-static void conns_write(struct io *io, struct conn **conns, struct io_write *writes, size_t n) {
-        io_write_many(io, writes, n);
-        for (size_t i = 0; i < n; i++)
-                frame_queue_consume(&conns[i]->out, writes[i].n_written);
-}
-
-/* Starts the writes of the touched connections together. conn_write() does the rest, and finds errors. */
-static void conns_write_touched(struct broker *b) {
-        struct io_write writes[IO_WRITES_MAX];
-        struct conn *conns[IO_WRITES_MAX];
-        size_t n = 0;
-
-        LIST_FOREACH(&b->dirty_conns, c, struct conn, dirty) {
-                struct iovec iov[2];
-
-                if (c->is_closing || c->has_unread || frame_queue_iovec(&c->out, iov, 2) != 1)
-                        continue;
-                conns[n] = c;
-                writes[n++] = (struct io_write){
-                        .stream = c->stream,
-                        .data = iov[0].iov_base,
-                        .size = iov[0].iov_len,
-                };
-                if (n == IO_WRITES_MAX) {
-                        conns_write(b->io, conns, writes, n);
-                        n = 0;
-                }
-        }
-        if (n > 1)
-                conns_write(b->io, conns, writes, n);
-}
-
 static void conn_on_stream(struct io_stream *s, unsigned events, void *userdata) {
         struct conn *c = userdata;
 
@@ -383,8 +351,7 @@ void conn_touch(struct conn *c) {
                 list_append(&c->broker->dirty_conns, &c->dirty);
 }
 
-/* Writes, reads on, or frees. */
-static void conn_settle(struct conn *c) {
+void conn_settle(struct conn *c) {
         unsigned wanted = 0;
         bool could_take;
 
@@ -422,14 +389,6 @@ static void conn_settle(struct conn *c) {
                 c->wanted = wanted;
                 io_stream_want(c->stream, wanted);
         }
-}
-
-void conns_settle(struct broker *b) {
-        struct conn *c;
-
-        conns_write_touched(b);
-        while ((c = list_pop(&b->dirty_conns, struct conn, dirty)))
-                conn_settle(c);
 }
 
 int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {

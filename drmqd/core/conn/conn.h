@@ -145,9 +145,10 @@ void conn_set_client_name(struct conn *c, const char *name);
 void conn_close(struct conn *c, enum conn_end why);
 /* Lets the requests under way go on without it. */
 struct conn *conn_free(struct conn *c);
-/* Writes, reads on, or frees each connection that was touched. It is called at the end of every event. */
-void conns_settle(struct broker *b);
-/* Marks for conns_settle(). */
+/* Writes, reads on, or frees: called at the end of every event for the connections that it
+ * touched. */
+void conn_settle(struct conn *c);
+/* Marks for conn_settle(). */
 void conn_touch(struct conn *c);
 /* Charges what it waits for, where there is room, and reads on. Return: whether there was. */
 bool conn_resume(struct conn *c);
