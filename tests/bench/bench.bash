@@ -22,10 +22,6 @@ bin=$root/build/bin
 messages=5000000
 rounds=3
 started=()
-redis_ports=()
-has_net=
-# What the disk takes: a number a round (disk_round, disk_sync_round).
-overwrite='' grow='' allocated='' zeroed='' synced=''
 
 bench_begin() {
         local name=$1 option
@@ -60,7 +56,6 @@ bench_end() {
         local pid
 
         cluster_teardown
-        [ -z "$has_net" ] || net_end
         for pid in "${started[@]}"; do
                 kill -9 "$pid" 2>/dev/null && wait_gone "$pid"
         done
@@ -120,11 +115,6 @@ kill_node() {
         rm -f "$node_socket"
 }
 
-# node_status FILTER — of its status, by jq.
-node_status() {
-        drmqctl status --json | jq -r "$1"
-}
-
 # ---- A cluster: lib/cluster.bash, and ----
 
 # bench_cluster N [OPTION]... — nodes 1 to N on loopback; sets $DRMQ_BROKERS to all.
@@ -143,49 +133,11 @@ is_whole() {
                 jq -es 'all(.state == "leader" or (.state == "replicate" and .lag_usec < 500000))' >/dev/null
 }
 
-# terms NODE... — the highest that these nodes know of shards 0 and 1: every election makes one of them higher.
-terms() {
-        local i
-
-        for i in "$@"; do
-                timeout 10 drmqctl -b "$(cluster_address "$i")" leader --json --timeout 5s || die "node $i does not know its terms"
-        done | jq -rs '[0, 1] as $s | [$s[] as $k | map(select(.shard == $k).term) | max] | map(tostring) | join(" ")'
-}
-
-# The cluster's nodes in network namespaces of their own (lib/net.bash); before bench_cluster.
-bench_net() {
-        local why
-
-        # shellcheck source=tests/lib/net.bash
-        . "$root/tests/lib/net.bash"
-        why=$(net_is_there) || die "$why"
-        net_begin
-        has_net=1
-}
-
 # ---- drmq-bench ----
 
 # figures 'FIELD...' COMMAND... — runs drmq-bench or bench-peer, and prints these fields of its result.
 figures() {
         "${@:2}" --json --no-progress | jq -er --arg fields "$1" '[.[$fields | splits(" ")]] | @tsv' || die "failed: ${*:2}"
-}
-
-# one_in_flight NAME N COMMAND... — sends N messages one at a time, and adds the median and the p99 of the time until each
-# is acknowledged to $NAME_p50 and $NAME_p99, in microseconds.
-one_in_flight() {
-        local result
-
-        result=$(figures 'p50_usec p99_usec' "${@:3}" send one-in-flight --in-flight 1 -n "$2")
-        declare -g "$1_p50+= ${result%$'\t'*}" "$1_p99+= ${result#*$'\t'}"
-}
-
-# load_start RATE [WRAPPER]... — starts a producer of the topic "load", and waits until its messages are acknowledged.
-load_start() {
-        "${@:2}" drmqctl topics create load --if-not-exists >/dev/null
-        "${@:2}" drmq-bench failover load --rate "$1" --size 16 --linger 5ms --duration 1h --json --no-progress >"$work/load" &
-        load_pid=$!
-        started+=("$load_pid")
-        load_go_on 1000
 }
 
 # Until what was sent after this call is acknowledged, about a second's worth of it.
@@ -202,14 +154,6 @@ load_has_reached() {
         [ "$(load_end_offset)" -ge "$1" ]
 }
 
-# Stops the producer, which checks that each message is there once and in order. Prints its longest stall in ms.
-load_end() {
-        kill -TERM "$load_pid"
-        wait "$load_pid" || die "the producer failed: $(cat "$work/load")"
-        unset 'started[-1]'
-        jq '.longest_stall_usec / 1000' "$work/load"
-}
-
 # How much of this machine's two figures there is: what else is busy shows in it.
 note_load() { # WHEN
         note "$1: load $(cut -d' ' -f1-3 /proc/loadavg)"
@@ -222,7 +166,7 @@ memory() {
 
 # ---- The peer ----
 
-# start_redis [NAME [OPTION]...] — with every write synced; sets $redis_port, and adds it to $redis_ports. Fails where
+# start_redis [NAME [OPTION]...] — with every write synced; sets $redis_port. Fails where
 # Redis is not installed.
 start_redis() {
         local name=${1:-redis} deadline=$((SECONDS + 20))
@@ -237,7 +181,6 @@ start_redis() {
                 disown
                 while [ -e "/proc/$!" ] && [ "$SECONDS" -lt "$deadline" ]; do
                         if redis-cli -p "$redis_port" ping >/dev/null 2>&1; then
-                                redis_ports+=("$redis_port")
                                 return 0
                         fi
                 done
@@ -245,82 +188,10 @@ start_redis() {
         die "Redis does not come up: $(tail -n 1 "$work/$name.log")"
 }
 
-# start_rabbitmq N — a cluster of so many nodes of RabbitMQ, with names, ports and cookie of their own; sets $rabbitmq_port.
-start_rabbitmq() {
-        local n=$1 i peers='' deadline=$((SECONDS + 120))
-
-        rabbitmq_port=$(shuf -i 20000-32000 -n 1)
-        mkdir "$work/rabbitmq"
-        (umask 077 && echo "$$-$RANDOM" >"$work/rabbitmq/.erlang.cookie")
-        # Else the first node leaves one behind.
-        epmd -address 127.0.0.1 -port "$((rabbitmq_port + 100))" &
-        disown
-        started+=("$!")
-        for ((i = 1; i <= n; i++)); do
-                peers+="cluster_formation.classic_config.nodes.$i = bench$i@localhost"$'\n'
-        done
-        for ((i = 1; i <= n; i++)); do
-                mkdir "$work/rabbitmq/$i"
-                printf '%s\n' "listeners.tcp.1 = 127.0.0.1:$((rabbitmq_port + i - 1))" \
-                        'cluster_formation.peer_discovery_backend = classic_config' \
-                        'cluster_formation.randomized_startup_delay_range.min = 0' \
-                        'cluster_formation.randomized_startup_delay_range.max = 1' "$peers" >"$work/rabbitmq/$i/rabbitmq.conf"
-                (rabbitmq_exec "$i" rabbitmq-server) >"$work/rabbitmq/$i/log" 2>&1 </dev/null &
-                disown
-                started+=("$!")
-                # One after the other: who does not see the first one founds a cluster of its own.
-                until (rabbitmq_exec "$i" rabbitmqctl await_startup --timeout 60) >/dev/null 2>&1; do
-                        if [ ! -e "/proc/$!" ] || [ "$SECONDS" -ge "$deadline" ]; then
-                                die "RabbitMQ does not come up: $(tail -n 3 "$work/rabbitmq/$i/log")"
-                        fi
-                done
-        done
-        i=$( (rabbitmq_exec 1 rabbitmqctl -q cluster_status --formatter json) | jq '.running_nodes | length')
-        [ "$i" = "$n" ] || die "RabbitMQ has $i of $n nodes"
-}
-
-# rabbitmq_exec NODE COMMAND... — becomes one of RabbitMQ's commands: by the scripts that do not change the user, and as a
-# service manager has it, so that the process is the node.
-rabbitmq_exec() {
-        local i=$1 command=$2
-
-        shift 2
-        export HOME=$work/rabbitmq RUNNING_UNDER_SYSTEMD=true ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT=$((rabbitmq_port + 100))
-        export RABBITMQ_NODENAME=bench$i@localhost RABBITMQ_DIST_PORT=$((rabbitmq_port + 200 + i))
-        export RABBITMQ_CONFIG_FILE=$work/rabbitmq/$i/rabbitmq.conf RABBITMQ_ENABLED_PLUGINS_FILE=$work/rabbitmq/$i/plugins
-        export RABBITMQ_MNESIA_BASE=$work/rabbitmq/$i RABBITMQ_LOG_BASE=$work/rabbitmq/$i
-        exec "/usr/lib/rabbitmq/bin/$command" "$@"
-}
-
 # A program of tests/bench, built where it is missing or old; prints its path.
 bench_program() {
         make -s -C "$root" "build/bench/$1" >&2 || die "cannot build $1"
         cp "$root/build/bench/$1" "$work/bin/"
-}
-
-# ---- The disk (bench-disk must be there) ----
-
-# disk_round MIB — adds what it takes to $overwrite, $grow, $allocated and $zeroed, bench-disk's ways, in MB/s.
-disk_round() {
-        local way rate
-
-        while read -r way rate _; do
-                declare -g "$way+= $rate"
-        done < <(bench-disk "$work" "$1")
-}
-
-# disk_sync_round — adds to $synced how many us an overwrite of 4 KiB takes, with its fdatasync.
-disk_sync_round() {
-        synced+=" $(bench-disk -w 4 -z 1 "$work" 4 | awk '$1 == "overwrite" { print $3 }')"
-}
-
-# or_disk RATE BYTES — RATE, or 60% of how often a second the disk zeroes and takes so many bytes, where that is lower.
-or_disk() {
-        # shellcheck disable=SC2086 # a number a round
-        awk -v rate="$1" -v bytes="$2" -v disk="$(median $zeroed)" 'BEGIN {
-                n = disk * 1e6 / bytes * 0.6
-                print int(n < rate ? n : rate)
-        }'
 }
 
 # ---- Figures ----

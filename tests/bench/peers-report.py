@@ -191,8 +191,9 @@ def ratio_cell(ratios: list[float]) -> str:
 
 def target_cells(result: Result) -> list[str]:
     line = result.line
+    cold = "Kafka still warming up" if result.is_peer_cold() else ""
     if line.target is None:
-        return ["-", "-"]
+        return ["-", cold or "-"]
     value = median(result.ratios(line.peer)) if line.peer else result.value("drmq")
     if value >= line.target if line.metric.is_higher_better else value <= line.target:
         verdict = "reached"
@@ -201,7 +202,7 @@ def target_cells(result: Result) -> list[str]:
     else:
         verdict = "MISSED"
     return [f"{'≥' if line.metric.is_higher_better else '≤'} {line.target:g}{'' if line.peer else line.metric.unit}",
-            verdict]
+            f"{verdict} (!): {cold}" if cold else verdict]
 
 
 def client_cell(result: Result, peer: str) -> str:
@@ -269,7 +270,7 @@ def conditions(document: Json) -> Iterator[str]:
         ("Kafka's garbage collector", runs_of("kafka"), percent("collector")),
     ]
     yield from markdown(["conditions", "median (range) of all turns"],
-                        [[title, spread(list(map(metric.read, runs)), lambda v: f"{max(v, 0):,.0f}") + metric.unit]
+                        [[title, spread(list(map(metric.read, runs)), lambda v: f"{v:,.0f}") + metric.unit]
                          for title, runs, metric in lines if runs])
 
 
@@ -302,8 +303,12 @@ def table(document: Json) -> Iterator[str]:
         yield f"**The row {failure['row']} has FAILED.** " + failure["error"].partition("\n")[0]
 
 
+def failure_title(row: str) -> str:
+    return next((f"{line.title} ({row})" for line in KAFKA_LINES + OTHER_LINES if line.row == row), row)
+
+
 def chart(document: Json) -> Iterator[str]:
-    """A bar for each side of each line. Each line has its own scale, which starts at zero."""
+    """A bar for each side of each line. Each line has its own scale, which starts at zero. Failed rows come last."""
     sections = [("Kafka, with Kafka's Java client", results_of(document, KAFKA_LINES)),
                 ("other brokers", [r for r in results_of(document, OTHER_LINES) if SIDES[str(r.line.peer)][1]])]
     colors = {"drmq": "#0969da", "kafka-synced": "#57606a"}
@@ -336,6 +341,10 @@ def chart(document: Json) -> Iterator[str]:
                             f'{result.amount(side)} · {escape(label)}</text>')
                 y += bar
             y += 10
+    for failure in document["failures"]:
+        body.append(f'<text x="12" y="{y + 20}" font-size="13" font-weight="bold" fill="#cf222e">'
+                    f'{escape(failure_title(failure["row"]))}: FAILED, no result</text>')
+        y += 28
     if not body:
         raise SystemExit("peers-report.py: no row of these results has a peer")
 

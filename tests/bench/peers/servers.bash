@@ -133,10 +133,11 @@ END
         for i in "${formatters[@]}"; do wait "$i" || die "$(cat "$server"/*/log)"; done
 }
 
-# kafka_spawn NODE uses the heap and the collector of kafka-server-start.sh.
+# kafka_spawn NODE uses the heap and the collector of kafka-server-start.sh. Idle compiler threads are kept, because the CPU
+# time of an ended thread could not be told from the broker's.
 kafka_spawn() {
         server_spawn "$1" "${java[@]}" -Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
-                -XX:+ExplicitGCInvokesConcurrent kafka.Kafka "$server/$1/properties"
+                -XX:+ExplicitGCInvokesConcurrent -XX:-UseDynamicNumberOfCompilerThreads kafka.Kafka "$server/$1/properties"
 }
 
 launch_kafka() {

@@ -10,27 +10,19 @@ record() {
         [ "$round" -eq 0 ] || cat "$work/run" >>"$work/runs"
 }
 
-# cpu_times SERVER prints in microseconds the CPU time of its threads, apart from a JVM's compilers; that of those compilers;
-# that of a JVM's garbage collector; and that of all other servers apart from the client.
+# cpu_times SERVER prints the CPU times that cpu.py describes. The others are all other servers apart from the client.
 cpu_times() {
-        local file pid files=()
+        local file pid own=() others=()
 
         for file in "$work"/servers/*/*/pid; do
                 read -r pid <"$file"
                 case ${file#"$work/servers/"} in
-                "$1"/*) files+=(/proc/"$pid"/task/*/comm /proc/"$pid"/task/*/schedstat) ;;
+                "$1"/*) own+=("$pid") ;;
                 client-1/*) ;;
-                *) files+=(/proc/"$pid"/./task/*/schedstat) ;;
+                *) others+=("$pid") ;;
                 esac
         done
-        # A thread may end meanwhile.
-        { grep -sH '' "${files[@]}" || true; } | awk -F '[/:]' '
-                $4 == "." { others += $8; next }
-                $6 == "comm" { name[$5] = $7; next }
-                name[$5] ~ /^C[12] Compiler/ { compilers += $7; next }
-                name[$5] ~ /^(GC Thread|G1 )/ { collector += $7 }
-                { own += $7 }
-                END { printf "%.0f %.0f %.0f %.0f\n", own / 1e3, compilers / 1e3, collector / 1e3, others / 1e3 }'
+        "$root/tests/bench/peers/cpu.py" "${own[*]}" "${others[*]}"
 }
 
 peak_bytes() { # SERVER
