@@ -23,7 +23,9 @@ import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.ListOffsetsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.Callback;
@@ -124,7 +126,15 @@ public final class PeerBench {
     private String create() throws Exception {
         var partitions = Optional.of((int) number("partitions"));
         admin().createTopics(List.of(new NewTopic(topic, partitions, Optional.empty()).configs(settings))).all().get();
-        return leader();
+        String port = leader();
+
+        // Kafka names a leader before it has created the log. If a producer's first batch is rejected for that reason and
+        // its second is accepted, the first is out of sequence from then on. So wait until every partition responds.
+        var ends = new HashMap<TopicPartition, OffsetSpec>();
+        for (int i = 0; i < partitions.get(); i++)
+            ends.put(new TopicPartition(topic, i), OffsetSpec.latest());
+        admin().listOffsets(ends, new ListOffsetsOptions().timeoutMs(180_000)).all().get();
+        return port;
     }
 
     /** Waits until all replicas are in sync. Returns the port of the leader of partition 0. */
