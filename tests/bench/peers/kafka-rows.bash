@@ -191,6 +191,8 @@ pause_turn() {
         node=$(grep -lx "$port" "$server"/*/port)
         ask "$1" pause "pid=$(cat "${node%port}pid")" linger.ms=0 | record "$1"
         client close >/dev/null
+        # The next turn restarts the node only if it is gone by then.
+        wait_gone "$(cat "${node%port}pid")"
 }
 row_kafka-pause() {
         prepare 1 drmq kafka
