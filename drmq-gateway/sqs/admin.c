@@ -243,11 +243,11 @@ static int purge_queue(struct http_request *q, drmq_client *c) {
         r = state == QUEUE_UNMARKED ? alter(q, c, &info, &change) : count(q, c, &info, &counts);
         if (r < 0)
                 return r;
-        r = drmq_group_reset(c, SQS_GROUP, q->topic, DRMQ_PARTITION_ANY, DRMQ_FROM_END, 0);
-        /* If the messages are deleted too, the reset only keeps the group from reporting them as lost. */
-        if (state == QUEUE_CREATED)
-                r = drmq_topic_purge(c, q->topic, -1, DRMQ_FROM_END, 0, NULL);
-        return reply_nothing(q, r);
+        if (state != QUEUE_CREATED)
+                return reply_nothing(q, client_queue_skip_all(c, q->topic));
+        /* The reset only keeps the group from reporting the messages as lost, so it may be denied. */
+        (void) drmq_group_reset(c, SQS_GROUP, q->topic, DRMQ_PARTITION_ANY, DRMQ_FROM_END, 0);
+        return reply_nothing(q, drmq_topic_purge(c, q->topic, -1, DRMQ_FROM_END, 0, NULL));
 }
 BLOCKING_ACTION(purge_queue)
 

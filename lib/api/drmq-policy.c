@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "api/api.h"
+#include "api/queues.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 
@@ -40,6 +41,10 @@ int client_check_level(drmq_client *c, uint32_t needed, const char *features) {
                                    &drmq__proto__nodes_response__descriptor,
                                    on_nodes,
                                    &level);
+                /* The caller's own request will be denied too, with an error that names it. A limited
+                 * token may be the exception, but it exists only from feature level 8 on. */
+                if (r == -EPERM)
+                        return 0;
                 if (r < 0 || level >= needed)
                         return r;
                 if (level > 0)
@@ -443,6 +448,53 @@ static int check_kept(drmq_client *c,
         return -ETIME;
 }
 
+/* Lowers @offsets to the last stable offsets, so that open transactions stay complete. They are looked up after
+ * @offsets, so a message that arrives meanwhile is not taken for a transaction.
+ * @ret_held: the first of the chosen partitions that was lowered, or NULL. */
+static int stop_at_transactions(drmq_client *c,
+                                const struct drmq_topic_info *t,
+                                int32_t partition,
+                                struct drmq_offset_info *offsets,
+                                const struct drmq_offset_info **ret_held) {
+        struct drmq_offset_info *stable;
+        const int r =
+                client_topic_offsets(c, t, DRMQ_FROM_END, 0, /* is_uncommitted= */ false, &stable);
+
+        *ret_held = NULL;
+        for (size_t i = 0; r >= 0 && i < t->n_partitions; i++)
+                if ((partition < 0 || i == (size_t) partition) &&
+                    stable[i].offset < offsets[i].offset) {
+                        offsets[i].offset = stable[i].offset;
+                        *ret_held = *ret_held ?: offsets + i;
+                }
+        return r;
+}
+
+#define HELD_FORMAT                                                                                \
+        "partition %" PRIu32 " was kept from offset %" PRIu64                                      \
+        " on, because a transaction is open there (see drmqctl transactions list). "               \
+        "Earlier messages were purged"
+
+int client_queue_skip_all(drmq_client *c, const char *name) {
+        const struct drmq_offset_info *held = NULL;
+        struct drmq_offset_info *ends;
+        struct drmq_topic_info *t;
+        int r;
+
+        /* A group's end is the last stable offset. */
+        r = drmq_group_reset(c, QUEUE_GROUP, name, DRMQ_PARTITION_ANY, DRMQ_FROM_END, 0);
+        if (r >= 0)
+                r = client_find_topic(c, name, &t);
+        if (r >= 0)
+                r = client_topic_offsets(c, t, DRMQ_FROM_END, 0, /* is_uncommitted= */ true, &ends);
+        if (r >= 0)
+                r = stop_at_transactions(c, t, /* partition= */ -1, ends, &held);
+        if (r < 0 || !held)
+                return r;
+        client_say(c, HELD_FORMAT, held->partition, held->offset);
+        return -EBUSY;
+}
+
 _public_ int drmq_topic_purge(drmq_client *c,
                               const char *name,
                               int32_t partition,
@@ -451,6 +503,7 @@ _public_ int drmq_topic_purge(drmq_client *c,
                               uint64_t *ret_n_messages) {
         _cleanup_(mem_freep) bool *is_done = NULL;
         struct drmq_offset_info *offsets, *ends = NULL;
+        const struct drmq_offset_info *held = NULL;
         uint64_t n_messages = 0;
         struct topics ts;
         int r;
@@ -475,6 +528,8 @@ _public_ int drmq_topic_purge(drmq_client *c,
                                          value,
                                          /* is_uncommitted= */ true,
                                          &offsets);
+        if (r >= 0 && before != DRMQ_FROM_OFFSET)
+                r = stop_at_transactions(c, ts.topics, partition, offsets, &held);
         if (r < 0)
                 return r;
 
@@ -489,6 +544,10 @@ _public_ int drmq_topic_purge(drmq_client *c,
         for (size_t i = 0; i < ts.topics->n_partitions && r >= 0; i++)
                 if (!is_done[i])
                         r = purge_shard(c, ts.topics, offsets, i, is_done, &n_messages);
+        if (r >= 0 && held) {
+                client_say(c, HELD_FORMAT ": %" PRIu64, held->partition, held->offset, n_messages);
+                r = -EBUSY;
+        }
         for (size_t i = 0; ends && i < ts.topics->n_partitions && r >= 0; i++)
                 if (partition < 0 || i == (size_t) partition)
                         r = check_kept(c, offsets + i, ends + i, n_messages);

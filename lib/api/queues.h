@@ -26,6 +26,8 @@ struct queue_change {
 
 /* Describes any topic. Return: 0; -ENOENT; -EOPNOTSUPP the cluster's feature level is too low. */
 int client_queue_describe(drmq_client *c, const char *name, struct queue_info *ret);
+/* Moves QUEUE_GROUP past all messages. Return: 0; -EBUSY it has stopped at an open transaction. */
+int client_queue_skip_all(drmq_client *c, const char *name);
 /* Lists all topics by name, without their tags. */
 int client_queues_list(drmq_client *c, const struct queue_info **ret, size_t *ret_n);
 /* It leaves earlier results valid. */

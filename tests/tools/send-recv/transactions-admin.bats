@@ -57,12 +57,27 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         [[ $output == *"no such transactional id"* ]]
 }
 
-@test "a purge passes an open transaction, and a job behind one is not reported as missing" {
+@test "a purge stops at an open transaction, and says so" {
+        drmq-send "$topic" a b c
+        open_transaction "$topic"
+        drmq-send "$topic" after
+        run ! drmqctl topics purge "$topic" --yes
+        [[ $output == *"partition 0 was kept from offset 3 on, because a transaction is open"*"purged: 3" ]]
+        run ! drmqctl topics purge "$topic" --before 2100-01-01 --yes
+        [[ $output == *"kept from offset 3 on"*"purged: 0" ]]
+        end_transaction
+        [ "$transaction_status" -eq 0 ]
+        wait_until shows "$topic" "one two after"
+        drmqctl topics purge "$topic" --yes
+        shows "$topic" ""
+}
+
+@test "a purge by offset passes an open transaction, and a job behind one is not reported as missing" {
         open_transaction "$topic"
         echo secret | drmq-send "$topic"
         run drmqctl jobs cancel "$topic" 2
         [[ $status -ne 0 && $output == *"open transaction holds back"* ]]
-        drmqctl topics purge "$topic" --yes
+        drmqctl topics purge "$topic" --before 3 --yes
         end_transaction TERM
         echo after | drmq-send "$topic"
         wait_until shows "$topic" after
