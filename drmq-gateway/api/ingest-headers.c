@@ -5,6 +5,9 @@
 #include "auth/token.h"
 #include "base/alloc.h"
 
+/* How many layers of percent-encoding are searched for a token. */
+#define DECODINGS_MAX 3u
+
 struct keeper {
         struct http_request *request;
         char **names;
@@ -43,15 +46,33 @@ static int check_name(struct http_request *q, const char *name) {
         return 0;
 }
 
-/* Referer, or a header that a proxy adds, may repeat the URL. */
+static bool has_scheme(const char *value, const char *scheme) {
+        const size_t n = strlen(scheme);
+
+        return strncasecmp(value, scheme, n) == 0 && (value[n] == ' ' || value[n] == '\t');
+}
+
+/* Referer, or a header that a proxy adds, may repeat the URL, also inside another URL. Overwrites @text. */
+static bool has_token(char *text) {
+        for (unsigned i = 0; i < DECODINGS_MAX && !token_find_secret(text); i++)
+                for (size_t n = MHD_http_unescape(text); n > 0; n--)
+                        if (text[n - 1] == '\0')
+                                text[n - 1] = ' ';
+        return token_find_secret(text);
+}
+
 static int check_value(struct http_request *q, const char *name, const char *value) {
-        return token_find_secret(value)
-                       ? http_fail(
-                                 q,
-                                 400,
-                                 "The header %.64s contains a token, so it is never stored. Remove it from the URL.",
-                                 name)
-                       : 0;
+        _cleanup_(mem_freep) char *copy = mem_strdup(value);
+
+        if (!copy)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        if (!has_scheme(value, "Basic") && !has_scheme(value, "Bearer") && !has_token(copy))
+                return 0;
+        return http_fail(
+                q,
+                400,
+                "The header %.64s contains a token or a password, so it is never stored. Remove it from the URL.",
+                name);
 }
 
 static enum MHD_Result on_parameter(void *userdata,

@@ -20,7 +20,7 @@
 #define RAW_HINT                                                                                   \
         "To store the body as it is, post it to /topics/TOPIC/ingest, or use Content-Type: application/octet-stream"
 /* "/", the number of a line, and a NUL. */
-#define LINE_SUFFIX_BYTES sizeof("/100000")
+#define LINE_SUFFIX_BYTES sizeof("\n100000")
 
 struct parser {
         struct produce *produce;
@@ -386,7 +386,7 @@ static int check_lines(struct parser *s, size_t n_lines, size_t id_bytes) {
         return 0;
 }
 
-/* With an id, message N gets the id "ID/N". */
+/* With an id, message N gets the id "ID\nN". No other id of this route contains a line feed. */
 static int add_lines(struct parser *s) {
         const char *id = TAKE_PTR(s->query_id), *line;
         const size_t id_bytes = id ? strlen(id) + LINE_SUFFIX_BYTES : 0;
@@ -409,7 +409,7 @@ static int add_lines(struct parser *s) {
                 if (p->line_ids) {
                         char *dest = p->line_ids + p->n_messages * id_bytes;
 
-                        (void) snprintf(dest, id_bytes, "%s/%zu", id, p->n_messages + 1);
+                        (void) snprintf(dest, id_bytes, "%s\n%zu", id, p->n_messages + 1);
                         s->message.id = dest;
                 }
                 if (add_raw(s, line, n) < 0)
@@ -429,6 +429,8 @@ static int parse_ingest(struct parser *s) {
                 return -EINVAL;
         if (split && !streq(split, "lines"))
                 return http_fail(q, 400, "\"split\" must be lines.");
+        if (s->query_id && strchr(s->query_id, '\n'))
+                return http_fail(q, 400, "\"dedup_id\" must not contain a line feed.");
         if (id && strlen(id) > DRMQ_ID_MAX)
                 return http_fail(
                         q,

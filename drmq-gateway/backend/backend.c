@@ -290,13 +290,19 @@ drmq_client *http_client(struct http_request *q) {
         return q->client->client;
 }
 
-int http_check_quota(struct http_request *q, enum drmq_quota quota) {
-        const struct backend *b = backend_of(q);
+usec_t backend_throttle(const struct backend *b, enum drmq_quota quota) {
         usec_t wait = drmq_client_throttle(b->client, quota);
 
         wait = MAX(wait, drmq_client_throttle(b->current->client, quota));
         if (quota == DRMQ_QUOTA_REQUESTS)
                 wait = MAX(wait, usec_sub(b->throttled_usec, now_monotonic_usec()));
+        return wait;
+}
+
+int http_check_quota(struct http_request *q, enum drmq_quota quota) {
+        const struct backend *b = backend_of(q);
+        const usec_t wait = backend_throttle(b, quota);
+
         if (wait == 0)
                 return 0;
         q->retry_usec = wait;

@@ -50,6 +50,8 @@ void backend_uncache(struct backend *b);
 int backend_submit(struct backend *b, struct job *j);
 /* Runs @j with a new client of @b, in the pool for logins. Returns 0, or -EBUSY. */
 int backend_submit_login(struct backend *b, struct job *j);
+/* How long the brokers would now delay a request because of @quota. */
+usec_t backend_throttle(const struct backend *b, enum drmq_quota quota);
 
 /* Not for routes that are open to everybody. */
 struct backend *backend_of(const struct http_request *q);

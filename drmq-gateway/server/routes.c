@@ -151,7 +151,7 @@ int routes_dispatch(struct http_request *q) {
         const char *method = streq(q->method, "HEAD") ? "GET" : q->method;
 
         if (q->route)
-                return caller_identify(q);
+                return q->route->is_open ? q->route->handle(q) : caller_identify(q);
         if (q->has_bad_path)
                 return http_fail(q, 400, "The path contains an escaped slash or NUL.");
         if (drop_trailing_slash(q) < 0)

@@ -12,6 +12,8 @@
 #include "drmq-gateway/sqs/sqs.h"
 
 #define TARGET_HEADER "X-Amz-Target"
+#define PREFIX_HEADER "X-Forwarded-Prefix"
+#define PREFIX_BYTES_MAX 200u
 #define LEGACY "AWS.SimpleQueueService."
 
 /* ---- Responses ---- */
@@ -136,10 +138,16 @@ static void reply_problem(struct http_request *q, unsigned status, const char *d
         char text[1200];
 
         if (advice) {
+                /* The caller is anonymous, so a session token was taken for a placeholder. */
+                const bool has_token = *(http_header(q, "X-Amz-Security-Token") ?: "");
+
+                if (has_token)
+                        code = "InvalidClientTokenId";
                 (void) snprintf(text,
                                 sizeof(text),
-                                "%.*sGive the SDK a DRMQ token as its session token "
+                                "%s%.*sGive the SDK a DRMQ token as its session token "
                                 "(AWS_SESSION_TOKEN). Create one with: drmqctl tokens create USER",
+                                has_token ? "The session token is not a DRMQ token. " : "",
                                 (int) (advice - detail),
                                 detail);
                 detail = text;
@@ -153,13 +161,32 @@ static void reply_problem(struct http_request *q, unsigned status, const char *d
         (void) reply_error(q, status, code, detail);
 }
 
-json_t *sqs_queue_url(const struct http_request *q, const char *topic) {
-        const bool is_https =
-                server_is_https(q) || streq(http_header(q, "X-Forwarded-Proto") ?: "", "https");
+/* The path at which a reverse proxy serves the gateway. */
+static const char *prefix_of(const struct http_request *q) {
+        return http_header(q, PREFIX_HEADER) ?: "";
+}
 
-        return json_sprintf("%s://%s/" SQS_ACCOUNT "/%s",
+static bool prefix_is_valid(const char *prefix) {
+        const size_t n = strspn(
+                prefix, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~/");
+
+        return !prefix[n] && n <= PREFIX_BYTES_MAX && (n == 0 || prefix[0] == '/') &&
+               !strstr(prefix, "//") && !strstr(prefix, "/.");
+}
+
+json_t *sqs_queue_url(const struct http_request *q, const char *topic) {
+        /* In a list, the first protocol is the client's. */
+        const bool is_https =
+                server_is_https(q) ||
+                strncasecmp(http_header(q, "X-Forwarded-Proto") ?: "", "https", 5) == 0;
+        const char *prefix = prefix_of(q); /* dispatch() has validated it */
+        const size_t n = strlen(prefix);
+
+        return json_sprintf("%s://%s%s%s" SQS_ACCOUNT "/%s",
                             is_https ? "https" : "http",
                             http_header(q, "Host") ?: "localhost",
+                            prefix,
+                            n > 0 && prefix[n - 1] == '/' ? "" : "/",
                             topic);
 }
 
@@ -184,6 +211,11 @@ static int dispatch(struct http_request *q) {
         q->json = request.parameters;
         if (r < 0)
                 return sqs_fail_error(q, &error);
+        if (!prefix_is_valid(prefix_of(q)))
+                return sqs_fail(q,
+                                "InvalidParameterValue",
+                                "The header " PREFIX_HEADER " must be a plain path, such as /drmq. "
+                                "Correct the configuration of the reverse proxy.");
         q->action = request.action_name;
         q->topic = request.topic;
         q->group = SQS_GROUP;
@@ -198,9 +230,45 @@ static const struct route route = {
         .takes_aws_credentials = true,
 };
 
+/* An SDK that uses the query protocol can print only an error in XML. */
+static int reject_query_protocol(struct http_request *q) {
+        struct writer w;
+
+        writer_init_memory(&w);
+        writer_put_string(
+                &w,
+                "<?xml version=\"1.0\"?><ErrorResponse><Error><Type>Sender</Type>"
+                "<Code>" LEGACY "UnsupportedOperation</Code>"
+                "<Message>DRMQ serves only the JSON protocol of SQS, and this request uses the query "
+                "protocol. The SDK is too old: upgrade it.</Message></Error></ErrorResponse>\n");
+        return respond(q, 400, response_from_writer(q, "text/xml", &w));
+}
+
+static const struct route query_route = {
+        "POST",
+        "/",
+        .handle = reject_query_protocol,
+        .is_open = true,
+};
+
+/* The path must be the endpoint or a queue's URL, because a webhook's form may have a field Action too. */
+static bool is_query_protocol(const struct http_request *q) {
+        static const char field[] = "&Action=";
+        const size_t n = strlen(field);
+
+        if (q->path[0] != '/' ||
+            (q->path[1] && strspn(q->path + 1, "0123456789") != strlen(SQS_ACCOUNT)))
+                return false;
+        return http_query(q, "Action") ||
+               (q->body_size >= n && (memcmp(q->body, field + 1, n - 1) == 0 ||
+                                      memmem(q->body, q->body_size, field, n)));
+}
+
 /* An SDK posts to its endpoint or to the queue's URL, so the path means nothing. */
 static const struct route *claim(const struct http_request *q) {
-        return streq(q->method, "POST") && http_header(q, TARGET_HEADER) ? &route : NULL;
+        if (streq(q->method, "POST") && http_header(q, TARGET_HEADER))
+                return &route;
+        return is_query_protocol(q) ? &query_route : NULL;
 }
 
 const struct area sqs_area = { .routes = (const struct route[]){ {} }, .claim = claim };

@@ -48,6 +48,10 @@ static usec_t lease_usec_of(const struct receive *v) {
         return MAX(v->visibility_sec, 1u) * USEC_PER_SEC;
 }
 
+static usec_t wait_left_usec(const struct receive *v) {
+        return usec_sub(v->request->begin_usec + v->wait_sec * USEC_PER_SEC, now_monotonic_usec());
+}
+
 /* ---- The response ---- */
 
 static void put_message(const drmq_message *m, const struct drmq_receipt *receipt, void *userdata) {
@@ -164,7 +168,7 @@ static void on_interrupted(struct http_request *q, enum http_wakeup why) {
 
 static int start(struct receive *v) {
         struct http_request *q = v->request;
-        const usec_t wait_usec = v->wait_sec * USEC_PER_SEC;
+        const usec_t wait_usec = wait_left_usec(v);
         int r;
 
         /* The operation ends by itself: joining, holding and leaving each take one timeout at most. */
@@ -232,8 +236,30 @@ static int replay_or_start(struct receive *v, const char *attempt_id) {
 
 /* ---- The request ---- */
 
-static int receive_from(struct http_request *q, const struct sqs_queue *queue) {
+static int admit(struct receive *v);
+
+static void on_pause_over(struct http_request *q, enum http_wakeup why) {
+        if (why == HTTP_TIMED_OUT && !q->gateway->is_stopping)
+                (void) admit(q->userdata);
+        else
+                reply(q->userdata);
+}
+
+/* A long poll waits for its quota, because some consumers stop at any error. */
+static int admit(struct receive *v) {
+        struct http_request *q = v->request;
         const char *attempt_id = sqs_string(q->json, "ReceiveRequestAttemptId");
+        const usec_t throttle_usec = backend_throttle(backend_of(q), DRMQ_QUOTA_CONSUME);
+        const usec_t left_usec = wait_left_usec(v);
+
+        if (throttle_usec > 0 && left_usec > 0)
+                return http_watch(q, MIN(throttle_usec, left_usec), on_pause_over);
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0)
+                return -EAGAIN;
+        return attempt_id ? replay_or_start(v, attempt_id) : start(v);
+}
+
+static int receive_from(struct http_request *q, const struct sqs_queue *queue) {
         struct receive *v = new (struct receive, 1);
 
         if (!v)
@@ -247,7 +273,7 @@ static int receive_from(struct http_request *q, const struct sqs_queue *queue) {
         writer_init_memory(&v->response);
         q->userdata = v;
         q->on_free = receive_free;
-        return attempt_id ? replay_or_start(v, attempt_id) : start(v);
+        return admit(v);
 }
 
 int sqs_receive(struct http_request *q) {
@@ -255,7 +281,5 @@ int sqs_receive(struct http_request *q) {
 
         if (sqs_check_selection(q->json, &error) < 0)
                 return sqs_fail_error(q, &error);
-        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0)
-                return -EAGAIN;
         return sqs_queue_lookup(q, receive_from);
 }

@@ -107,6 +107,9 @@ start_closed_node() { # NAME
         # shellcheck disable=SC2016 # Markdown
         start_nginx recipe < <(sed -n '/^```nginx$/,/^```$/{/```/!p}' "$BATS_TEST_DIRNAME/../../docs/http.md")
         url=$proxy scenario proxy
+        url=$proxy http POST / -u 'reader:the secret of reader' -H 'X-Amz-Target: AmazonSQS.GetQueueUrl' \
+                -H 'X-Forwarded-Proto: https' -d '{"QueueName":"orders"}'
+        replies 200 ".QueueUrl == \"$proxy/000000000000/orders\""
 }
 
 @test "EventSource reads a whole topic with a token in its URL, across an outage, until the token is revoked" {

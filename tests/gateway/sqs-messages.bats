@@ -249,10 +249,28 @@ END
 
         token=drmq_wrong on SendMessage 'MessageBody: "x"'
         fails InvalidClientTokenId 401
-        token=placeholder on ReceiveMessage
+        token=typo on ReceiveMessage
+        fails InvalidClientTokenId 401
+        token=typo sqs ListQueues '{}'
+        fails InvalidClientTokenId 401
+        token='' on ReceiveMessage
         fails AccessDenied 401
 
         drmqctl quota set writer --produce 1K/s
         is_throttled() { on SendMessage 'MessageBody: ("x" * 100000)' && fails RequestThrottled 503; }
         wait_until is_throttled
+}
+
+@test "a long poll waits for its user's quota" {
+        add_user slow
+        drmqctl acl allow slow read,write,manage --topic "$q"
+        drmqctl acl allow slow read --group sqs
+        drmqctl quota set slow --consume 200K/s
+        token=$(drmqctl tokens create slow)
+        create 'VisibilityTimeout: "600"'
+        for _ in 1 2 3; do
+                on SendMessage 'MessageBody: ("x" * 300000)'
+                on ReceiveMessage 'WaitTimeSeconds: 20'
+                replies 200 '.Messages | length == 1'
+        done
 }

@@ -5,6 +5,7 @@
 # shellcheck disable=SC2034,SC2154,SC2030,SC2031 # set by the helpers; each test has its own $url
 
 load ../lib/access
+load ../lib/transactions
 load gateway
 
 setup_file() {
@@ -28,10 +29,12 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
 }
 
-# sqs ACTION [JQ OBJECT]
+teardown() { end_transaction KILL; }
+
+# sqs ACTION [JQ OBJECT [CURL OPTION]...]
 sqs() {
         http POST / -H "X-Amz-Target: AmazonSQS.$1" -H 'Content-Type: application/x-amz-json-1.0' \
-                ${token:+-H "X-Amz-Security-Token: $token"} -d "$(jq -cn "${2:-{\}}")"
+                ${token:+-H "X-Amz-Security-Token: $token"} -d "$(jq -cn "${2:-{\}}")" "${@:3}"
 }
 on() { sqs "$2" "{QueueUrl: \"$url/000000000000/$1\", ${3:-}}"; } # QUEUE ACTION [FIELDS]
 try_create() { sqs CreateQueue "{QueueName: \"$1\", Attributes: {${2:-}}, ${3:-}}"; }
@@ -276,6 +279,46 @@ EOF
         replies 200 '. == {}'
 }
 
+@test "a purge leaves an open transaction complete, and says so" {
+        create "$q-created"
+        drmqctl topics create "$q-adopted" >/dev/null
+        for queue in "$q-created" "$q-adopted"; do
+                drmq-send "$queue" before
+                open_transaction "$queue"
+                on "$queue" PurgeQueue
+                fails UnsupportedOperation 'kept from offset 1 on, because a transaction is open'
+                end_transaction
+                [ "$transaction_status" -eq 0 ]
+                [ "$(timeout 60 drmq-recv "$queue" -g sqs -n 2 | sort | xargs)" = 'one two' ]
+        done
+}
+
+@test "queue URLs have the scheme and the prefix of a reverse proxy" {
+        for prefix in /a/drmq /a/drmq/; do
+                sqs CreateQueue "{QueueName: \"$q\"}" -H 'X-Forwarded-Proto: https' -H "X-Forwarded-Prefix: $prefix"
+                replies 200 ".QueueUrl == \"https://${url#http://}/a/drmq/000000000000/$q\""
+        done
+        for prefix in drmq .example.org //example.org /a/../b '/a?b' '/a b' "/$(printf '%0200d' 0)"; do
+                sqs ListQueues '{}' -H "X-Forwarded-Prefix: $prefix"
+                fails InvalidParameterValue X-Forwarded-Prefix
+        done
+}
+
+@test "the query protocol gets an error in XML, and a webhook's form does not" {
+        while read -r method path form; do
+                http "$method" "$path" -H 'Authorization: AWS4-HMAC-SHA256 Signature=0' ${form:+-d "$form"}
+                replies 400
+                [ "$(header Content-Type)" = text/xml ]
+                [[ $body == *'<ErrorResponse><Error>'*'<Code>'*'only the JSON protocol'*'SDK is too old'* ]]
+        done <<END
+POST / Action=ListQueues
+POST /000000000000/$q Version=2012-11-05&Action=ReceiveMessage
+GET /?Action=ListQueues
+END
+        http POST "/topics/$q/ingest" -d Action=ListQueues
+        replies 200
+}
+
 @test "a topic that an ordered group named sqs reads is no queue" {
         drmq-send "$q" a b
         drmq-recv "$q" -g sqs --ordered -n 1
@@ -319,4 +362,47 @@ EOF
         on "$q" PurgeQueue
         replies 200
         grep -q "manage.*alter topic \"$q\"" "$(drmqd_dir d)/log"
+}
+
+@test "the manual's login can use its own queues, and cannot throttle those of others" {
+        add_user app
+        eval "$(grep '^drmqctl acl allow app ' "$BATS_TEST_DIRNAME/../../docs/sqs.md")"
+        drmqctl tokens create app >app.token
+        token=$(cat app.token)
+        create app-jobs
+        drmq-send app-jobs a b c
+        on app-jobs ReceiveMessage 'WaitTimeSeconds: 20'
+        on app-jobs DeleteMessage "ReceiptHandle: $(jq '.Messages[0].ReceiptHandle' "$reply")"
+        replies 200
+        on app-jobs ReceiveMessage 'WaitTimeSeconds: 20'
+        on app-jobs PurgeQueue
+        replies 200
+        counts_are app-jobs '0 0 0'
+        on app-jobs SendMessage 'MessageBody: "d"'
+        on app-jobs ReceiveMessage 'WaitTimeSeconds: 20'
+        replies 200 '[.Messages[].Body] == ["d"]'
+        on app-jobs DeleteQueue
+        replies 200
+        run ! drmqctl -b "$(cat "$(drmqd_dir)/address")" --token-file app.token groups alter sqs --rate 1/h
+        [[ $output == *'may not manage group "sqs"'* ]]
+
+        drmq-send app-topic a
+        on app-topic PurgeQueue
+        fails AccessDenied 'manage group' 403
+        drmqctl acl allow app manage --group sqs
+        on app-topic PurgeQueue
+        replies 200
+}
+
+@test "the denial of a limited token names what was requested" {
+        create "$q"
+        add_user limited --admin
+        token=$(drmqctl tokens create limited --write "$q")
+        on "$q" PurgeQueue
+        fails AccessDenied 'may not purge topics' 403
+        on "$q" TagQueue 'Tags: {a: "b"}'
+        fails AccessDenied 'may not alter topics' 403
+        drmqctl topics delete "$q" --yes
+        try_create "$q"
+        fails AccessDenied 'may not manage topic' 403
 }

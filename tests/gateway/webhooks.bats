@@ -92,6 +92,27 @@ END
         stored 'map(.value) == ["one", "a", "b", "c"] and all(.key == "k" and .headers == {"X-Sig": "s", "x-event": ["a", "b"]})'
 }
 
+@test "the id of a line is not the id of another request" {
+        http POST "$ingest?split=lines&dedup_header=X-Id" -H 'X-Id: 1' --data-binary $'a\nb'
+        http POST "$ingest?dedup_header=X-Id" -H 'X-Id: 1/1' -d c
+        http POST "$ingest?dedup_id=1%0A1" -d d
+        problem 400 'line feed'
+        stored 'map(.value) == ["a", "b", "c"]'
+}
+
+@test "a header is not kept if its value is a credential" {
+        local token
+        token=$(printf '%016d_%064d' 1 1)
+        for value in 'Basic YTpi' 'bearer abc' "/?token=drmq%5F$token" "/?a=%00&next=%3Ftoken%3Ddrmq%255f$token"; do
+                for parameter in keep key_header; do
+                        http POST "$ingest?$parameter=X-Auth" -H "X-Auth: $value" -d x
+                        problem 400 'never stored'
+                done
+        done
+        http POST "$ingest?keep=X-Auth" -H 'X-Auth: Basics %41 100%' -d x
+        stored 'map(.headers) == [{"X-Auth": "Basics %41 100%"}]'
+}
+
 @test "gzip bodies work on every route, within the limits" {
         local gzip=(-H 'Content-Encoding: gzip' --data-binary)
         http POST "/topics/$topic" "${gzip[@]}" @<(gzip <<<'{"num_partitions":1}')

@@ -20,7 +20,8 @@ teardown() { sqs_teardown && stop_gateway https; }
 # log_in USER PATTERN: the clients use a new user, who has the rights that docs/sqs.md grants.
 log_in() {
         drmqctl users add "$1" --no-password
-        drmqctl acl allow "$1" read,write,manage --topic "$2" --group sqs
+        drmqctl acl allow "$1" read,write,manage --topic "$2"
+        drmqctl acl allow "$1" read --group sqs
         AWS_SESSION_TOKEN=$(drmqctl tokens create "$1")
         export AWS_SESSION_TOKEN
 }
