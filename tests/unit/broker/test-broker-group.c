@@ -1707,11 +1707,13 @@ TEST(what_was_to_be_buried_before_a_restart_is_buried_after_it) {
         ASSERT_EQ(join(&c, "g", id, 9, 4, &group), DRMQ_ERROR_NONE);
         got = fetch(&c, id, group, 9, 0);
         ASSERT_EQ(got.n, 1);
-        while (broker_client_try(&c, to, broker_batch(-1, -1, -1, 1, 500000), NULL) ==
-               DRMQ_ERROR_NONE) {
-                ASSERT_LT(++n, 1000);
-                broker_fixture_run(&f, 50 * USEC_PER_MSEC);
-        }
+        /* Fills the disk until not even a small message fits. */
+        for (size_t size = 500000; size > 0; size /= 10)
+                while (broker_client_try(&c, to, broker_batch(-1, -1, -1, 1, size), NULL) ==
+                       DRMQ_ERROR_NONE) {
+                        ASSERT_LT(++n, 1000);
+                        broker_fixture_run(&f, 50 * USEC_PER_MSEC);
+                }
         ASSERT_EQ(settle(&c, SETTLE_REJECT, got.lease, 0, 0), DRMQ_ERROR_NONE);
         depart(&c, id, 9);
         broker_fixture_run(&f, USEC_PER_SEC);

@@ -21,6 +21,13 @@ static void begin(struct broker_fixture *f) {
         broker_fixture_start(f);
 }
 
+/* Without a reserve, messages are accepted until a write finds that the disk is full. */
+static void begin_without_reserve(struct broker_fixture *f) {
+        broker_fixture_init(f, 1);
+        f->config.reserve_bytes = 0;
+        broker_fixture_start(f);
+}
+
 /* Nothing is left of who is gone. */
 static void end(struct broker_fixture *f) {
         broker_fixture_run(f, 5 * USEC_PER_SEC);
@@ -462,7 +469,7 @@ TEST(a_node_that_stops_says_so_on_connections_that_are_open) {
         char *text;
         uint64_t id;
 
-        begin(&f);
+        begin_without_reserve(&f);
         broker_client_connect(&other, &f);
         id = broker_client_topic(&other, "a", 1);
         broker_fixture_run(&f, USEC_PER_SEC);
@@ -500,7 +507,7 @@ TEST(a_full_disk_is_no_health_until_there_is_room) {
         struct broker_client c;
         uint64_t id;
 
-        begin(&f);
+        begin_without_reserve(&f);
         broker_client_connect(&c, &f);
         id = broker_client_topic(&c, "a", 1);
         broker_fixture_run(&f, USEC_PER_SEC);

@@ -1648,7 +1648,10 @@ TEST(a_full_disk_does_not_keep_it_from_stopping) {
         struct broker_client c;
         uint64_t id, correlations[4], n = 0, n_waiting = 0;
 
-        begin(&f, &c, 3);
+        broker_fixture_init(&f, 3);
+        f.config.reserve_bytes = 0; /* with one, the messages would be rejected at once */
+        broker_fixture_start(&f);
+        broker_client_connect(&c, &f);
         id = broker_client_topic(&c, "a", 1);
         broker_fixture_run(&f, USEC_PER_SEC);
         sim_disk_set_capacity(f.disk, sim_disk_used_bytes(f.disk) + 1);
