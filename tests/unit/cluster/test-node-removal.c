@@ -275,6 +275,10 @@ TEST(a_disk_that_was_replaced_stays_until_no_shard_needs_it, .timeout_sec = 60) 
                 ASSERT_LT(sim_world_now(f.world), 5 * USEC_PER_MINUTE);
                 run_with(&f, new, 100 * USEC_PER_MSEC);
         }
+        /* The old node learns of its removal from the leader of shard 0, and does not ask a node with its own id. */
+        run_with(&f, new, 5 * USEC_PER_SEC);
+        if (shard_is_leader(broker_metadata(new->broker)))
+                ASSERT_OK(shard_transfer(broker_metadata(new->broker), 1));
         run_with(&f, new, 20 * USEC_PER_SEC);
         ASSERT_TRUE(old->is_removed);
         ASSERT_TRUE(votes_here(&f, new));
