@@ -12,9 +12,9 @@
 #define SESSION_USEC ((usec_t) SESSION_LIFETIME_MS * USEC_PER_MSEC)
 
 static int get_session(struct http_request *q, drmq_client *c) {
-        static const struct drmq_caller_info older_node = {
-                .name = "anonymous", .role = DRMQ_ROLE_ADMIN, .anonymous = "admin"
-        };
+        static const struct drmq_caller_info older_node = { .name = "anonymous",
+                                                            .role = DRMQ_ROLE_ADMIN,
+                                                            .anonymous = "admin" };
         const struct drmq_caller_info *caller = &older_node;
         const struct drmq_node_info *node;
         json_auto_t *session = NULL;

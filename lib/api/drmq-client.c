@@ -559,7 +559,8 @@ _public_ int drmq_client_attach_event(drmq_client *c, struct sd_event *event, in
                 }
 
         c->outer = sd_event_ref(event);
-        r = sd_event_add_io(event, &c->outer_io, io_loop_fd(c->shared->loop), EPOLLIN, on_outer_io, c);
+        r = sd_event_add_io(
+                event, &c->outer_io, io_loop_fd(c->shared->loop), EPOLLIN, on_outer_io, c);
         if (r >= 0)
                 r = sd_event_add_time(event,
                                       &c->outer_time,

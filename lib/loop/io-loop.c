@@ -35,7 +35,8 @@ static bool is_inherited(const struct io_loop *l) {
 
 /* With the marker, is_inherited() needs no system call. */
 static void make_fork_marker(struct io_loop *l) {
-        bool *p = mmap(NULL, sizeof(bool), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        bool *p = mmap(
+                NULL, sizeof(bool), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
         l->pid = getpid();
         if (p == MAP_FAILED)
