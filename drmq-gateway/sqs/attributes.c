@@ -36,10 +36,10 @@ static const struct {
         uint32_t min, max, fallback;
         const char *words[2];
 } stored[N_STORED] = {
-        [DELAY] = { QUEUE_PREFIX "DelaySeconds", 0, SQS_DELAY_SEC_MAX, 0 },
-        [MESSAGE_SIZE] = { QUEUE_PREFIX "MaximumMessageSize", 1024, SQS_MESSAGE_BYTES_MAX, SQS_MESSAGE_BYTES_MAX },
-        [WAIT] = { QUEUE_PREFIX "ReceiveMessageWaitTimeSeconds", 0, SQS_WAIT_SEC_MAX, 0 },
-        [VISIBILITY] = { QUEUE_VISIBILITY, 0, SQS_VISIBILITY_SEC_MAX, QUEUE_VISIBILITY_DEFAULT },
+        [DELAY] = { QUEUE_PREFIX "DelaySeconds", 0, SQS_DELAY_SEC_MAX, 0, { NULL } },
+        [MESSAGE_SIZE] = { QUEUE_PREFIX "MaximumMessageSize", 1024, SQS_MESSAGE_BYTES_MAX, SQS_MESSAGE_BYTES_MAX, { NULL } },
+        [WAIT] = { QUEUE_PREFIX "ReceiveMessageWaitTimeSeconds", 0, SQS_WAIT_SEC_MAX, 0, { NULL } },
+        [VISIBILITY] = { QUEUE_VISIBILITY, 0, SQS_VISIBILITY_SEC_MAX, QUEUE_VISIBILITY_DEFAULT, { NULL } },
         [CONTENT_IDS] = { QUEUE_PREFIX "ContentBasedDeduplication", 0, 1, 0, { "false", "true" } },
         [ID_SCOPE] = { QUEUE_PREFIX "DeduplicationScope", 0, 1, 0, { "queue", "messageGroup" } },
         [THROUGHPUT] = { QUEUE_PREFIX "FifoThroughputLimit", 0, 1, 0, { "perQueue", "perMessageGroupId" } },
