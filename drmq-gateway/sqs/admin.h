@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What the actions on queues share. These functions block, so they run in a pool thread. */
+/* Helpers for the actions on queues. These functions block, so they run in a pool thread. */
 
 #include "drmq-gateway/sqs/attributes.h"
 

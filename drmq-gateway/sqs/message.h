@@ -7,7 +7,7 @@
  * The body is the value, the message group is the key, and an attribute is a header with the same name and the
  * plain value. All else is in headers whose names start with "sqs:", which no attribute name can.
  *
- *  I1  Every DRMQ message has an SQS form whose checksums are right. What had to be changed for it is reported
+ *  I1  Every DRMQ message has an SQS form whose checksums are right. Any change made for it is reported
  *      in attributes, even if the request did not ask for them.
  */
 

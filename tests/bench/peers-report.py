@@ -250,7 +250,7 @@ def other_tables(document: Json) -> Iterator[str]:
 
 
 def conditions(document: Json) -> Iterator[str]:
-    """What else happened in the turns, over all rows."""
+    """The state of the disk and the background load, over all rows."""
     def runs_of(*sides: str) -> list[Json]:
         return [run["result"] for run in document["runs"] if run["who"] in sides and "wait_usec" not in run["result"]]
 

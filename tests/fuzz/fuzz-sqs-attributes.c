@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the input as the attributes and as the tags of a queue. What is accepted must read back unchanged. */
+/* Parses the input as the attributes and as the tags of a queue. Accepted input must read back unchanged. */
 #include <stdlib.h>
 
 #include "drmq-gateway/sqs/attributes.h"

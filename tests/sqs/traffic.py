@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the Python producers and workers share. They report to the tests in files of the current directory."""
+"""Helpers for the Python producers and workers. They report to the tests in files of the current directory."""
 import itertools
 import os
 import threading
