@@ -535,7 +535,7 @@ fuzz: deps-more fuzzers
 # ---- Lint: each script of tests/lint holds one rule of the house ----
 
 .PHONY: lint format
-sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] drmq-gateway/*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/bench/peers/*.[ch] tests/unit/*/*.[ch]))
+sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] drmq-*/*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/bench/peers/*.[ch] tests/unit/*/*.[ch]))
 
 lint: dashboard-checkers all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")

@@ -22,9 +22,9 @@ for folder in "${!may[@]}"; do
         done
 done | tsort 2>&1 >/dev/null | rule "layers have no cycles"
 
-# Prints the layer of a folder. A subfolder of the gateway that has no line belongs to the gateway.
+# Prints the layer of a folder. A subfolder of the gateway or the mirror that has no line belongs to that program.
 layer_of() {
-        if [[ $1 = drmq-gateway/* && -z ${may[$1]:-} ]]; then echo drmq-gateway; else echo "$1"; fi
+        if [[ $1 = drmq-*/* && -z ${may[$1]:-} ]]; then echo "${1%%/*}"; else echo "$1"; fi
 }
 
 # Prints the folder that an #include names, seen from the include path (lib, the top).
