@@ -30,7 +30,7 @@ B := build$(addprefix /,$(VARIANT))
 
 # ---- Flags: ours first, the user's CPPFLAGS, CFLAGS and LDFLAGS last ----
 
-LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libssl libcrypto
+LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libssl libcrypto expat
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
 LIBRARIES_drmq-gateway := libmicrohttpd gnutls

@@ -187,13 +187,28 @@ void io_submit(struct io *io, enum io_lane lane, struct io_job *job) {
 
         job->io = io;
         job->lane = lane;
+        job->is_cancelled = false;
         io->ops->submit(io, lane, job);
 }
 
 void io_cancel(struct io *io, struct io_job *job) {
-        if (io_job_is_pending(job))
+        if (io_job_is_pending(job)) {
+                __atomic_store_n(&job->is_cancelled, true, __ATOMIC_RELAXED);
                 io->ops->cancel(io, job);
+        }
         job->io = NULL;
+}
+
+static _Thread_local const struct io_job *running_job;
+
+void io_job_run(struct io_job *job) {
+        running_job = job;
+        job->result = job->run(job);
+        running_job = NULL;
+}
+
+bool io_job_is_cancelled(void) {
+        return running_job && __atomic_load_n(&running_job->is_cancelled, __ATOMIC_RELAXED);
 }
 
 bool io_job_is_pending(const struct io_job *job) {

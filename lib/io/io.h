@@ -3,7 +3,7 @@
 
 /*
  * struct io: all that raft, log, client and the broker's core can see of the world. Files, time,
- * random numbers, jobs and byte streams; nothing else. Three implementations are held to one
+ * random numbers, jobs, byte streams and a bucket; nothing else. Three implementations are held to one
  * contract by tests/unit/io/test-io.c:
  *
  *     loop/io-loop.h     the daemon and the client library: epoll, threads, sockets
@@ -35,6 +35,7 @@
 #include "base/time.h"
 
 struct io;
+struct io_bucket;
 struct io_job;
 struct io_stream;
 struct io_timer;
@@ -72,8 +73,14 @@ enum io_lane {
         IO_LANE_LOG,        /* one thread a queue; jobs of a queue run in order, one at a time */
         IO_LANE_READ,       /* a pool: reads that are not in the page cache */
         IO_LANE_BACKGROUND, /* zeroing ahead, checkpoints: may wait long */
+        IO_LANE_UPLOAD,     /* a pool: puts, deletes and lists of the bucket */
+        IO_LANE_DOWNLOAD,   /* a pool: gets for readers of cold data */
         _IO_LANE_MAX,
 };
+
+/* The number of jobs that run at the same time. */
+#define IO_UPLOAD_THREADS 4u
+#define IO_DOWNLOAD_THREADS 8u
 
 struct io_stat {
         uint64_t size_bytes;
@@ -99,6 +106,7 @@ struct io_job {
         enum io_lane lane;
         int result;
         unsigned state;
+        bool is_cancelled; /* accessed atomically */
         struct heap_node node;
 };
 
@@ -205,6 +213,7 @@ struct io {
         const struct io_ops *ops;
         /* Overrides io_sector_size(); 0: ask the device. Set it before the first job is submitted. */
         uint32_t sector_bytes;
+        struct io_bucket *bucket; /* io/bucket.h; NULL if there is none. Borrowed. */
 };
 
 /* Time and chance. */
@@ -268,6 +277,8 @@ const char *io_cow_name(struct io *io, const char *path);
 void io_submit(struct io *io, enum io_lane lane, struct io_job *job);
 void io_cancel(struct io *io, struct io_job *job);
 bool io_job_is_pending(const struct io_job *job);
+/* Within run(): whether io_cancel() is waiting for this job. Outside a job it returns false. */
+bool io_job_is_cancelled(void);
 
 /* A deadline that has passed (0, say) fires once the events that are at hand have been handled.
  * Setting again moves it. Return: 0; -ENOMEM. */
@@ -319,5 +330,7 @@ void io_stream_recall(struct io_stream *s);
  * read may be lost to it. */
 struct io_stream *io_stream_close(struct io_stream *s);
 
+/* For implementations: calls run() and stores the result. */
+void io_job_run(struct io_job *job);
 /* For implementations: a completion hands the job back (it may be submitted again from done()). */
 void io_job_complete(struct io_job *job);

@@ -235,7 +235,16 @@ static void on_log_at_loop(void *userdata) {
 }
 
 static struct worker_pool *pool_of(struct io_loop *l, enum io_lane lane) {
-        return lane == IO_LANE_READ ? l->readers : l->background;
+        switch (lane) {
+        case IO_LANE_READ:
+                return l->readers;
+        case IO_LANE_UPLOAD:
+                return l->uploads;
+        case IO_LANE_DOWNLOAD:
+                return l->downloads;
+        default:
+                return l->background;
+        }
 }
 
 static void loop_submit(struct io *io, enum io_lane lane, struct io_job *job) {
@@ -243,6 +252,8 @@ static void loop_submit(struct io *io, enum io_lane lane, struct io_job *job) {
 
         /* Where no thread can be had, the log writer runs it on the loop. */
         if (lane == IO_LANE_LOG || worker_pool_submit(pool_of(l, lane), job) < 0) {
+                /* The loop must not wait for the bucket, so such requests fail at once. */
+                job->is_cancelled = lane == IO_LANE_UPLOAD || lane == IO_LANE_DOWNLOAD;
                 job->lane = IO_LANE_LOG;
                 log_writer_submit(l->log_writer, job);
         }
@@ -298,6 +309,12 @@ static int make_jobs(struct io_loop *l, const struct io_loop_config *config) {
         if (r < 0)
                 return r;
         r = make_pool(l, "drmq-background", N_BACKGROUND, THREAD_IDLE_USEC, &l->background);
+        if (r < 0)
+                return r;
+        r = make_pool(l, "drmq-upload", IO_UPLOAD_THREADS, THREAD_IDLE_USEC, &l->uploads);
+        if (r < 0)
+                return r;
+        r = make_pool(l, "drmq-download", IO_DOWNLOAD_THREADS, THREAD_IDLE_USEC, &l->downloads);
         if (r < 0)
                 return r;
         r = make_pool(l, "drmq-resolve", N_RESOLVERS, THREAD_IDLE_USEC, &l->resolvers);
@@ -389,6 +406,8 @@ struct io_loop *io_loop_free(struct io_loop *l) {
         log_writer_free(l->log_writer);
         worker_pool_free(l->readers);
         worker_pool_free(l->background);
+        worker_pool_free(l->uploads);
+        worker_pool_free(l->downloads);
         worker_pool_free(l->resolvers);
         worker_pool_free(l->handshakes);
         worker_pool_free(l->node_handshakes);

@@ -189,7 +189,7 @@ void log_writer_run(struct log_writer *w) {
                         continue;
 
                 begin = now_monotonic_usec();
-                job->result = job->run(job);
+                io_job_run(job);
                 if (q)
                         note_run(q, job, usec_sub(now_monotonic_usec(), begin));
                 io_job_complete(job);

@@ -42,7 +42,7 @@ struct io_loop {
         struct loop_source inbox_source;
         struct list completed; /* taken from the inbox, not yet handed back */
         struct log_writer *log_writer;
-        struct worker_pool *readers, *background, *resolvers;
+        struct worker_pool *readers, *background, *uploads, *downloads, *resolvers;
         /* Two pools, so that no link between nodes waits for the handshakes of clients. */
         struct worker_pool *handshakes, *node_handshakes;
         struct tls_context *client_tls, *node_tls;

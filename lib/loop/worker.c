@@ -153,7 +153,7 @@ static void run_one(struct worker_pool *p, struct worker *w) {
         pthread_mutex_unlock(&p->mutex);
 
         begin = now_monotonic_usec();
-        job->result = job->run(job);
+        io_job_run(job);
         if (p->config.on_run)
                 p->config.on_run(p->config.userdata, job, usec_sub(now_monotonic_usec(), begin));
 

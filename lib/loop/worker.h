@@ -13,7 +13,7 @@
 
 #include "io/io.h"
 
-#define WORKER_THREADS_MAX 4u
+#define WORKER_THREADS_MAX 8u
 
 /* What io_job.state says; guarded by the mutex of the pool that has the job. */
 enum job_state {

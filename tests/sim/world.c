@@ -20,6 +20,11 @@
 /* 2026-01-01 */
 #define WALL_MS_FIRST INT64_C(1767225600000)
 
+/* The duration of a job that uses the bucket. A slow one can outlast its node's leadership. */
+#define BUCKET_USEC_MIN USEC_PER_MSEC
+#define BUCKET_USEC_MAX (30 * USEC_PER_MSEC)
+#define BUCKET_SLOW_USEC_MAX USEC_PER_SEC
+
 /* io_job.state: until it has run, one more than the time from its run() to its end. */
 #define JOB_HAS_RUN 0u
 
@@ -137,6 +142,13 @@ static void process_submit(struct io *io, enum io_lane lane, struct io_job *job)
                 end = start +
                       random_between(&p->random, p->speed.background_min, p->speed.background_max);
                 p->background_free_usec = end;
+                break;
+        case IO_LANE_UPLOAD:
+        case IO_LANE_DOWNLOAD:
+                end = start + random_between(&p->random,
+                                             BUCKET_USEC_MIN,
+                                             random_chance(&p->random, 1, 20) ? BUCKET_SLOW_USEC_MAX
+                                                                              : BUCKET_USEC_MAX);
                 break;
         case _IO_LANE_MAX:
                 assert(false);
