@@ -761,6 +761,7 @@ enum drmq_setting {
         DRMQ_SETTING_TIMESTAMPS = 7, /* enum drmq_timestamps */
         DRMQ_SETTING_TIMESTAMP_BEFORE_MS = 8,
         DRMQ_SETTING_TIMESTAMP_AFTER_MS = 9,
+        DRMQ_SETTING_LOCAL_RETENTION_MS = 10, /* older messages are only in the bucket */
 };
 enum drmq_timestamps {
         DRMQ_TIMESTAMPS_CREATE = 0,
@@ -875,6 +876,42 @@ struct drmq_scrub_info {
 /* Reports on the scrubber of the connected node. With @start, it first begins a pass over all files. Does not
  * wait for it. */
 int drmq_scrub(drmq_client *c, bool start, const struct drmq_scrub_info **ret);
+
+/* Cold storage: drmq_cold(3). */
+struct drmq_cold_node {
+        uint64_t node_id;
+        const char *url;     /* NULL: it has no bucket, or did not respond */
+        const char *failure; /* why it did not respond, or cannot use the bucket; or NULL */
+};
+struct drmq_cold_shard {
+        uint64_t shard;
+        uint64_t leader_node_id, term; /* 0: no leader has responded */
+        uint64_t local_bytes, cold_bytes, n_objects, pending_bytes, garbage_bytes;
+        uint64_t lag_usec;
+        int64_t checkpoint_ms;
+        uint64_t n_errors;
+        const char *failure; /* NULL: the last attempts succeeded */
+        bool is_flushing;
+};
+struct drmq_cold_topic {
+        const char *name;
+        uint64_t local_bytes, cold_bytes, pending_bytes;
+};
+struct drmq_cold_info {
+        const struct drmq_cold_node *nodes;
+        const struct drmq_cold_shard *shards;
+        const struct drmq_cold_topic *topics;
+        size_t n_nodes, n_shards, n_topics;
+};
+/* Reports on the whole cluster. */
+int drmq_cold_status(drmq_client *c, const struct drmq_cold_info **ret);
+/* Starts to upload all messages of the topics that have a local retention, and to remove their local copies.
+ * With @wait, it returns when that is done, however long it takes, or has failed (-EIO). */
+int drmq_cold_flush(drmq_client *c, bool wait);
+/* Makes this cluster the owner of the bucket's prefix, in place of the cluster @owner_id. */
+int drmq_cold_take_over(drmq_client *c, const char *owner_id);
+/* Declares the messages in an object lost, so that readers continue after them. */
+int drmq_cold_accept_loss(drmq_client *c, const char *key);
 
 /* The balancer: drmq_balance(3). The figures of a node leave out shard 0. */
 struct drmq_balance_node {

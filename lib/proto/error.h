@@ -68,7 +68,8 @@
         X(51, TRANSACTION_BUSY, EAGAIN, true, "the previous transaction is still ending")          \
         X(52, TRANSACTION_TIMEOUT, EINVAL, false, "the transaction timeout is out of range")       \
         X(53, NO_COORDINATOR, EAGAIN, true, "the transaction coordinator is not available")        \
-        X(54, OFFSET_PENDING, EAGAIN, true, "an open transaction is committing the offset")
+        X(54, OFFSET_PENDING, EAGAIN, true, "an open transaction is committing the offset")        \
+        X(55, COLD_UNAVAILABLE, EAGAIN, true, "cold data is unavailable; see drmqctl cold status")
 
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,

@@ -126,6 +126,7 @@ enum frame_type {
         FRAME_JOB_CHANGE = 78,
         FRAME_SCHEDULES = 79,
         FRAME_SCHEDULE_CHANGE = 80,
+        FRAME_COLD = 81,
         _FRAME_TYPE_MAX,
 };
 

@@ -32,7 +32,8 @@ TEST(codes_are_what_they_were) {
         ASSERT_EQ(DRMQ_ERROR_BAD_TIMESTAMP, 48);
         ASSERT_EQ(DRMQ_ERROR_UNKNOWN_TRANSACTION, 49);
         ASSERT_EQ(DRMQ_ERROR_OFFSET_PENDING, 54);
-        ASSERT_EQ(_DRMQ_ERROR_MAX, 55);
+        ASSERT_EQ(DRMQ_ERROR_COLD_UNAVAILABLE, 55);
+        ASSERT_EQ(_DRMQ_ERROR_MAX, 56);
 }
 
 TEST(each_code_has_name_words_and_errno) {
