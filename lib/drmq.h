@@ -1866,6 +1866,41 @@ struct drmq_dedup_window {
 /* Asks the leader of each data shard, and waits. The list is borrowed until the next call on @c. */
 int drmq_dedup_windows(drmq_client *c, const struct drmq_dedup_window **ret, size_t *ret_n);
 
+/* ---- Mirrored topics: see drmq_mirrors(3) ---- */
+
+struct drmq_mirror {
+        const char *topic;
+        const char *state; /* mirroring, stopped, verifying, promoting or promoted */
+        const char *source, *source_cluster_id, *source_topic_id;
+        const char *problem; /* why it is not healthy; empty if it is */
+        int64_t changed_ms;  /* when it entered the state */
+        bool has_report;     /* false: the remaining fields are not known */
+        bool has_exited;     /* drmq-mirror sent the report as it exited */
+        uint64_t report_age_usec;
+        uint64_t lag; /* in offsets, over all partitions */
+        uint64_t
+                lag_usec; /* at the report, the topic had all that the source had this long before */
+};
+/* Lists the topics that are or were mirrors, by name. The list is borrowed until the next call on @c. */
+int drmq_mirrors_list(drmq_client *c, const struct drmq_mirror **ret, size_t *ret_n);
+
+struct drmq_promotion {
+        const char *topic;
+        bool is_promoted;
+        bool is_complete; /* a running mirror has confirmed that the source has nothing more */
+        const char *text; /* why it cannot be promoted, or what may be missing; else empty */
+};
+/* Stops mirroring 1 to 1000 topics, and opens them for writes. It waits up to @wait_usec for a running mirror to
+ * confirm them. Without @force, it promotes none unless all are confirmed. *@ret has @n elements, and is borrowed
+ * until the next call on @c.
+ * Return: 1 promoted; 0 refused; -ENOENT a topic does not exist; -EINVAL it is not a mirror. */
+int drmq_mirrors_promote(drmq_client *c,
+                         const char *const *topics,
+                         size_t n,
+                         bool force,
+                         uint64_t wait_usec,
+                         const struct drmq_promotion **ret);
+
 #define DRMQ_RECEIPTS_MAX 1000u
 /* Names a received message to any client of the cluster. */
 struct drmq_receipt {

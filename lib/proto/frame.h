@@ -127,6 +127,14 @@ enum frame_type {
         FRAME_SCHEDULES = 79,
         FRAME_SCHEDULE_CHANGE = 80,
         FRAME_COLD = 81,
+        /* mirrors */
+        FRAME_MIRRORS = 82,
+        FRAME_MIRROR_REPORT = 83,
+        FRAME_MIRROR_CHANGE = 84,
+        FRAME_MIRROR_FENCE = 85,
+        FRAME_MIRROR_APPEND = 86,
+        FRAME_MIRROR_READ = 87,
+        FRAME_MIRROR_SYNC = 88,
         _FRAME_TYPE_MAX,
 };
 

@@ -40,6 +40,31 @@ struct bad_record {
 };
 static_assert(sizeof(struct bad_record) == 12, "layout");
 
+/* A batch that a mirror appends. The batches follow the table, in its order. */
+struct mirror_slice {
+        le64_t partition_id;
+        le64_t expected_offset; /* the partition's end after the rows and requests before this one */
+        le64_t base_offset; /* of the batch; the offsets from expected_offset up to it are a gap */
+        le64_t not_before_ms;
+        le64_t expires_at_ms;
+        le32_t batch_bytes; /* 0: only the gap */
+        le32_t epoch;       /* of the mirror */
+        uint8_t priority;
+        uint8_t zero[7];
+};
+static_assert(sizeof(struct mirror_slice) == 56, "layout");
+
+struct mirror_result {
+        le64_t end_offset; /* of the partition after this row, also if the row was rejected */
+        le32_t error;
+        le32_t zero;
+};
+static_assert(sizeof(struct mirror_result) == 16, "layout");
+
+/* The limits of one mirror request: topics, and rows or partitions or groups. */
+#define MIRROR_TOPICS_MAX 1000u
+#define MIRROR_ROWS_MAX 16384u
+
 struct fetch_want {
         le64_t partition_id;
         le64_t offset;    /* first wanted */

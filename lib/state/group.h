@@ -118,6 +118,7 @@ enum group_op {
         GROUP_OP_KEY_WINDOW = 28, /* state/keys.h */
         GROUP_OP_FAILURES = 29,   /* state/failures.h */
         GROUP_OP_QUEUE = 31,      /* state/queues.h */
+        GROUP_OP_MIRROR = 32,     /* state/mirrors.h */
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -128,7 +129,9 @@ enum group_flag {
          * been deleted, and the default applies again. */
         GROUP_CONFIGURED_LEASE = 1 << 1,
         GROUP_CONFIGURED_TRIES = 1 << 2,
-        _GROUP_FLAGS_ALL = (1 << 3) - 1,
+        /* A mirror has set the group, and nobody has joined or reset it since. */
+        GROUP_MIRRORED = 1 << 3,
+        _GROUP_FLAGS_ALL = (1 << 4) - 1,
 };
 
 enum group_leave {

@@ -63,6 +63,7 @@
  *                   balancing: see state/balancing.h
  *                   group config: see state/group-config.h
  *                   schedule: see state/schedules.h
+ *                   mirror: see state/mirrors.h
  *                   transaction slot: see state/transactions.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
@@ -79,6 +80,7 @@
 #include "state/group-config.h"
 #include "state/group.h"
 #include "state/keys.h"
+#include "state/mirrors.h"
 #include "state/ordered.h"
 #include "state/policy.h"
 #include "state/position-metadata.h"
@@ -123,6 +125,7 @@ enum admin_op {
         ADMIN_GROUP_CONFIG = 21,
         ADMIN_TRANSACTION_SLOT = 22,
         ADMIN_SCHEDULE = 23,
+        ADMIN_MIRROR = 25,
 };
 
 struct topic {
@@ -133,6 +136,7 @@ struct topic {
         uint32_t n_partitions;
         size_t n_allocated;
         struct topic_policy policy;
+        struct mirror *mirror; /* NULL: it has never been one */
 };
 
 /* Shard 0's knowledge of a partition. */
@@ -159,6 +163,7 @@ struct partition {
         struct partition_policy policy;
         struct priorities *priorities; /* NULL if all of its messages have level 0 */
         struct partition_transactions transactions;
+        enum mirror_gate mirror_gate;
 };
 
 /* The last stable offset. Readers of committed data, and all groups, stop before it. */
@@ -196,6 +201,8 @@ struct position {
         uint64_t offset;
         char *metadata; /* NULL: none; see state/position-metadata.h */
         struct position_extras extras;
+        bool is_mirrored;     /* a mirror has set it, and no client since */
+        int64_t committed_ms; /* by a client; not stored, so it may be 0 */
 };
 
 struct state {
@@ -233,6 +240,7 @@ struct state {
         struct map group_configs;
         struct schedules schedules;
         struct transactions transactions;
+        size_t n_mirrors;                /* topics that have a struct mirror */
         uint64_t n_group_config_changes; /* not stored */
 
         /* Numbers that clients gave to what was carried out; [n_calls % CALLS_MAX] is next. */
@@ -300,6 +308,8 @@ bool state_position(const struct state *s,
                     uint64_t *ret_offset);
 /* Stores an offset whose transaction commits. Return: 0; -EBADMSG; -ENOMEM. */
 int state_apply_pending_position(struct state *s, const uint8_t *operations, size_t n);
+/* Sets a committed offset, and clears its metadata. Return: 0; -ENOMEM. */
+int state_set_position(struct state *s, const char *group, uint64_t partition_id, uint64_t offset);
 /* Return: whether there was one. */
 bool state_forget_position(struct state *s, const char *group, uint64_t partition_id);
 /* The first struct position from there on, by partition id and group; NULL: none. */

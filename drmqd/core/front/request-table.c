@@ -176,6 +176,15 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .descriptor = MESSAGE(schedule_change), .check = check_schedule_change,
                 .describe = describe_schedule_change },
 
+        /* Mirrors */
+        [FRAME_MIRRORS] = { .name = "mirrors" },
+        [FRAME_MIRROR_REPORT] = { .name = "mirror_report" },
+        [FRAME_MIRROR_CHANGE] = { .name = "mirror_change" },
+        [FRAME_MIRROR_FENCE] = { .name = "mirror_fence" },
+        [FRAME_MIRROR_APPEND] = { .name = "mirror_append" },
+        [FRAME_MIRROR_READ] = { .name = "mirror_read" },
+        [FRAME_MIRROR_SYNC] = { .name = "mirror_sync" },
+
         /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
         [FRAME_STATUS] = {
                 .name = "status", .client = handle_status, .stages = SERVED_STARTING | SERVED_STOPPING,

@@ -155,7 +155,8 @@ struct broker {
         struct scrubber *scrubber;    /* scrub.c */
         struct range_reads *range_reads;
         struct ordered_coordinator *ordered;
-        struct zone_cache *zones; /* service/schedule-times.h */
+        struct mirror_reports *mirror_reports; /* service/mirrors.h */
+        struct zone_cache *zones;              /* service/schedule-times.h */
         struct transaction_service *transactions;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */

@@ -33,7 +33,9 @@ TEST(codes_are_what_they_were) {
         ASSERT_EQ(DRMQ_ERROR_UNKNOWN_TRANSACTION, 49);
         ASSERT_EQ(DRMQ_ERROR_OFFSET_PENDING, 54);
         ASSERT_EQ(DRMQ_ERROR_COLD_UNAVAILABLE, 55);
-        ASSERT_EQ(_DRMQ_ERROR_MAX, 56);
+        ASSERT_EQ(DRMQ_ERROR_MIRRORED, 56);
+        ASSERT_EQ(DRMQ_ERROR_WRONG_OFFSET, 58);
+        ASSERT_EQ(_DRMQ_ERROR_MAX, 59);
 }
 
 TEST(each_code_has_name_words_and_errno) {
