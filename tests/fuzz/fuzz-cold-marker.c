@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* A marker that is accepted lists each of its ids exactly as the text has it. */
+
+#include <stdlib.h>
+
+#include "base/format.h"
+#include "log/cold-marker.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
+        struct cold_marker m;
+        char id[FORMAT_MAX];
+
+        if (cold_marker_parse((const char *) data, n, &m) < 0)
+                return 0;
+        if (m.n_ids == 0 || m.n_ids > COLD_MARKER_IDS_MAX)
+                abort();
+        for (size_t i = 0; i < m.n_ids; i++)
+                if (memcmp(data + n - (m.n_ids - i) * 33, format_id128(id, m.ids[i]), 32) != 0)
+                        abort();
+        return 0;
+}
