@@ -518,6 +518,7 @@ struct message_range store_hole(const struct store *s, size_t at, uint64_t parti
                 hole.first = before->next_offset;
         if (after)
                 hole.end = after->first_offset;
+        hole.first = MAX(hole.first, store_evicted_offset(s, partition_id));
         return hole;
 }
 

@@ -178,6 +178,8 @@ static int merge_partitions(struct building *b, bool has_sent) {
                 if (r < 0)
                         return r;
                 p->next_offset = MAX(p->next_offset, kept_next_offset(b, own));
+                p->evicted_offset =
+                        MAX(p->evicted_offset, MIN(own->evicted_offset, p->next_offset));
                 if (!is_mixed) {
                         p->compacted_offset = MIN(own->compacted_offset, p->next_offset);
                         p->tombstone_offset = MIN(own->tombstone_offset, p->next_offset);

@@ -540,6 +540,10 @@ bool pack_row_is_before(const struct pack_row *row, enum pack_key what, uint64_t
                (int64_t) key;
 }
 
+static int corruption_error(const struct pack_cursor *c) {
+        return c->is_strict ? -EILSEQ : -EBADMSG;
+}
+
 /* Like row_get(), and checks that the row can follow the cursor's position. */
 static int
 row_get_next(struct pack_cursor *c, uint32_t number, uint32_t n_ahead, struct pack_row *ret) {
@@ -547,12 +551,12 @@ row_get_next(struct pack_cursor *c, uint32_t number, uint32_t n_ahead, struct pa
 
         r = row_get(c, number, n_ahead, ret);
         if (r < 0)
-                return r;
+                return r == -EBADMSG ? corruption_error(c) : r;
 
         return ret->partition_id == c->extent->partition_id && ret->base_offset >= c->next_offset &&
                                ret->next_offset <= c->extent->next_offset
                        ? 0
-                       : -EBADMSG;
+                       : corruption_error(c);
 }
 
 int pack_cursor_seek(struct pack_cursor *c,
@@ -684,7 +688,7 @@ int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const u
 
         batch = c->window->data + (row->pos - c->window_pos);
         if (!pack_row_matches(row, batch))
-                return -EBADMSG;
+                return corruption_error(c);
 
         *ret = batch;
         return 0;

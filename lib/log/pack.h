@@ -153,6 +153,7 @@ struct pack_cursor {
         const struct pack *pack;
         size_t ahead_bytes;    /* how far pack_cursor_batch() may read ahead; 0: not at all */
         uint64_t n_bytes_read; /* so far */
+        bool is_strict;        /* corruption is the error -EILSEQ instead of a lost range (I3) */
 
         struct io_file *file, *data_file;
         const struct pack_extent *extent;

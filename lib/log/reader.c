@@ -88,6 +88,7 @@ struct log_read {
         size_t n_segments;
         struct store *store; /* shares; NULL unless the key may be there */
         struct store_result stored;
+        int cold_result; /* log_read_cold_result() */
 
         /* A run. */
         bool may_block;
@@ -224,6 +225,16 @@ static int hold_segments(struct log_read *r, struct shard_log *l, const struct l
         return 0;
 }
 
+static struct store_query query_of(const struct log_read *r) {
+        return (struct store_query){
+                .partition_id = r->partition_id,
+                .what = r->what == INDEX_KEY_OFFSET ? PACK_KEY_OFFSET : PACK_KEY_APPEND_TIME,
+                .key = r->key,
+                .limit_offset = r->limit_offset,
+                .max_bytes = r->max_bytes,
+        };
+}
+
 static int log_read_new(struct shard_log *l,
                         uint64_t partition_id,
                         enum index_key what,
@@ -233,6 +244,7 @@ static int log_read_new(struct shard_log *l,
                         const struct log_position *hint,
                         struct log_read **ret) {
         _cleanup_(log_read_freep) struct log_read *r = NULL;
+        struct store_query query;
         int k;
 
         r = new0(struct log_read, 1);
@@ -251,6 +263,10 @@ static int log_read_new(struct shard_log *l,
                     ? key < store_next_offset(l->store, partition_id)
                     : l->store->n_packs > 0 && (int64_t) key <= l->store->last_time_ms)
                 r->store = store_ref(l->store);
+        query = query_of(r);
+        if (store_query_is_evicted(l->store, &query) &&
+            (what != INDEX_KEY_OFFSET || key < limit_offset))
+                r->cold_result = -EREMOTE;
 
         k = r->store && what == INDEX_KEY_OFFSET ? 0 : hold_segments(r, l, hint);
         if (k < 0)
@@ -1080,19 +1096,7 @@ static int run_once(struct log_read *r) {
         return -EBADMSG;
 }
 
-static int run_store(struct log_read *r) {
-        const int k = store_read(r->io,
-                                 r->store,
-                                 &(struct store_query){
-                                         .partition_id = r->partition_id,
-                                         .what = r->what == INDEX_KEY_OFFSET ? PACK_KEY_OFFSET
-                                                                             : PACK_KEY_APPEND_TIME,
-                                         .key = r->key,
-                                         .limit_offset = r->limit_offset,
-                                         .max_bytes = r->max_bytes,
-                                 },
-                                 &r->stored);
-
+static int note_stored(struct log_read *r, int k) {
         if (k > 0) {
                 const struct log_read_slice *last = r->stored.slices + r->stored.n_slices - 1;
                 const struct batch_header *h = (const struct batch_header *) last->batch.data;
@@ -1100,10 +1104,33 @@ static int run_store(struct log_read *r) {
                 r->position.offset = last->base_offset + be32_get(h->last_offset_delta) + 1;
         }
         if (k == -EBADMSG) {
-                r->damage_index = r->stored.bad_pack->info.first_index;
+                r->damage_index = r->stored.bad_pack ? r->stored.bad_pack->info.first_index : 0;
                 r->next_good_offset = r->stored.next_good_offset;
         }
         return k;
+}
+
+static int run_store(struct log_read *r) {
+        struct store_query q = query_of(r);
+
+        q.skips_evicted = true; /* cold_result is 0 */
+        return note_stored(r, store_read(r->io, r->store, &q, &r->stored));
+}
+
+int log_read_fill(struct log_read *r,
+                  int (*fill)(void *userdata,
+                              const struct store_query *q,
+                              struct store_result *result),
+                  void *userdata) {
+        const struct store_query q = query_of(r);
+
+        if (r->cold_result == -EREMOTE)
+                r->cold_result = note_stored(r, fill(userdata, &q, &r->stored));
+        return r->cold_result;
+}
+
+int log_read_cold_result(const struct log_read *r) {
+        return r->cold_result;
 }
 
 int log_read_run(struct log_read *r, bool may_block) {
@@ -1113,6 +1140,8 @@ int log_read_run(struct log_read *r, bool may_block) {
 
         if (r->what == INDEX_KEY_OFFSET && r->key >= r->limit_offset)
                 return 0;
+        if (r->cold_result != 0)
+                return r->cold_result;
 
         k = !r->store ? 0 : may_block ? run_store(r) : -EAGAIN;
         if (k != 0)

@@ -26,6 +26,7 @@
  *
  * A fetch of messages that have moved to the store (log/store.h) reads them there, always in a job. It
  * ends where the store ends, and returns an empty batch for each range that the cleaner has removed.
+ * If the messages have been evicted from there, it fails with -EREMOTE unless log_read_fill() supplies them.
  */
 
 #include "base/buf.h"
@@ -35,6 +36,8 @@
 
 struct pack;
 struct shard_log;
+struct store_query;
+struct store_result;
 
 /* Where a reader stands: a hint that saves the search; all zero: none. A hint that does not fit
  * (any more) costs time, never a message. */
@@ -83,6 +86,16 @@ int shard_log_read(struct shard_log *l,
                    size_t max_bytes,
                    const struct log_position *hint,
                    struct log_read **ret);
+/* If the read needs evicted messages, calls @fill for them. Its result, which is like that of store_read(),
+ * becomes that of log_read_run(). After 0, a search by time continues with the local messages.
+ * Call it on the loop, before the read is run. Returns that result, or 0 if the read is local. */
+int log_read_fill(struct log_read *r,
+                  int (*fill)(void *userdata,
+                              const struct store_query *q,
+                              struct store_result *result),
+                  void *userdata);
+/* Returns 0 if the read is local. Otherwise returns what log_read_run() will return, without any I/O. */
+int log_read_cold_result(const struct log_read *r);
 /* Returns a read that has already run and found @slice, whose batch it shares; NULL if there is no memory.
  * It must not be run. */
 struct log_read *log_read_of_slice(const struct log_read_slice *slice,
@@ -104,7 +117,8 @@ DEFINE_CLEANUP(struct log_read *, log_read_free)
  * others is known by the offsets of what follows.
  *
  * Return: 1 there are slices; 0 nothing from @offset on below the limit; -EAGAIN; -EBADMSG what
- * comes next is damaged and no good batch is before it (log_read_damage() tells where); -ENOMEM.
+ * comes next is damaged and no good batch is before it (log_read_damage() tells where); -ENOMEM;
+ * -EREMOTE or -ENOLINK the messages are in the bucket, and are not available yet.
  * After an error it may be run again, from the start.
  */
 int log_read_run(struct log_read *r, bool may_block);

@@ -19,6 +19,7 @@ struct reading {
         size_t n_bytes;
         const struct buf *shared; /* the last window that a slice shares */
         bool is_full;
+        bool is_strict; /* pack_cursor.is_strict */
 };
 
 void store_result_done(struct store_result *result) {
@@ -191,7 +192,9 @@ take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct 
 }
 
 static int read_extent(struct reading *g, struct pack *p, const struct pack_extent *e) {
-        _cleanup_(pack_cursor_done) struct pack_cursor c = { .io = g->io, .pack = p };
+        _cleanup_(pack_cursor_done) struct pack_cursor c = { .io = g->io,
+                                                             .pack = p,
+                                                             .is_strict = g->is_strict };
         const struct store_query *q = g->query;
         const uint64_t key = q->what == PACK_KEY_OFFSET ? g->next_offset : q->key;
         const struct pack_row summary = {
@@ -213,6 +216,35 @@ static int read_extent(struct reading *g, struct pack *p, const struct pack_exte
         return MIN(r, 0);
 }
 
+int store_read_object(struct io *io,
+                      struct pack *p,
+                      const struct pack_extent *e,
+                      const struct store_query *q,
+                      struct store_result *result) {
+        struct reading g = {
+                .io = io,
+                .query = q,
+                .result = result,
+                .next_offset = q->what == PACK_KEY_OFFSET ? q->key : 0,
+                .end_offset = q->limit_offset,
+                .is_strict = true,
+        };
+        int r;
+
+        store_result_done(result);
+        r = e ? read_extent(&g, p, e) : 0;
+        if (r >= 0)
+                r = add_removed(&g, g.end_offset, e ? e->last_time_ms : 0);
+        return result->n_slices > 0 ? 1 : r;
+}
+
+bool store_query_is_evicted(const struct store *s, const struct store_query *q) {
+        const uint64_t evicted_offset = store_evicted_offset(s, q->partition_id);
+
+        return q->what == PACK_KEY_OFFSET ? q->key < evicted_offset
+                                          : evicted_offset > 0 && !q->skips_evicted;
+}
+
 int store_read(struct io *io,
                const struct store *s,
                const struct store_query *q,
@@ -232,6 +264,8 @@ int store_read(struct io *io,
         store_result_done(result);
         if (g.next_offset >= g.end_offset)
                 return 0;
+        if (store_query_is_evicted(s, q))
+                return -EREMOTE; /* I5 */
 
         for (size_t i = store_find(s, q->partition_id, g.next_offset);
              i < s->n_packs && r >= 0 && !g.is_full;

@@ -51,6 +51,20 @@ const struct store_rule *store_rule(const struct store_rules *rules, uint64_t pa
                 &partition_id, rules->rules, rules->n_rules, sizeof(*rules->rules), rule_compare);
 }
 
+bool store_rules_evict(const struct store_rules *rules, struct store *s) {
+        bool has_changed = false;
+
+        for (size_t i = 0; i < s->n_partitions; i++) {
+                struct store_partition *p = s->partitions + i;
+                const struct store_rule *rule = store_rule(rules, p->id);
+                const uint64_t offset = rule ? MIN(rule->evicted_offset, p->next_offset) : 0;
+
+                has_changed |= offset > p->evicted_offset;
+                p->evicted_offset = MAX(p->evicted_offset, offset);
+        }
+        return has_changed;
+}
+
 uint64_t store_rules_count_dead(const struct store_rules *rules,
                                 uint64_t partition_id,
                                 uint64_t first,

@@ -7,7 +7,7 @@
  * batches of entries that the state had applied by then.
  */
 
-#include "log/pack.h"
+#include "log/store.h"
 
 struct store_range {
         uint64_t first, end;
@@ -16,6 +16,8 @@ struct store_range {
 struct store_rule {
         uint64_t partition_id;
         uint64_t purge_offset;
+        uint64_t
+                evicted_offset; /* the ranges include the offsets below it, which are in the bucket */
         size_t first_range, n_ranges; /* its deleted offsets: ascending, and they do not overlap */
 };
 
@@ -32,6 +34,9 @@ void store_rules_done(struct store_rules *rules);
 /* Both append in ascending order. A range belongs to the last partition. Return: 0; -ENOMEM. */
 int store_rules_add_partition(struct store_rules *rules, uint64_t id, uint64_t purge_offset);
 int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t end);
+
+/* Raises the evicted offsets of @s to those of the rules. Returns whether any has changed. */
+bool store_rules_evict(const struct store_rules *rules, struct store *s);
 
 /* Returns NULL if the partition has been dropped. */
 const struct store_rule *store_rule(const struct store_rules *rules, uint64_t partition_id);

@@ -10,6 +10,8 @@
 
 #define MANIFEST_MAGIC UINT32_C(0x464d5244) /* "DRMF" */
 #define MANIFEST_VERSION 1u
+/* Adds the evicted offsets. It is written only if there are any, so older releases can read all others. */
+#define MANIFEST_VERSION_EVICTED 2u
 #define MANIFEST_NEW_NAME STORE_MANIFEST_NAME ".new"
 #define MANIFEST_HEADER_BYTES 56u
 #define MANIFEST_PARTITION_BYTES 32u
@@ -67,6 +69,12 @@ uint64_t store_next_offset(const struct store *s, uint64_t partition_id) {
         const struct store_partition *p = store_partition(s, partition_id);
 
         return p ? p->next_offset : 0;
+}
+
+uint64_t store_evicted_offset(const struct store *s, uint64_t partition_id) {
+        const struct store_partition *p = store_partition(s, partition_id);
+
+        return p ? p->evicted_offset : 0;
 }
 
 uint64_t store_bytes(const struct store *s) {
@@ -168,7 +176,15 @@ void store_partition_mix(struct store_partition *to, const struct store_partitio
 
 /* ---- The manifest ---- */
 
+static bool has_evicted(const struct store *s) {
+        for (size_t i = 0; i < s->n_partitions; i++)
+                if (s->partitions[i].evicted_offset > 0)
+                        return true;
+        return false;
+}
+
 int store_encode(const struct store *s, struct byte_writer *w) {
+        const uint32_t version = has_evicted(s) ? MANIFEST_VERSION_EVICTED : MANIFEST_VERSION;
         const size_t start = w->size;
         size_t n, n_padding;
         uint8_t *p;
@@ -177,7 +193,7 @@ int store_encode(const struct store *s, struct byte_writer *w) {
 
         byte_writer_le32(w, 0);
         byte_writer_le32(w, MANIFEST_MAGIC);
-        byte_writer_le32(w, MANIFEST_VERSION);
+        byte_writer_le32(w, version);
         byte_writer_le32(w, 0);
         byte_writer_le64(w, s->shard);
         byte_writer_le64(w, s->sequence);
@@ -192,6 +208,8 @@ int store_encode(const struct store *s, struct byte_writer *w) {
                 byte_writer_le64(w, s->partitions[i].next_offset);
                 byte_writer_le64(w, s->partitions[i].compacted_offset);
                 byte_writer_le64(w, s->partitions[i].tombstone_offset);
+                if (version == MANIFEST_VERSION_EVICTED)
+                        byte_writer_le64(w, s->partitions[i].evicted_offset);
         }
 
         n = ALIGN_TO(w->size - start, MANIFEST_ALIGN_BYTES);
@@ -228,7 +246,7 @@ decode_packs(struct io *io, const char *dir, struct byte_reader *b, uint32_t n, 
         return 0;
 }
 
-static int decode_partitions(struct byte_reader *b, uint32_t n, struct store *s) {
+static int decode_partitions(struct byte_reader *b, uint32_t version, uint32_t n, struct store *s) {
         if (n > byte_reader_left(b) / MANIFEST_PARTITION_BYTES)
                 return -EBADMSG;
         if (!grow(s->partitions, s->n_partitions_allocated, n))
@@ -241,8 +259,10 @@ static int decode_partitions(struct byte_reader *b, uint32_t n, struct store *s)
                 p->next_offset = byte_reader_le64(b);
                 p->compacted_offset = byte_reader_le64(b);
                 p->tombstone_offset = byte_reader_le64(b);
+                p->evicted_offset = version == MANIFEST_VERSION_EVICTED ? byte_reader_le64(b) : 0;
                 p->n_mixes = 0;
-                if (p->next_offset > INT64_MAX || (i > 0 && p->id <= p[-1].id))
+                if (b->failed || p->next_offset > INT64_MAX || p->evicted_offset > p->next_offset ||
+                    (i > 0 && p->id <= p[-1].id))
                         return -EBADMSG;
         }
         return 0;
@@ -256,7 +276,7 @@ int store_decode(struct io *io,
                  struct store **ret) {
         _cleanup_(store_unrefp) struct store *s = store_new(shard);
         const size_t half = n / 2;
-        uint32_t n_packs, n_partitions;
+        uint32_t version, n_packs, n_partitions;
         struct byte_reader b;
         int r;
 
@@ -271,7 +291,8 @@ int store_decode(struct io *io,
                 if (!copy_is_intact(p, half))
                         return -EBADMSG;
         }
-        if (le32_load(p + 8) != MANIFEST_VERSION)
+        version = le32_load(p + 8);
+        if (version != MANIFEST_VERSION && version != MANIFEST_VERSION_EVICTED)
                 return -EPROTONOSUPPORT;
 
         byte_reader_init(&b, p + 24, half - 24);
@@ -285,7 +306,7 @@ int store_decode(struct io *io,
 
         r = decode_packs(io, dir, &b, n_packs, s);
         if (r >= 0)
-                r = decode_partitions(&b, n_partitions, s);
+                r = decode_partitions(&b, version, n_partitions, s);
         if (r < 0)
                 return r;
 

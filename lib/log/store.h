@@ -26,6 +26,8 @@
  *      (log_start_index in the state). After a crash it may still have entries up to last_index.
  *  I4  A manifest is synced before the first pack is created. So packs without a manifest are corruption,
  *      and packs that the manifest does not list are leftovers.
+ *  I5  I2 does not hold below store_partition.evicted_offset. Those messages are in the bucket
+ *      (state/cold.h), and a missing row says nothing about them.
  *
  * Backups. Take a reference to shard_log_store() in the same event as the list of segments. The files of a
  * referenced pack are not unlinked. Hard-link them, and write the backup's manifest from that version with
@@ -48,6 +50,7 @@ struct store_partition {
         uint64_t next_offset;      /* I2 */
         uint64_t compacted_offset; /* this replica has compacted keys up to here; 0: never */
         uint64_t tombstone_offset; /* tombstones below it may have been dropped */
+        uint64_t evicted_offset;   /* I5; at most next_offset */
         uint64_t n_mixes;          /* store_partition_mix(); not stored */
 };
 
@@ -90,8 +93,9 @@ int store_decode(struct io *io,
 
 /* Returns NULL if the store has never held anything of the partition. */
 const struct store_partition *store_partition(const struct store *s, uint64_t id);
-/* Returns 0 in that case. */
+/* Both return 0 in that case. */
 uint64_t store_next_offset(const struct store *s, uint64_t partition_id);
+uint64_t store_evicted_offset(const struct store *s, uint64_t partition_id);
 /* The size of all packs. */
 uint64_t store_bytes(const struct store *s);
 /* Whether @name is the manifest or a file of a pack. */
@@ -128,6 +132,7 @@ struct store_query {
         uint64_t key;
         uint64_t limit_offset; /* batches from here on are not returned */
         size_t max_bytes;      /* as in shard_log_read(); a search by time returns one batch */
+        bool skips_evicted;    /* a search by time that has found nothing in the bucket */
 };
 
 struct store_result {
@@ -145,11 +150,22 @@ struct store_result {
 /* Reads batches of a partition. By offset, the slices are dense from the key on: a removed range is
  * returned as an empty batch. A search by time skips removed and corrupt batches. Blocks.
  * Return: 1; 0 the store has nothing there, so ask the Raft log; -EBADMSG the offset is corrupt or lost;
- * -ENOMEM, -EMFILE, …. */
+ * -EREMOTE the offset is evicted, or the first match may be (I5); -ENOMEM, -EMFILE, …. */
 int store_read(struct io *io,
                const struct store *s,
                const struct store_query *q,
                struct store_result *result);
+/* Whether store_read() would return -EREMOTE. */
+bool store_query_is_evicted(const struct store *s, const struct store_query *q);
+/* Like store_read(), but reads one extent of an object in the bucket, through the files of @io. All of the
+ * offsets below q->limit_offset that have no row in it were removed. If @e is NULL, they all were.
+ * An error ends the read, and is returned only if nothing was read before it.
+ * Return: 1; 0 no batch matches; -EBADMSG a recorded lost range; -EILSEQ corruption; the errors of @io. */
+int store_read_object(struct io *io,
+                      struct pack *p,
+                      const struct pack_extent *e,
+                      const struct store_query *q,
+                      struct store_result *result);
 void store_result_done(struct store_result *result);
 /* Returns the position of the first pack that may hold an offset of the partition from @offset on, or
  * n_packs. That pack has an extent of the partition, or is PACK_UNREADABLE. */

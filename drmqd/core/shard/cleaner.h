@@ -61,6 +61,8 @@ struct cleaner_task {
         /* Called once; the task may be freed or submitted again. The cleaner removes unused files.
          * @error: -ECANCELED the shard is being freed or replaced. */
         void (*done)(struct cleaner_task *t, int error);
+        /* The rules also remove the messages that may be evicted, and the manifest records that. */
+        bool may_evict;
         struct list link;
 };
 
