@@ -281,7 +281,7 @@ static int parse_partitions(const struct options *o, const char *value) {
 
         arg_n_partitions = 0;
         for (;;) {
-                size_t n = strcspn(p, ",");
+                size_t n = strcspn(p += strspn(p, " "), ", ");
                 char number[16];
                 uint64_t v;
 
@@ -294,17 +294,18 @@ static int parse_partitions(const struct options *o, const char *value) {
                         return options_error(
                                 o, "Option --partition: more than %u partitions", PARTITIONS_MAX);
                 arg_partitions[arg_n_partitions++] = (uint32_t) v;
-                if (!p[n])
+                p += n + strspn(p + n, " ");
+                if (!*p)
                         return 0;
-                p += n + 1;
+                p += *p == ',';
         }
 }
 
 static int parse_read_from(const struct options *o, const char *value) {
         arg_read_node = 0;
-        if (streq(value, "any"))
+        if (word_is(value, "any"))
                 arg_read_from = DRMQ_READ_ANY;
-        else if (streq(value, "leader"))
+        else if (word_is(value, "leader"))
                 arg_read_from = DRMQ_READ_LEADER;
         else if (parse_uint64_range(value, 1, UINT64_MAX, &arg_read_node) >= 0)
                 arg_read_from = DRMQ_READ_NODE;

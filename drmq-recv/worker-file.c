@@ -13,6 +13,7 @@
 #include "base/fs.h"
 #include "base/ini.h"
 #include "base/logging.h"
+#include "base/parse.h"
 
 /* The command becomes one argument of the shell, and Linux limits an argument to 128 KiB. */
 #define FILE_BYTES_MAX ((size_t) 64 << 10)
@@ -58,6 +59,33 @@ static int reject_key(struct worker_file *f, const struct ini_line *line) {
         return reject(f, line->number, "Unknown key '%.64s'. The keys are:%s", line->key, known);
 }
 
+/* Ignores case, and accepts the dashes of the corresponding option. */
+static bool key_is(const char *key, const char *name) {
+        for (; *key && *name; key++, name++)
+                if (*name != (*key == '-' ? '_' : *key >= 'A' && *key <= 'Z' ? *key | 0x20 : *key))
+                        return false;
+        return !*key && !*name;
+}
+
+/* Removes a trailing comment and quotes. A command may contain both, and so may the path of a socket. */
+static void cut_decoration(enum worker_key key, char *value) {
+        const bool is_list = key == WORKER_TOPIC || key == WORKER_BROKERS;
+        struct address *addresses;
+        size_t n;
+
+        if (key == WORKER_COMMAND)
+                return;
+        if (key == WORKER_BROKERS &&
+            parse_address_list(value, /* default_port= */ 0, &addresses, &n) >= 0) {
+                address_array_free(addresses, n);
+                return;
+        }
+        (void) ini_cut_comment(value, is_list);
+        /* In a list of topics, each has its own quotes: see split_topics(). */
+        if (!value[0] || strchr(value + 1, value[0]) == value + strlen(value) - 1)
+                (void) ini_cut_quotes(value);
+}
+
 static int on_line(void *userdata, const struct ini_line *line) {
         struct worker_file *f = userdata;
         struct worker_setting *s;
@@ -65,7 +93,7 @@ static int on_line(void *userdata, const struct ini_line *line) {
 
         if (line->kind == INI_MALFORMED)
                 return reject(f, line->number, "%s", line->why);
-        if (line->kind == INI_SECTION && !streq(line->section, "worker"))
+        if (line->kind == INI_SECTION && !word_is(line->section, "worker"))
                 return reject(f,
                               line->number,
                               "Unknown section [%.64s], expected [worker]",
@@ -73,18 +101,19 @@ static int on_line(void *userdata, const struct ini_line *line) {
         if (line->kind == INI_SECTION)
                 return 0;
 
-        while (i < WORKER_N_KEYS && !streq(line->key, key_names[i]))
+        while (i < WORKER_N_KEYS && !key_is(line->key, key_names[i]))
                 i++;
         if (i == WORKER_N_KEYS)
                 return reject_key(f, line);
         s = &f->settings[i];
         if (s->value)
                 return reject(f, line->number, "%s is already set in line %u", s->key, s->line);
-        if (!line->value[0])
-                return reject(f, line->number, "%s has no value", line->key);
 
         *s = (struct worker_setting){ key_names[i], mem_strdup(line->value), line->number };
-        return s->value ? 0 : -ENOMEM;
+        if (!s->value)
+                return -ENOMEM;
+        cut_decoration((enum worker_key) i, s->value);
+        return s->value[0] ? 0 : reject(f, line->number, "%s has no value", s->key);
 }
 
 static int split_topics(struct worker_file *f) {
@@ -95,8 +124,11 @@ static int split_topics(struct worker_file *f) {
         if (!f->topics)
                 return -ENOMEM;
         for (char *word = strtok_r(s->value, TOPIC_SEPARATORS, &rest); word;
-             word = strtok_r(NULL, TOPIC_SEPARATORS, &rest))
+             word = strtok_r(NULL, TOPIC_SEPARATORS, &rest)) {
+                if (strlen(word) > 2)
+                        (void) ini_cut_quotes(word);
                 f->topics[f->n_topics++] = word;
+        }
         return f->n_topics > 0 ? 0 : reject(f, s->line, "topic has no value");
 }
 

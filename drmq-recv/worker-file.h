@@ -4,7 +4,7 @@
 /*
  * The file that --config names; see drmq-worker(5). Each key stands for a command-line option, so this
  * module checks only the file's structure and leaves the values to the options' parsers. Nothing in a
- * value is expanded or unquoted.
+ * value is expanded.
  */
 
 #include "base/macro.h"

@@ -153,8 +153,36 @@ static int bad_record(const struct source *src, struct sender *s, uint64_t numbe
         return log_error_errno(r, "%s: the input ends in the middle of the message", name);
 }
 
+/* Warns once of each artifact of a Windows editor in a line. The bytes are sent all the same. */
+static void warn_of_encoding(struct sender *s, uint64_t line, const char *p, size_t n) {
+        const char *mark = NULL;
+
+        if (line == 1 && n >= 3 && memcmp(p, "\xef\xbb\xbf", 3) == 0)
+                mark = "a byte order mark, which is kept in the message. To remove it, use: tail -c +4";
+        else if (line == 1 && n >= 2 &&
+                 (memcmp(p, "\xff\xfe", 2) == 0 || memcmp(p, "\xfe\xff", 2) == 0))
+                mark = "a UTF-16 byte order mark. The bytes are sent unchanged. To send UTF-8, use: "
+                       "iconv -f UTF-16 -t UTF-8";
+        if (mark) {
+                progress_clear(&s->progress);
+                log_warning("The input starts with %s", mark);
+        }
+        if (n > 0 && p[n - 1] == '\r' && !s->has_warned_of_cr) {
+                s->has_warned_of_cr = true;
+                progress_clear(&s->progress);
+                log_warning(
+                        "Line %" PRIu64
+                        " ends with a carriage return, which is kept in the message. To split the "
+                        "input at CRLF, use: -D '\\r\\n'",
+                        line);
+        }
+}
+
 /* Sends all that is in the buffer. Return: 0; negative errno, logged. */
 static int send_buffered(const struct source *src, struct sender *s, struct input *in) {
+        const bool is_text = src->n_delimiter == 1 ? src->delimiter[0] == '\n'
+                                                   : src->n_delimiter == 2 &&
+                                                             memcmp(src->delimiter, "\r\n", 2) == 0;
         const char *p;
         size_t n;
         int r;
@@ -170,6 +198,8 @@ static int send_buffered(const struct source *src, struct sender *s, struct inpu
                         progress_clear(&s->progress);
                         return log_error_errno(-EINVAL, "%s 2: " ONE_ID_ERROR, src->unit);
                 }
+                if (is_text)
+                        warn_of_encoding(s, in->n_records, p, n);
                 r = send_value(src, s, p, n);
                 if (r < 0)
                         return bad_record(src, s, in->n_records, r);

@@ -22,7 +22,7 @@ int groups_alter_parse_option(const struct options *o, enum drmq_group_key key, 
                 i++;
         arg_n_settings = MAX(arg_n_settings, i + 1);
         arg_settings[i] = (struct drmq_group_setting){ .key = key };
-        return streq(value, "default") ? 0 : group_setting_parse(o, key, value, arg_settings + i);
+        return word_is(value, "default") ? 0 : group_setting_parse(o, key, value, arg_settings + i);
 }
 
 /* Return: 0; negative errno, logged. */

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/logging.h"
+#include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "drmqctl/every-node.h"
@@ -24,7 +25,7 @@ int quota_parse_option(struct options *o, int id, const char *value) {
 
         arg_given |= 1u << quota;
         arg_quotas[quota] = 0;
-        if (streq(value, "none"))
+        if (word_is(value, "none"))
                 return 0;
         if (id != ARG_QUOTA_CONNECTIONS && n > 2 && n < sizeof(number) &&
             streq(value + n - 2, "/s")) {

@@ -135,8 +135,8 @@ int shards_alter(char **args, size_t n_args, void *userdata) {
                 log_error("'shards alter' needs --replicas; see drmqctl --help");
                 return EXIT_USAGE;
         }
-        r = streq(args[0], "all") ? list_shards(v->client, &numbers, &n)
-                                  : parse_shard(args[0], &one);
+        r = word_is(args[0], "all") ? list_shards(v->client, &numbers, &n)
+                                    : parse_shard(args[0], &one);
         if (r != 0)
                 return r;
 

@@ -27,7 +27,7 @@ parse_age(const struct options *o, enum drmq_setting key, const char *value, uin
         const bool is_retention = key == DRMQ_SETTING_RETENTION_MS;
         usec_t usec;
 
-        if (streq(value, "forever") && is_retention) {
+        if (word_is(value, "forever") && is_retention) {
                 *ret = DRMQ_RETENTION_FOREVER;
                 return 0;
         }
@@ -53,7 +53,7 @@ int topic_settings_parse(struct topic_settings *s,
         size_t i = 0;
         int r;
 
-        if (streq(value, "default"))
+        if (word_is(value, "default"))
                 r = 0;
         else if (key == DRMQ_SETTING_RETENTION_BYTES)
                 r = options_size(o, value, 1024, INT64_MAX, &v);

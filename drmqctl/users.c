@@ -9,6 +9,7 @@
 #include "auth/auth.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/prompt.h"
@@ -163,7 +164,7 @@ int users_role(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
         for (size_t i = 0; i < ELEMENTSOF(role_names); i++)
-                if (streq(args[1], role_names[i])) {
+                if (word_is(args[1], role_names[i])) {
                         const int r = drmq_user_set_role(v->client, args[0], (enum drmq_role) i);
 
                         return r < 0 ? connect_error(v->client, r, "Cannot change the role")
@@ -241,24 +242,27 @@ int whoami_show(char **args, size_t n_args, void *userdata) {
 
 /* Permissions */
 
+#define RIGHT_SEPARATORS ", \t\r"
+
 /* Returns 0 if the list is malformed. */
 static unsigned parse_rights(const char *list) {
         unsigned rights = 0;
 
-        if (streq(list, "all"))
+        if (word_is(list, "all"))
                 return DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE | DRMQ_RIGHT_MANAGE;
-        do {
-                const size_t n = strcspn(list, ",");
+        while (*(list += strspn(list, RIGHT_SEPARATORS))) {
+                const size_t n = strcspn(list, RIGHT_SEPARATORS);
                 unsigned right = 0;
 
                 for (unsigned i = 0; i < ELEMENTSOF(right_names); i++)
-                        if (strlen(right_names[i]) == n && memcmp(list, right_names[i], n) == 0)
+                        if (strlen(right_names[i]) == n &&
+                            strncasecmp(list, right_names[i], n) == 0)
                                 right = 1u << i;
                 if (right == 0)
                         return 0;
                 rights |= right;
                 list += n;
-        } while (*list++ == ',');
+        }
         return rights;
 }
 

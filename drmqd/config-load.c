@@ -152,35 +152,6 @@ static int read_section(struct file_reader *f, const struct ini_line *line) {
                                 suggestion);
 }
 
-/* Cuts a trailing comment off @value. Returns whether there was one. In a list, ";" does not start
- * a comment: if it was meant as a separator, the remaining items would be lost. */
-static bool cut_comment(const struct config_key *k, char *value) {
-        const char *marks = k->type >= CONFIG_PEERS ? "#" : "#;";
-        size_t n = 0;
-
-        while (value[n] && !(strchr(marks, value[n]) && (n == 0 || strchr(" \t", value[n - 1]))))
-                n++;
-        if (!value[n])
-                return false;
-
-        while (n > 0 && strchr(" \t", value[n - 1]))
-                n--;
-        value[n] = 0;
-        return true;
-}
-
-/* Removes a pair of quotes around @value. Returns whether there was one. */
-static bool cut_quotes(char *value) {
-        const size_t n = strlen(value);
-
-        if (n < 2 || !strchr("\"'", value[0]) || value[n - 1] != value[0])
-                return false;
-
-        memmove(value, value + 1, n - 2);
-        value[n - 2] = 0;
-        return true;
-}
-
 static int try_value(const struct config_key *k, const char *value) {
         struct config scratch;
         int r;
@@ -203,8 +174,8 @@ read_value(struct file_reader *f, const struct config_key *k, const struct ini_l
         if (!place || !plain)
                 return -ENOMEM;
 
-        has_comment = cut_comment(k, plain);
-        r = cut_quotes(plain) || has_comment ? try_value(k, line->value) : -EINVAL;
+        has_comment = ini_cut_comment(plain, /* is_list= */ k->type >= CONFIG_PEERS);
+        r = ini_cut_quotes(plain) || has_comment ? try_value(k, line->value) : -EINVAL;
         if (r == -ENOMEM)
                 return r;
         if (r < 0)

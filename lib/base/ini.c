@@ -178,3 +178,27 @@ int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdat
 
         return 0;
 }
+
+bool ini_cut_comment(char *value, bool is_list) {
+        const char *marks = is_list ? "#" : "#;";
+        size_t n = 0;
+
+        while (value[n] && !(strchr(marks, value[n]) && (n == 0 || is_blank(value[n - 1]))))
+                n++;
+        if (!value[n])
+                return false;
+
+        cut_blanks(value, n);
+        return true;
+}
+
+bool ini_cut_quotes(char *value) {
+        const size_t n = strlen(value);
+
+        if (n < 2 || !strchr("\"'", value[0]) || value[n - 1] != value[0])
+                return false;
+
+        memmove(value, value + 1, n - 2);
+        value[n - 2] = 0;
+        return true;
+}

@@ -41,3 +41,10 @@ typedef int (*ini_callback_t)(void *userdata, const struct ini_line *line);
  * Return: 0; -ENOMEM; what @callback returned.
  */
 int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdata);
+
+/* Cuts a trailing comment off @value. Returns whether there was one. In a list, ";" does not start
+ * a comment: if it was meant as a separator, the remaining items would be lost. */
+bool ini_cut_comment(char *value, bool is_list);
+
+/* Removes a pair of quotes around @value. Returns whether there was one. */
+bool ini_cut_quotes(char *value);

@@ -151,6 +151,13 @@ int parse_uint64_range(const char *s, uint64_t min, uint64_t max, uint64_t *ret)
         return 0;
 }
 
+bool word_is(const char *s, const char *word) {
+        const size_t n = strlen(word);
+
+        s += strspn(s, WHITESPACE);
+        return strncasecmp(s, word, n) == 0 && s[n + strspn(s + n, WHITESPACE)] == 0;
+}
+
 int parse_bool(const char *s, bool *ret) {
         static const char *const yes[] = { "yes", "true", "on", "1" };
         static const char *const no[] = { "no", "false", "off", "0" };
@@ -217,27 +224,30 @@ static const struct {
 } duration_units[] = {
         { "us", 1 },
         { "usec", 1 },
-        { "µs", 1 },
+        { "µs", 1 }, /* the micro sign */
+        { "μs", 1 }, /* the Greek letter */
         { "ms", USEC_PER_MSEC },
         { "msec", USEC_PER_MSEC },
+        { "millisecond", USEC_PER_MSEC },
         { "s", USEC_PER_SEC },
         { "sec", USEC_PER_SEC },
         { "second", USEC_PER_SEC },
-        { "seconds", USEC_PER_SEC },
         { "m", USEC_PER_MINUTE },
         { "min", USEC_PER_MINUTE },
         { "minute", USEC_PER_MINUTE },
-        { "minutes", USEC_PER_MINUTE },
         { "h", USEC_PER_HOUR },
         { "hr", USEC_PER_HOUR },
         { "hour", USEC_PER_HOUR },
-        { "hours", USEC_PER_HOUR },
         { "d", USEC_PER_DAY },
         { "day", USEC_PER_DAY },
-        { "days", USEC_PER_DAY },
         { "w", 7 * USEC_PER_DAY },
         { "week", 7 * USEC_PER_DAY },
-        { "weeks", 7 * USEC_PER_DAY },
+        { "wk", 7 * USEC_PER_DAY },
+        { "mo", 30 * USEC_PER_DAY },
+        { "month", 30 * USEC_PER_DAY },
+        { "y", 365 * USEC_PER_DAY },
+        { "yr", 365 * USEC_PER_DAY },
+        { "year", 365 * USEC_PER_DAY },
 };
 
 /* Reads a unit's name at *s and moves past it. Return: its length in microseconds; 0: there is
@@ -248,12 +258,21 @@ static uint64_t read_unit(const char **s) {
         while ((*s)[n] && (*s)[n] != ' ' && !is_digit((*s)[n]))
                 n++;
 
-        for (size_t i = 0; i < ELEMENTSOF(duration_units); i++)
-                if (n == strlen(duration_units[i].name) &&
-                    memcmp(*s, duration_units[i].name, n) == 0) {
+        /* systemd reads "M" as months, and other programs as minutes. */
+        if (n == 1 && **s == 'M')
+                return 0;
+
+        for (size_t i = 0; i < ELEMENTSOF(duration_units); i++) {
+                const char *name = duration_units[i].name;
+                const size_t k = strlen(name);
+                const bool is_plural =
+                        n == k + 1 && k > 1 && name[k - 1] != 's' && ((*s)[k] | 0x20) == 's';
+
+                if ((n == k || is_plural) && strncasecmp(*s, name, k) == 0) {
                         *s += n;
                         return duration_units[i].usec;
                 }
+        }
 
         return 0;
 }
@@ -331,42 +350,84 @@ struct wall_time {
         unsigned ms;
 };
 
-/* "YYYY-MM-DD", then maybe "T" or a space and "HH:MM", ":SS", ".fraction". */
-static int read_wall_time(const char **s, struct wall_time *ret) {
-        struct wall_time t = { 0 };
-        int r;
+/* Moves past @word, in either case, if it is next. */
+static bool skip_word(const char **s, const char *word) {
+        const size_t n = strlen(word);
 
-        if (read_n_digits(s, 4, &t.year) < 0 || *(*s)++ != '-' ||
-            read_n_digits(s, 2, &t.month) < 0 || *(*s)++ != '-' || read_n_digits(s, 2, &t.day) < 0)
+        if (strncasecmp(*s, word, n) != 0)
+                return false;
+        *s += n;
+        return true;
+}
+
+/* "9:00", "09:00:30.25", "9am" or "9:30 pm". */
+static int read_time_of_day(const char **s, struct wall_time *t) {
+        bool has_minutes, is_pm;
+
+        if (read_n_digits(s, is_digit(**s) && is_digit((*s)[1]) ? 2 : 1, &t->hour) < 0)
                 return -EINVAL;
-
-        if (**s == 'T' || **s == ' ') {
-                (*s)++;
-                if (read_n_digits(s, 2, &t.hour) < 0 || *(*s)++ != ':' ||
-                    read_n_digits(s, 2, &t.minute) < 0)
+        has_minutes = skip_word(s, ":");
+        if (has_minutes && read_n_digits(s, 2, &t->minute) < 0)
+                return -EINVAL;
+        if (has_minutes && skip_word(s, ":")) {
+                if (read_n_digits(s, 2, &t->second) < 0)
                         return -EINVAL;
-                if (**s == ':') {
-                        (*s)++;
-                        r = read_n_digits(s, 2, &t.second);
-                        if (r < 0)
-                                return r;
-                        if (**s == '.') {
-                                unsigned unit = 100;
-
-                                (*s)++;
-                                if (!is_digit(**s))
-                                        return -EINVAL;
-                                for (; is_digit(**s); (*s)++, unit /= 10)
-                                        t.ms += (unsigned) (**s - '0') * unit;
-                        }
+                if (skip_word(s, ".")) {
+                        if (!is_digit(**s))
+                                return -EINVAL;
+                        for (unsigned unit = 100; is_digit(**s); (*s)++, unit /= 10)
+                                t->ms += (unsigned) (**s - '0') * unit;
                 }
         }
 
-        *ret = t;
+        is_pm = skip_word(s, "pm") || skip_word(s, " pm");
+        if (!is_pm && !skip_word(s, "am") && !skip_word(s, " am"))
+                return has_minutes ? 0 : -EINVAL;
+        if (t->hour < 1 || t->hour > 12)
+                return -EINVAL;
+        t->hour = t->hour % 12 + (is_pm ? 12 : 0);
         return 0;
 }
 
-/* "", "Z", "+HH:MM", "-HH:MM" or without the colon. *ret_is_local: the empty one. */
+/* "YYYY-MM-DD", or "yesterday", "today" or "tomorrow". For those words the date is left to
+ * set_date(), @ret_days is -1, 0 or 1, and the result is 1. */
+static int read_date(const char **s, struct wall_time *t, int *ret_days) {
+        static const char *const days[] = { "yesterday", "today", "tomorrow" };
+
+        for (size_t i = 0; i < ELEMENTSOF(days); i++)
+                if (skip_word(s, days[i])) {
+                        *ret_days = (int) i - 1;
+                        return 1;
+                }
+        if (read_n_digits(s, 4, &t->year) < 0 || !skip_word(s, "-") ||
+            read_n_digits(s, 2, &t->month) < 0 || !skip_word(s, "-"))
+                return -EINVAL;
+        return read_n_digits(s, 2, &t->day);
+}
+
+/* Sets the date to @days after that of @sec. A day does not always have 24 hours, so this counts
+ * calendar days. */
+static int set_date(struct wall_time *t, time_t sec, bool is_local, int days) {
+        struct tm tm;
+
+        tzset();
+        if (!(is_local ? localtime_r : gmtime_r)(&sec, &tm) || tm.tm_year < 0 || tm.tm_year > 8000)
+                return -ERANGE;
+        sec = (days_of_date((unsigned) tm.tm_year + 1900,
+                            (unsigned) tm.tm_mon + 1,
+                            (unsigned) tm.tm_mday) +
+               days) *
+              86400;
+        if (!gmtime_r(&sec, &tm))
+                return -ERANGE;
+        t->year = (unsigned) tm.tm_year + 1900;
+        t->month = (unsigned) tm.tm_mon + 1;
+        t->day = (unsigned) tm.tm_mday;
+        return 0;
+}
+
+/* "", "Z", "UTC", "+HH:MM", "-HH:MM" or without the colon. A space may precede the zone.
+ * *ret_is_local: the empty one. */
 static int read_zone(const char **s, bool *ret_is_local, int64_t *ret_offset_sec) {
         unsigned hours, minutes;
         int64_t sign;
@@ -375,10 +436,9 @@ static int read_zone(const char **s, bool *ret_is_local, int64_t *ret_offset_sec
         *ret_offset_sec = 0;
         if (!**s)
                 return 0;
-        if (**s == 'Z') {
-                (*s)++;
+        (void) skip_word(s, " ");
+        if (skip_word(s, "Z") || skip_word(s, "UTC") || skip_word(s, "GMT"))
                 return 0;
-        }
         if (**s != '+' && **s != '-')
                 return -EINVAL;
 
@@ -418,18 +478,24 @@ static int local_seconds(const struct wall_time *t, int64_t *ret) {
         return 0;
 }
 
-static int parse_calendar_ms(const char *s, int64_t *ret_ms) {
-        struct wall_time t;
+static int parse_calendar_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
+        struct wall_time t = { 0 };
         int64_t offset_sec, sec;
         bool is_local;
-        int r, zone_r;
+        int r, zone_r, days = 0;
 
-        r = read_wall_time(&s, &t);
+        r = read_date(&s, &t, &days);
         if (r < 0)
                 return r;
+        if ((skip_word(&s, "T") || skip_word(&s, " at ") ||
+             (*s == ' ' && is_digit(s[1]) && skip_word(&s, " "))) &&
+            read_time_of_day(&s, &t) < 0)
+                return -EINVAL;
         zone_r = read_zone(&s, &is_local, &offset_sec);
         if (zone_r == -EINVAL || *s)
                 return -EINVAL;
+        if (r > 0 && set_date(&t, now_ms / 1000 + offset_sec, is_local, days) < 0)
+                return -ERANGE;
         /* Second 60 is a leap second: RFC 3339 section 5.6. */
         if (zone_r < 0 || t.month < 1 || t.month > 12 || t.day < 1 ||
             t.day > days_in_month(t.year, t.month) || t.hour > 23 || t.minute > 59 || t.second > 60)
@@ -444,28 +510,6 @@ static int parse_calendar_ms(const char *s, int64_t *ret_ms) {
                       t.second - offset_sec;
 
         *ret_ms = sec * 1000 + t.ms;
-        return 0;
-}
-
-/* Local midnight, @days after the day of @now_ms. A day does not always have 24 hours, so this
- * counts calendar days. */
-static int midnight_ms(int64_t now_ms, int days, int64_t *ret_ms) {
-        time_t sec = now_ms / 1000;
-        struct tm tm;
-
-        tzset();
-        if (!localtime_r(&sec, &tm))
-                return -ERANGE;
-
-        tm = (struct tm){ .tm_year = tm.tm_year,
-                          .tm_mon = tm.tm_mon,
-                          .tm_mday = tm.tm_mday + days,
-                          .tm_isdst = -1 };
-        sec = mktime(&tm);
-        if (sec == (time_t) -1 || __builtin_mul_overflow(sec, 1000, &now_ms))
-                return -ERANGE;
-
-        *ret_ms = now_ms;
         return 0;
 }
 
@@ -484,16 +528,17 @@ static int shifted_ms(int64_t now_ms, int sign, const char *duration, int64_t *r
         return 0;
 }
 
-/* "+1h" or "1 hour ago". The unit is required, because "+5" might be meant as an offset.
+/* "+1h", "in 1 hour" or "1 hour ago". The unit is required, because "+5" might be meant as an offset.
  * Returns 0 if @s has neither form, and 1 if it was parsed. */
 static int parse_relative_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
         const size_t n = strlen(s), n_ago = strlen(" ago");
         char duration[128];
         int r;
 
-        if (*s == '+')
-                r = duration_lacks_unit(s + 1) ? -EINVAL : shifted_ms(now_ms, 1, s + 1, ret_ms);
-        else if (n > n_ago && n - n_ago < sizeof(duration) && streq(s + n - n_ago, " ago")) {
+        if (skip_word(&s, "+") || skip_word(&s, "in "))
+                r = duration_lacks_unit(s) ? -EINVAL : shifted_ms(now_ms, 1, s, ret_ms);
+        else if (n > n_ago && n - n_ago < sizeof(duration) &&
+                 strcasecmp(s + n - n_ago, " ago") == 0) {
                 memcpy(duration, s, n - n_ago);
                 duration[n - n_ago] = 0;
                 r = duration_lacks_unit(duration) ? -EINVAL
@@ -504,7 +549,6 @@ static int parse_relative_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
 }
 
 int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
-        static const char *const days[] = { "yesterday", "today", "tomorrow" };
         uint64_t v, billionths;
         unsigned __int128 ms;
         bool has_fraction;
@@ -513,14 +557,10 @@ int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
         assert(s);
         assert(ret_ms);
 
-        if (streq(s, "now")) {
+        if (word_is(s, "now")) {
                 *ret_ms = now_ms;
                 return 0;
         }
-
-        for (size_t i = 0; i < ELEMENTSOF(days); i++)
-                if (streq(s, days[i]))
-                        return midnight_ms(now_ms, (int) i - 1, ret_ms);
 
         if (*s == '-')
                 return shifted_ms(now_ms, -1, s + 1, ret_ms);
@@ -542,7 +582,7 @@ int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
                 return 0;
         }
 
-        return parse_calendar_ms(s, ret_ms);
+        return parse_calendar_ms(s, now_ms, ret_ms);
 }
 
 void address_done(struct address *a) {

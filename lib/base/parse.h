@@ -16,6 +16,8 @@ int parse_uint64(const char *s, uint64_t *ret);
 int parse_int64(const char *s, int64_t *ret);
 /* Range included on both sides. */
 int parse_uint64_range(const char *s, uint64_t min, uint64_t max, uint64_t *ret);
+/* Whether @s is the keyword @word, ignoring case and surrounding white space. */
+bool word_is(const char *s, const char *word);
 /* yes no true false on off 1 0, in either case. */
 int parse_bool(const char *s, bool *ret);
 
@@ -25,16 +27,17 @@ int parse_bool(const char *s, bool *ret);
 int parse_size(const char *s, uint64_t *ret_bytes);
 
 /* A duration as systemd.time(7) writes it: "30s", "5min", "1h 30min", "100ms", "20us", "2d", "1w",
- * and the long names; a bare number is seconds; "1.5s" is allowed. -ERANGE: USEC_INFINITY or
- * more. */
+ * "1mo" (30 days), "1y" (365 days) and the long names, in either case except for the ambiguous "M";
+ * a bare number is seconds; "1.5s" is allowed. -ERANGE: USEC_INFINITY or more. */
 int parse_duration(const char *s, usec_t *ret_usec);
 /* Whether a duration is a bare number, which parse_duration() reads as seconds. */
 bool duration_lacks_unit(const char *s);
 
 /* A point in time, as milliseconds since 1970: "2026-11-20T10:00:00Z", with fraction, with
  * "+01:00", without seconds, with a space for the T, a date alone (its midnight); without a zone it
- * is local time. Or relative to @now_ms: "now", "-1h", "1 hour ago", "+1h", and "yesterday",
- * "today" or "tomorrow" (local midnight). Or "@1700000000" (seconds, a fraction is allowed). */
+ * is local time. Or relative to @now_ms: "now", "-1h", "1 hour ago", "+1h", "in 1 hour".
+ * "yesterday", "today" or "tomorrow" may replace the date, and "9:30 pm" the time. Or "@1700000000"
+ * (seconds, a fraction is allowed). */
 int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms);
 
 /* One address of a broker: "host", "host:port", "[::1]", "[::1]:port", "unix:/path". Host names are

@@ -47,7 +47,7 @@ bool group_rate_parse(const char *text, struct drmq_group_setting *ret) {
                 if (snprintf(period,
                              sizeof(period),
                              "%s%s",
-                             *unit >= 'a' && *unit <= 'z' ? "1" : "",
+                             (*unit | 0x20) >= 'a' && (*unit | 0x20) <= 'z' ? "1" : "",
                              unit) >= (int) sizeof(period))
                         return false;
         }

@@ -236,13 +236,27 @@ static int bad_value(const struct options *o, const char *value, const char *wha
         return options_error(o, "Option %s: '%s' is not %s", name, value, what);
 }
 
+/* Returns @value without the white space around it, such as the CR of a script that was saved on Windows. */
+static const char *trim(const char *value, char copy[static 128]) {
+        size_t n;
+
+        value += strspn(value, " \t");
+        for (n = strlen(value); n > 0 && strchr(" \t\r\n", value[n - 1]);)
+                n--;
+        if (n >= 128)
+                return value;
+        memcpy(copy, value, n);
+        copy[n] = '\0';
+        return copy;
+}
+
 int options_uint(
         const struct options *o, const char *value, uint64_t min, uint64_t max, uint64_t *ret) {
 
-        char what[96];
+        char what[96], copy[128];
         int r;
 
-        r = parse_uint64_range(value, min, max, ret);
+        r = parse_uint64_range(trim(value, copy), min, max, ret);
         if (r >= 0)
                 return 0;
 
@@ -264,11 +278,11 @@ int options_size(const struct options *o,
                  uint64_t max,
                  uint64_t *ret_bytes) {
 
-        char low[FORMAT_MAX], high[FORMAT_MAX], what[64 + 2 * FORMAT_MAX];
+        char low[FORMAT_MAX], high[FORMAT_MAX], what[64 + 2 * FORMAT_MAX], copy[128];
         uint64_t n;
         int r;
 
-        r = parse_size(value, &n);
+        r = parse_size(trim(value, copy), &n);
         if (r >= 0 && n >= min && n <= max) {
                 *ret_bytes = n;
                 return 0;
@@ -298,6 +312,9 @@ void options_check_unit(const struct options *o, const char *value, usec_t min_u
 
 static int
 read_duration(const struct options *o, const char *value, usec_t unitless_usec, usec_t *ret_usec) {
+        char copy[128];
+
+        value = trim(value, copy);
         if (parse_duration(value, ret_usec) < 0)
                 return bad_value(o, value, "a duration such as 30s, 5min or 100ms");
         options_check_unit(o, value, unitless_usec);
@@ -321,7 +338,7 @@ int options_choice(const struct options *o,
         size_t n = strlen(what);
 
         for (unsigned i = 0; names[i]; i++) {
-                if (streq(value, names[i])) {
+                if (word_is(value, names[i])) {
                         *ret = i;
                         return 0;
                 }

@@ -17,7 +17,7 @@ int options_rate(const struct options *o, const char *value, double *ret_per_sec
                 memcpy(number, value, n);
                 number[n] = '\0';
                 for (size_t i = 0; i < ELEMENTSOF(units); i++)
-                        if (streq(value + n, units[i].unit) &&
+                        if (word_is(value + n, units[i].unit) &&
                             parse_uint64_range(number, 1, UINT32_MAX, &v) >= 0) {
                                 *ret_per_second = (double) v / units[i].seconds;
                                 return 0;

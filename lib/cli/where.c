@@ -12,9 +12,9 @@ int where_parse(const char *s, enum drmq_from *ret, int64_t *ret_value) {
         assert(ret);
         assert(ret_value);
 
-        if (streq(s, "beginning") || streq(s, "earliest"))
+        if (word_is(s, "beginning") || word_is(s, "earliest"))
                 from = DRMQ_FROM_BEGINNING;
-        else if (streq(s, "end") || streq(s, "latest"))
+        else if (word_is(s, "end") || word_is(s, "latest"))
                 from = DRMQ_FROM_END;
         else if (parse_int64(s, &value) >= 0) {
                 if (value == INT64_MIN)

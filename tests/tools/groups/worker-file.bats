@@ -44,7 +44,7 @@ setup() {
 |: The required key topic is missing
 topic=t\ncommand=true|: The required key group is missing
 topic=t\ngroup=g|: The required key command is missing
-TOPIC=t|:1: Unknown key 'TOPIC'. The keys are: topic group command parallelism
+topics=t|:1: Unknown key 'topics'. The keys are: topic group command parallelism
 [node]|:1: Unknown section \[node\]
 topic t|:1: expected \[section\] or key=value
 topic=a\n\ntopic=b|:3: topic is already set in line 1

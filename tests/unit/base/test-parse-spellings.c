@@ -72,10 +72,47 @@ TEST(days_begin_at_local_midnight) {
         }
 }
 
-TEST(ambiguous_text_is_rejected) {
-        static const char *const times[] = {
-                "+5", "5 ago", "+", " ago", "-1h ago", "+1h ago", "1h"
+TEST(a_time_of_day_follows_a_named_day) {
+        static const char *const spellings[][2] = {
+                { "tomorrow 09:00", "2026-11-01T14:00Z" }, /* after the end of summer time */
+                { "Tomorrow at 9:00", "2026-11-01T14:00Z" },
+                { "TODAY 9:30 PM", "2026-11-01T01:30Z" },
+                { "today 12am", "2026-10-31T04:00Z" },
+                { "yesterday 12pm", "2026-10-30T16:00Z" },
+                { "tomorrow 09:00 UTC", "2026-11-02T09:00Z" }, /* it is November there already */
+                { "today -02:00", "2026-11-01T02:00Z" },
+                { "2026-12-24 8:00 +0100", "2026-12-24T07:00Z" },
+                { "2026-12-24t08:00z", "2026-12-24T08:00Z" },
+                { "in 2 Hours", "2026-11-01T05:00Z" },
         };
+        int64_t now;
+
+        ASSERT_OK(setenv("TZ", "EST+5EDT,M3.2.0,M11.1.0", /* overwrite= */ 1));
+        now = time_of("2026-10-31 23:00", 0);
+        for (size_t i = 0; i < ELEMENTSOF(spellings); i++)
+                ASSERT_EQ(time_of(spellings[i][0], now), time_of(spellings[i][1], 0));
+}
+
+TEST(long_and_capitalized_units) {
+        static const char *const spellings[][2] = {
+                { "1y", "365d" }, { "2 Years", "730d" },     { "6 months", "180d" },
+                { "7D", "1w" },   { "1 hr 30 mins", "90m" }, { "500MS", "0.5 secs" },
+        };
+        usec_t a, b;
+
+        for (size_t i = 0; i < ELEMENTSOF(spellings); i++) {
+                ASSERT_OK(parse_duration(spellings[i][0], &a));
+                ASSERT_OK(parse_duration(spellings[i][1], &b));
+                ASSERT_EQ(a, b);
+        }
+        ASSERT_ERROR(parse_duration("6M", &a), EINVAL);
+}
+
+TEST(ambiguous_text_is_rejected) {
+        static const char *const times[] = { "+5",         "5 ago",      "+",
+                                             " ago",       "-1h ago",    "+1h ago",
+                                             "1h",         "in 5",       "09:00",
+                                             "tomorrow 9", "today 13pm", "today 09:00 CET" };
         static const char *const sizes[] = { "10 ", "1 000", "10 G B", " 10G", "1,5 GB" };
         static const char *const lists[] = {
                 " ", ",", "a, ,b", "tcp://", "http://a", "tcp://unix:/a", "tcp://tcp://a"

@@ -32,6 +32,27 @@ TEST(a_random_command_is_read_as_written) {
         }
 }
 
+TEST(comments_and_quotes_are_ignored) {
+        static const char text[] = "[Worker]\n"
+                                   "topic=\"a\", 'b*' # two\n"
+                                   "Group='g'\n"
+                                   "command=\"a b\" # kept\n"
+                                   "parallelism=4  # four\n"
+                                   "per-key=\"1\" ; one\n"
+                                   "brokers=unix:/a # b\n";
+        _cleanup_(worker_file_done) struct worker_file f = {};
+
+        ASSERT_OK(worker_file_parse(&f, text, strlen(text)));
+        ASSERT_EQ(f.n_topics, 2);
+        ASSERT_STREQ(f.topics[0], "a");
+        ASSERT_STREQ(f.topics[1], "b*");
+        ASSERT_STREQ(f.settings[WORKER_GROUP].value, "g");
+        ASSERT_STREQ(f.settings[WORKER_COMMAND].value, "\"a b\" # kept");
+        ASSERT_STREQ(f.settings[WORKER_PARALLELISM].value, "4");
+        ASSERT_STREQ(f.settings[WORKER_PER_KEY].value, "1");
+        ASSERT_STREQ(f.settings[WORKER_BROKERS].value, "unix:/a # b");
+}
+
 TEST(running_out_of_memory_is_reported) {
         static const char text[] = "topic=a b\ngroup=g\ncommand=true\n";
 
