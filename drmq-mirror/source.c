@@ -25,6 +25,7 @@ void source_init(struct source *s,
                 .loop = loop,
                 .topic_bytes = topic_bytes,
                 .partition_bytes = partition_bytes,
+                .wait_ms = SOURCE_WAIT_MS,
         };
         map_init(&s->topics, topic_compare);
         list_init(&s->all_topics);

@@ -26,8 +26,8 @@
 #define SOURCE_ID_MAX 64u
 #define SOURCE_FETCH_BYTES (4u << 20)
 #define SOURCE_PARTITION_BYTES (1u << 20)
-/* The long poll. A partition that becomes wanted can wait this long for the next fetch. */
 #define SOURCE_WAIT_MS 200u
+#define SOURCE_HURRIED_WAIT_MS 5u
 
 struct source;
 
@@ -128,6 +128,9 @@ struct source {
 
         /* The reader sets the rest before the first operation. */
         usec_t timeout_usec;
+        /* The long poll. The reader shortens it while partitions are about to become wanted, because they
+         * have to wait for the fetch in flight. */
+        uint32_t wait_ms;
         /* Whether the user asked for the name. Topics that are internal to Kafka are never listed. */
         bool (*selects_topic)(const char *name, void *userdata);
         bool (*selects_group)(const char *name, void *userdata);
