@@ -346,6 +346,45 @@ static void describe_policy(struct entry_text *t, char *line, size_t n_line) {
         }
 }
 
+static void describe_cold(struct entry_text *t, char *line, size_t n_line) {
+        _cleanup_(cold_operation_done) struct cold_operation op = { 0 };
+        char name[300];
+
+        if (cold_operation_decode(&t->bytes, &op) < 0) {
+                (void) snprintf(line, n_line, "invalid cold storage operation %u", op.kind);
+                t->bytes.failed = true;
+        } else if (op.kind == COLD_OP_ADD)
+                (void) snprintf(line,
+                                n_line,
+                                "add cold object %" PRIu64 ": %" PRIu64 " bytes, %" PRIu32
+                                " partition(s)",
+                                op.objects[0]->name.id,
+                                pack_file_bytes(&op.objects[0]->info),
+                                op.objects[0]->info.n_extents);
+        else if (op.kind == COLD_OP_SKIP || op.kind == COLD_OP_EVICT)
+                (void) snprintf(line,
+                                n_line,
+                                "%s %s below offset %" PRIu64,
+                                op.kind == COLD_OP_SKIP ? "nothing more to upload of" : "evict",
+                                partition_name(name, sizeof(name), t->node, op.id),
+                                op.to);
+        else if (op.kind == COLD_OP_REPLACE)
+                (void) snprintf(line,
+                                n_line,
+                                "replace %zu cold object(s) with %zu",
+                                op.n_ids,
+                                op.n_objects);
+        else
+                (void) snprintf(line,
+                                n_line,
+                                "cold object %" PRIu64 " %s",
+                                op.kind == COLD_OP_ORPHAN ? op.name.id : op.id,
+                                op.kind == COLD_OP_DROP     ? "has no live messages"
+                                : op.kind == COLD_OP_ORPHAN ? "is an orphan"
+                                : op.kind == COLD_OP_FORGET ? "has been deleted"
+                                                            : "is lost");
+}
+
 static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         struct byte_reader *b = &t->bytes;
         _cleanup_(mem_freep) char *topic = NULL;
@@ -407,6 +446,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
                 break;
         case ADMIN_SCHEDULE:
                 describe_schedule(b, t->node, line, n_line);
+                break;
+        case ADMIN_COLD:
+                describe_cold(t, line, n_line);
                 break;
         case ADMIN_BALANCING:
                 x = byte_reader_uleb(b);

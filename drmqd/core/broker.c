@@ -712,6 +712,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->transaction_limits = config->transactions;
         b->failed_max = config->failed_max;
         b->dedup_ids = config->dedup_ids;
+        b->tiering = config->tiering;
         b->dedup_age_ms = (int64_t) (config->dedup_age_usec / USEC_PER_MSEC);
         b->snapshots_max = config->snapshots_max;
         budget_set_limit(&b->requests, request_bytes, request_bytes / 2);

@@ -21,7 +21,12 @@ void policies_done(struct policies *ps) {
 
 bool policy_is_set(const struct policy *p) {
         return p->values[POLICY_RETENTION_MS] > 0 || p->values[POLICY_RETENTION_BYTES] > 0 ||
-               p->values[POLICY_CLEANUP] != CLEANUP_DELETE;
+               p->values[POLICY_CLEANUP] != CLEANUP_DELETE || policy_is_tiered(p);
+}
+
+bool policy_is_tiered(const struct policy *p) {
+        return p->values[POLICY_LOCAL_RETENTION_MS] > 0 &&
+               p->values[POLICY_CLEANUP] == CLEANUP_DELETE;
 }
 
 bool policy_is_extended(const struct policy *p) {
@@ -45,6 +50,8 @@ static void topic_note_change(struct state *s, struct topic *t) {
 
 void policies_set_topic(struct state *s, struct topic *t, const struct policy *p) {
         t->policy.policy = *p;
+        t->policy.was_tiered |= policy_is_tiered(p);
+        s->cold.is_used |= t->policy.was_tiered;
         topic_note_change(s, t);
 }
 
@@ -497,6 +504,7 @@ static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) 
         struct policy policy;
         struct partition *p;
         uint64_t old_lag_ms;
+        bool was_tiered;
         int r;
 
         r = policy_decode(b, &policy);
@@ -510,7 +518,9 @@ static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) 
         s->policies.n_uncompacted +=
                 partition_is_compacted(p) && policy.values[POLICY_CLEANUP] != CLEANUP_COMPACT;
         old_lag_ms = partition_min_lag_ms(p);
+        was_tiered = partition_is_tiered(p);
         p->policy.policy = policy;
+        cold_on_policy(s, p, was_tiered);
         horizons_on_policy(s, p, old_lag_ms);
         partition_recount(s, p);
         policies_touch(s, p);
@@ -537,6 +547,7 @@ static int apply_partition_op(struct state *s, uint8_t op, struct byte_reader *b
                 p->policy.purge_offset = MAX(p->policy.purge_offset, MIN(offset, p->next_offset));
                 s->policies.n_deletions++;
                 s->policies.n_erasures++;
+                cold_on_purge(s, p);
         }
         return partition_trim(s, p, offset, n_bytes);
 }

@@ -88,6 +88,8 @@ enum policy_setting {
         POLICY_TIMESTAMPS = 7, /* enum timestamp_type */
         POLICY_BEFORE_MS = 8,  /* how far a timestamp may be before the leader's time */
         POLICY_AFTER_MS = 9,
+        POLICY_LOCAL_RETENTION_MS =
+                10, /* enables tiering (state/cold.h); may be RETENTION_FOREVER */
         _POLICY_SETTING_MAX,
 };
 
@@ -106,6 +108,7 @@ struct offset_range {
 /* Part of struct topic, in shard 0. */
 struct topic_policy {
         struct policy policy;
+        bool was_tiered;       /* now or earlier, so it may have cold data */
         char *configs;         /* state/topic-configs.h; NULL: none */
         struct list by_change; /* policies.topics; not stored */
         uint64_t change;       /* policies.n_changes at the last change; not stored */
@@ -153,6 +156,7 @@ struct policies {
 
 /* Whether this is a policy, which exempts the topic from log.max_bytes and log.max_age. */
 bool policy_is_set(const struct policy *p);
+bool policy_is_tiered(const struct policy *p);
 /* Whether it has a setting from POLICY_FIRST_EXTENDED on. */
 bool policy_is_extended(const struct policy *p);
 bool policy_equal(const struct policy *a, const struct policy *b);

@@ -54,6 +54,7 @@ static const struct section sections[] = {
           transaction_dependencies_decode },
         { 29, queues_are_used, queues_encode, queues_decode },
         { 31, limited_tokens_are_used, limited_tokens_encode, limited_tokens_decode },
+        { 34, cold_is_used, cold_encode, cold_decode },
         { 0 },
 };
 

@@ -90,6 +90,7 @@ int state_new(struct state **ret) {
         ordered_init(&s->ordered);
         keys_init(&s->keys);
         policies_init(&s->policies);
+        cold_init(&s->cold);
         access_init(&s->access);
         group_configs_init(&s->group_configs);
         schedules_init(&s->schedules);
@@ -438,6 +439,7 @@ static void partition_drop(struct state *s, uint64_t id) {
         if (p) {
                 groups_on_partition_gone(&s->groups, p);
                 policies_on_partition_gone(s, p);
+                cold_on_partition_gone(s, p);
                 map_remove(&s->partitions, &p->by_id);
                 mem_free(p);
         }
@@ -572,6 +574,7 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
         if (slice->base_offset < partition->next_offset ||
             slice->base_offset >= OFFSET_MAX - (uint64_t) v.last_offset_delta)
                 return -EBADMSG; /* I3 */
+        cold_on_batch(partition, e->append_time_ms);
         partition->next_offset = slice->base_offset + (uint64_t) v.last_offset_delta + 1;
         partition->n_batches++;
         partition->n_bytes += slice->batch_bytes;
@@ -655,6 +658,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return apply_log_start(s, b);
         if (op == ADMIN_POLICY)
                 return policies_apply_op(s, b);
+        if (op == ADMIN_COLD)
+                return cold_apply(s, b);
         if (op == ADMIN_ORDERED)
                 return ordered_apply(s, b);
         if (op == ADMIN_ACCESS)
@@ -1236,11 +1241,13 @@ struct state *state_free(struct state *s) {
         MAP_FOREACH(&s->partitions, n) {
                 policies_on_partition_gone(s, CONTAINER_OF(n, struct partition, by_id));
                 priorities_free(CONTAINER_OF(n, struct partition, by_id));
+                mem_free(CONTAINER_OF(n, struct partition, by_id)->cold.extents);
                 map_remove(&s->partitions, n);
                 mem_free(CONTAINER_OF(n, struct partition, by_id));
         }
 
         policies_done(&s->policies);
+        cold_done(&s->cold);
         access_done(&s->access);
         group_configs_done(&s->group_configs);
         schedules_done(&s->schedules);

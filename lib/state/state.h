@@ -64,6 +64,7 @@
  *                   group config: see state/group-config.h
  *                   schedule: see state/schedules.h
  *                   mirror: see state/mirrors.h
+ *                   cold: see state/cold.h
  *                   transaction slot: see state/transactions.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
  *                   groups (state/group.h)
@@ -77,6 +78,7 @@
 #include "log/entry.h"
 #include "state/access.h"
 #include "state/cluster.h"
+#include "state/cold.h"
 #include "state/group-config.h"
 #include "state/group.h"
 #include "state/keys.h"
@@ -126,6 +128,7 @@ enum admin_op {
         ADMIN_TRANSACTION_SLOT = 22,
         ADMIN_SCHEDULE = 23,
         ADMIN_MIRROR = 25,
+        ADMIN_COLD = 28,
 };
 
 struct topic {
@@ -161,6 +164,7 @@ struct partition {
         struct list hungry_groups; /* group.hungry */
         struct list keyed_groups;  /* group.keyed */
         struct partition_policy policy;
+        struct partition_cold cold;
         struct priorities *priorities; /* NULL if all of its messages have level 0 */
         struct partition_transactions transactions;
         enum mirror_gate mirror_gate;
@@ -236,6 +240,7 @@ struct state {
         struct ordered_groups ordered;
         struct keys keys;
         struct policies policies;
+        struct cold cold;
         struct access access;
         struct map group_configs;
         struct schedules schedules;

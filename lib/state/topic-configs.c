@@ -19,6 +19,7 @@ const char *policy_config_name(enum policy_setting tag) {
                 [POLICY_TIMESTAMPS] = "message.timestamp.type",
                 [POLICY_BEFORE_MS] = "message.timestamp.before.max.ms",
                 [POLICY_AFTER_MS] = "message.timestamp.after.max.ms",
+                [POLICY_LOCAL_RETENTION_MS] = "local.retention.ms",
         };
 
         return names[tag];
@@ -202,7 +203,11 @@ int topic_configs_decode(struct state *s, struct byte_reader *b) {
         for (struct map_node *n = map_first(&s->partitions); r >= 0 && n; n = map_next(n)) {
                 struct partition *p = CONTAINER_OF(n, struct partition, by_id);
 
+                /* Tiering alone makes a policy, so the partition is counted again. */
+                s->policies.n_exempt -= policy_is_set(&p->policy.policy);
                 r = extend_policy(b, &p->policy.policy);
+                s->policies.n_exempt += policy_is_set(&p->policy.policy);
+                partition_recount(s, p);
                 if (r >= 0 && partition_min_lag_ms(p) > 0)
                         r = horizons_decode_lag(p, b);
         }

@@ -249,6 +249,8 @@ static void derive_policy(const char *configs, struct policy *ret) {
 
         for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)
                 v[tag] = numeric_setting(configs, tag);
+        if (!streq(get_config(configs, "remote.storage.enable", buffer) ?: "", "true"))
+                v[POLICY_LOCAL_RETENTION_MS] = 0;
         v[POLICY_TIMESTAMPS] =
                 streq(get_config(configs, "message.timestamp.type", buffer) ?: "", "LogAppendTime")
                         ? TIMESTAMPS_APPEND

@@ -61,6 +61,17 @@ struct transaction_limits {
         int16_t epoch_max; /* then the producer id changes; lowered only by tests */
 };
 
+/* See cold/tiering.h. 0 stands for the default. */
+struct tiering_config {
+        uint64_t object_bytes;
+        usec_t upload_usec; /* the longest that a message waits for upload */
+        usec_t grace_usec;  /* before garbage is deleted */
+        /* Only tests set these. */
+        usec_t sweep_usec;
+        usec_t tick_usec; /* how often it looks for work, and the first wait after a failure */
+        uint64_t catalog_max;
+};
+
 struct broker_config {
         const char *data_dir;
         const char *node_name;
@@ -92,6 +103,7 @@ struct broker_config {
         uint64_t compact_memory_bytes;
         uint64_t clean_bytes_per_second;
         uint64_t log_lag_bytes;
+        struct tiering_config tiering;
         /* half-received and unanswered requests of all connections */
         uint64_t request_budget_bytes;
         uint64_t fetch_budget_bytes;  /* answers to fetches that are being read or sent */

@@ -89,6 +89,7 @@ struct broker {
         uint64_t dedup_ids;
         int64_t dedup_age_ms;
         struct transaction_limits transaction_limits;
+        struct tiering_config tiering;
         uint64_t snapshots_max;
         const struct broker_setting *settings;
         size_t n_settings;
@@ -149,6 +150,7 @@ struct broker {
         bool lag_timer_is_set;
         struct io_timer quorum_timer; /* quorum.c */
         bool has_key_map;             /* cleaner_config.has_key_map */
+        struct tiering *stager;       /* the one that has an object staged; cold/tiering.h */
         struct snapshots *snapshots;  /* snapshot.c */
         struct ships *ships;          /* ship.c */
         struct mender *mender;        /* mend.c */

@@ -232,6 +232,7 @@ struct shard {
         struct enforcer *enforcer;       /* the broker's; NULL on shard 0 */
         struct settings_sync *settings;  /* the broker's; NULL on shard 0 */
         struct scheduler *scheduler;     /* the broker's; NULL on shard 0 */
+        struct tiering *tiering;         /* the broker's */
         struct list reads;
         struct io_timer reads_due;
         uint64_t next_read_token;   /* begins by chance: what a process before asked is not ours */
