@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The status of cold storage, and the operations on it. The node that is asked speaks for the cluster. */
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "api/api.h"
 #include "api/topics.h"
@@ -202,11 +203,40 @@ _public_ int drmq_cold_take_over(drmq_client *c, const char *owner_id) {
         return r < 0 ? r : ask(c, DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER, owner_id, false, NULL);
 }
 
+/* Finds "CLUSTER/SHARD/NAME" at the end of a key or of a URL. */
+static bool split_key(const char *text, char **ret_key, uint64_t *ret_shard) {
+        const char *name = strrchr(text, '/');
+        const char *shard = name ? memrchr(text, '/', (size_t) (name - text)) : NULL;
+        const char *cluster = shard ? memrchr(text, '/', (size_t) (shard - text)) : NULL;
+        char *end = NULL;
+
+        if (!shard)
+                return false;
+        *ret_key = (char *) (cluster ? cluster + 1 : text);
+        *ret_shard = strtoull(shard + 1, &end, 10);
+        return end == name && *ret_shard > 0 && *ret_shard <= UINT16_MAX;
+}
+
 _public_ int drmq_cold_accept_loss(drmq_client *c, const char *key) {
+        Drmq__Proto__ColdRequest m = DRMQ__PROTO__COLD_REQUEST__INIT;
+        uint64_t shard;
         int r;
 
         assert_return(c && key, -EINVAL);
 
         r = begin(c);
-        return r < 0 ? r : ask(c, DRMQ__PROTO__COLD_ACTION__COLD_ACCEPT_LOSS, key, false, NULL);
+        if (r < 0)
+                return r;
+        if (!split_key(key, &m.name, &shard)) {
+                client_say(c, "the key of an object has the form CLUSTER/SHARD/NAME");
+                return -EINVAL;
+        }
+        m.action = DRMQ__PROTO__COLD_ACTION__COLD_ACCEPT_LOSS;
+        return client_call_to(c,
+                              shard,
+                              FRAME_COLD,
+                              &m,
+                              &drmq__proto__cold_response__descriptor,
+                              /* on_answer= */ NULL,
+                              NULL);
 }

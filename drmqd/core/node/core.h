@@ -138,6 +138,7 @@ struct broker {
         struct list openings;          /* produce-open.c */
         struct list rejects;           /* ordered-reject.c */
         struct list job_calls;         /* job-call.c */
+        struct list cold_calls;        /* cold/control.c */
         uint64_t producer_counter;     /* producer-ids.c */
 
         struct metrics metrics;
