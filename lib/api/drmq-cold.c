@@ -162,22 +162,18 @@ static int pause_polling(drmq_client *c) {
 }
 
 /* Only a leader knows of a flush, so it is requested again after each election. */
-_public_ int drmq_cold_flush(drmq_client *c, bool wait) {
+static int run_stage(drmq_client *c, Drmq__Proto__ColdAction action, bool wait) {
         const struct drmq_cold_info *info = NULL;
+        usec_t deadline_usec = client_deadline(c);
         uint64_t flushed_terms = 0;
-        usec_t deadline_usec;
         int r;
 
-        assert_return(c, -EINVAL);
-
-        r = begin(c);
-        for (deadline_usec = client_deadline(c); r >= 0; r = pause_polling(c)) {
+        for (r = 0; r >= 0; r = pause_polling(c)) {
                 uint64_t terms;
 
                 client_forget(c);
                 r = ask(c,
-                        flushed_terms == 0 ? DRMQ__PROTO__COLD_ACTION__COLD_FLUSH
-                                           : DRMQ__PROTO__COLD_ACTION__COLD_STATUS,
+                        flushed_terms == 0 ? action : DRMQ__PROTO__COLD_ACTION__COLD_STATUS,
                         "",
                         /* with_topics= */ false,
                         &info);
@@ -192,6 +188,17 @@ _public_ int drmq_cold_flush(drmq_client *c, bool wait) {
                         return check_flush(c, info, /* has_ended= */ wait);
         }
         return r;
+}
+
+_public_ int drmq_cold_flush(drmq_client *c, bool wait) {
+        int r;
+
+        assert_return(c, -EINVAL);
+
+        r = begin(c);
+        if (r >= 0)
+                r = run_stage(c, DRMQ__PROTO__COLD_ACTION__COLD_FLUSH, wait);
+        return r < 0 || !wait ? r : run_stage(c, DRMQ__PROTO__COLD_ACTION__COLD_CLEAN, wait);
 }
 
 _public_ int drmq_cold_take_over(drmq_client *c, const char *owner_id) {

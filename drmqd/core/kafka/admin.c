@@ -33,6 +33,7 @@ static enum kafka_error change_error(enum drmq_error error, enum kafka_error inv
         case DRMQ_ERROR_INVALID_NAME:
                 return KAFKA_INVALID_TOPIC;
         case DRMQ_ERROR_INVALID_ARGUMENT:
+        case DRMQ_ERROR_BUCKET:
                 return invalid;
         case DRMQ_ERROR_UNPLACEABLE:
                 return KAFKA_INVALID_REPLICATION_FACTOR;
