@@ -183,8 +183,8 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := run check check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+installing_goals := check check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
+ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -607,8 +607,13 @@ uninstall:
 	$(quiet)rmdir $(DESTDIR)$(DASHBOARDDIR) $(DESTDIR)$(EXAMPLEDIR) $(DESTDIR)$(PREFIX)/share/doc/drmq 2>/dev/null || true
 	$(if $(DESTDIR),,systemd/apply.sh --uninstalled)
 
-run: $(addprefix $(B)/bin/,$(tools))
-	$(quiet)tests/lib/deps.sh build
+# The dashboard is optional, so only the packages of the build must be there. The second make finds what was just installed.
+run:
+	$(quiet)tests/lib/deps.sh build $(if $(filter-out npm no,$(or $(dashboard_choice),debian)),dashboard) || tests/lib/deps.sh build
+	@mkdir -p $(B) && echo 'Building DRMQ, which takes a few minutes the first time. The output goes to $(B)/build.log.'
+	$(quiet)$(MAKE) --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$$(nproc)) $(addprefix $(B)/bin/,$(tools)) \
+	  dashboard-if-possible >$(B)/build.log 2>&1 || { cat $(B)/build.log >&2; exit 1; }
+	@grep '^The dashboard was not built' $(B)/build.log >&2 || true
 	$(quiet)DRMQ_BUILD='$(abspath $(B))' $(if $(NODES),tests/lib/run-cluster.sh $(NODES),tests/lib/run-demo.sh)
 
 stop:

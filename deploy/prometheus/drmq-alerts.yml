@@ -10,6 +10,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             DRMQ node {{ $labels.instance }} cannot be scraped.
           description: >-
@@ -22,6 +23,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#an-expiring-certificate
           summary: >-
             The TLS certificate of DRMQ node {{ $labels.instance }} expires within two weeks, or has expired.
           description: >-
@@ -32,6 +34,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             DRMQ node {{ $labels.instance }} fails its health check.
           description: >-
@@ -42,6 +45,7 @@ groups:
         expr: changes(process_start_time_seconds{job="drmq"}[30m]) >= 3
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             DRMQ node {{ $labels.instance }} restarted at least three times in 30 minutes.
           description: >-
@@ -52,6 +56,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-quorum
           summary: >-
             Shard {{ $labels.shard }} of cluster {{ $labels.cluster }} has no leader and accepts no writes.
           description: >-
@@ -63,6 +68,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
           summary: >-
             DRMQ node {{ $labels.instance }} keeps returning {{ $labels.code }} to clients.
           description: >-
@@ -76,6 +82,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             Node {{ $labels.node }} does not replicate shard {{ $labels.shard }} of cluster {{ $labels.cluster }}.
           description: >-
@@ -87,6 +94,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             Node {{ $labels.node }} is more than 30 seconds behind on shard {{ $labels.shard }} of cluster
             {{ $labels.cluster }}.
@@ -99,6 +107,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             Topics of cluster {{ $labels.cluster }} have fewer replicas than they asked for.
           description: >-
@@ -109,6 +118,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
           summary: >-
             Rack-aware topics of cluster {{ $labels.cluster }} are in too few racks.
           description: >-
@@ -119,6 +129,7 @@ groups:
         expr: max by (cluster, shard) (delta(drmq_raft_term{job="drmq"}[15m])) > 5
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
           summary: >-
             Shard {{ $labels.shard }} of cluster {{ $labels.cluster }} had more than five elections in 15 minutes.
           description: >-
@@ -128,6 +139,7 @@ groups:
         expr: drmq_checkpoint_mismatches_total{job="drmq"} > 0
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#corruption
           summary: >-
             The state of shard {{ $labels.shard }} on {{ $labels.instance }} differed from that of another replica.
           description: >-
@@ -141,6 +153,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
           summary: >-
             DRMQ node {{ $labels.instance }} rejects messages because its disk is full.
           description: >-
@@ -152,6 +165,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
           summary: >-
             DRMQ node {{ $labels.instance }} has less than 10% of its disk free.
           description: >-
@@ -164,6 +178,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
           summary: >-
             The disk of DRMQ node {{ $labels.instance }} will be full within four hours at the current rate.
           description: >-
@@ -173,6 +188,7 @@ groups:
         expr: drmq_log_damaged_regions{job="drmq"} > 0
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#corruption
           summary: >-
             The log of shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt regions.
           description: >-
@@ -184,6 +200,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#corruption
           summary: >-
             Shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt files that the node cannot repair.
           description: >-
@@ -195,6 +212,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
           summary: >-
             Shard {{ $labels.shard }} on {{ $labels.instance }} has kept purged messages for longer than log.clean_within.
           description: >-
@@ -204,6 +222,7 @@ groups:
         expr: increase(drmq_checkpoint_failures_total{job="drmq"}[30m]) > 0
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
           summary: >-
             DRMQ node {{ $labels.instance }} failed to write a checkpoint of shard {{ $labels.shard }}.
           description: >-
@@ -217,6 +236,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
           summary: >-
             More than 1% of the disk syncs on {{ $labels.instance }} take over 250 ms.
           description: >-
@@ -228,6 +248,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
           summary: >-
             More than 1% of the produce requests on {{ $labels.instance }} take over 500 ms.
           description: >-
@@ -239,6 +260,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
           summary: >-
             DRMQ node {{ $labels.instance }} uses more than 90% of its connections.
           description: >-
@@ -249,6 +271,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
           summary: >-
             DRMQ node {{ $labels.instance }} uses more than 90% of its file descriptors.
           description: >-
@@ -265,6 +288,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
           summary: >-
             Group {{ $labels.group }} is falling behind on topic {{ $labels.topic }}.
           description: >-
@@ -275,6 +299,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-schedule-that-cannot-fire
           summary: >-
             Some schedules cannot fire.
           description: >-
@@ -287,6 +312,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-poison-message
           summary: >-
             Group {{ $labels.group }} has new dead letters from topic {{ $labels.topic }}.
           description: >-
@@ -299,6 +325,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
           summary: >-
             Group {{ $labels.group }} skipped messages of topic {{ $labels.topic }} that were deleted or corrupt.
           description: >-
@@ -310,6 +337,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
           summary: >-
             A transaction has been open for more than five minutes, and holds back the readers of its partitions.
           description: >-

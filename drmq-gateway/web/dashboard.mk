@@ -54,17 +54,16 @@ dashboard:
 	$(if $(filter-out npm no,$(or $(dashboard_choice),debian)),$(quiet)tests/lib/deps.sh dashboard)
 	$(quiet)$(MAKE) --no-print-directory dashboard-files
 
-# For the goals that must also work without Node.js or a network. "make run" installs the tools; the others do not.
+# For the goals that must also work without Node.js or a network.
 dashboard-if-possible:
 ifneq ($(dashboard_choice),no)
-	$(quiet){ $(if $(filter run,$(MAKECMDGOALS)),$(MAKE) --no-print-directory dashboard,[ $(DASHBOARD) != no ] && \
-	  npm_config_fetch_retries=0 $(MAKE) --no-print-directory dashboard-files); } || \
+	$(quiet){ [ $(DASHBOARD) != no ] && npm_config_fetch_retries=0 $(MAKE) --no-print-directory dashboard-files; } || \
 	  echo 'The dashboard was not built. Everything else works without it. To build it, run: make dashboard' >&2
 endif
 
 # The tests depend on "all" too, and do not wait for the dashboard.
-ifneq ($(filter all install run,$(or $(MAKECMDGOALS),all)),)
-all run install-dashboard: dashboard-if-possible
+ifneq ($(filter all install,$(or $(MAKECMDGOALS),all)),)
+all install-dashboard: dashboard-if-possible
 endif
 
 install-dashboard:

@@ -105,7 +105,7 @@ start_closed_node() { # NAME
         [[ ${body:?} != *allow-origin* ]]
 
         # shellcheck disable=SC2016 # Markdown
-        start_nginx recipe < <(sed -n '/^```nginx$/,/^```$/{/```/!p}' "$BATS_TEST_DIRNAME/../../docs/http.md")
+        start_nginx recipe < <(sed -n '/^```nginx$/,/^```$/{/```/!p}' "$BATS_TEST_DIRNAME/../../docs/gateway.md")
         url=$proxy scenario proxy
         url=$proxy http POST / -u 'reader:the secret of reader' -H 'X-Amz-Target: AmazonSQS.GetQueueUrl' \
                 -H 'X-Forwarded-Proto: https' -d '{"QueueName":"orders"}'

@@ -18,6 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 DRMQ node bad:9092 cannot be scraped.
               description: >-
@@ -37,6 +38,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#an-expiring-certificate
               summary: >-
                 The TLS certificate of DRMQ node bad:9092 expires within two weeks, or has expired.
               description: >-
@@ -54,6 +56,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 DRMQ node bad:9092 fails its health check.
               description: >-
@@ -71,6 +74,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 DRMQ node bad:9092 restarted at least three times in 30 minutes.
               description: >-
@@ -88,6 +92,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: "bad", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-quorum
               summary: >-
                 Shard 1 of cluster bad has no leader and accepts no writes.
               description: >-
@@ -106,6 +111,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", instance: "bad:9092", code: "BUSY"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
               summary: >-
                 DRMQ node bad:9092 keeps returning BUSY to clients.
               description: >-
@@ -124,6 +130,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", shard: "1", node: "2"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 Node 2 does not replicate shard 1 of cluster bad.
               description: >-
@@ -142,6 +149,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", shard: "1", node: "2"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 Node 2 is more than 30 seconds behind on shard 1 of cluster bad.
               description: >-
@@ -160,6 +168,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 Topics of cluster bad have fewer replicas than they asked for.
               description: >-
@@ -177,6 +186,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
               summary: >-
                 Rack-aware topics of cluster bad are in too few racks.
               description: >-
@@ -195,6 +205,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
               summary: >-
                 Shard 1 of cluster bad had more than five elections in 15 minutes.
               description: >-
@@ -212,6 +223,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#corruption
               summary: >-
                 The state of shard 1 on bad:9092 differed from that of another replica.
               description: >-
@@ -230,6 +242,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
               summary: >-
                 DRMQ node bad:9092 rejects messages because its disk is full.
               description: >-
@@ -250,6 +263,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
               summary: >-
                 DRMQ node bad:9092 has less than 10% of its disk free.
               description: >-
@@ -269,6 +283,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
               summary: >-
                 The disk of DRMQ node bad:9092 will be full within four hours at the current rate.
               description: >-
@@ -286,6 +301,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#corruption
               summary: >-
                 The log of shard 1 on bad:9092 has corrupt regions.
               description: >-
@@ -304,6 +320,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#corruption
               summary: >-
                 Shard 1 on bad:9092 has corrupt files that the node cannot repair.
               description: >-
@@ -322,6 +339,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
               summary: >-
                 Shard 1 on bad:9092 has kept purged messages for longer than log.clean_within.
               description: >-
@@ -340,6 +358,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092", shard: "1"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-full-disk
               summary: >-
                 DRMQ node bad:9092 failed to write a checkpoint of shard 1.
               description: >-
@@ -362,6 +381,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
               summary: >-
                 More than 1% of the disk syncs on bad:9092 take over 250 ms.
               description: >-
@@ -384,6 +404,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
               summary: >-
                 More than 1% of the produce requests on bad:9092 take over 500 ms.
               description: >-
@@ -404,6 +425,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
               summary: >-
                 DRMQ node bad:9092 uses more than 90% of its connections.
               description: >-
@@ -423,6 +445,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-slow-or-overloaded-node
               summary: >-
                 DRMQ node bad:9092 uses more than 90% of its file descriptors.
               description: >-
@@ -440,6 +463,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", group: "billing", topic: "orders"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
               summary: >-
                 Group billing is falling behind on topic orders.
               description: >-
@@ -458,6 +482,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-schedule-that-cannot-fire
               summary: >-
                 Some schedules cannot fire.
               description: >-
@@ -476,6 +501,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad", group: "billing", topic: "orders"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-poison-message
               summary: >-
                 Group billing has new dead letters from topic orders.
               description: >-
@@ -494,6 +520,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: "bad", group: "billing", topic: "orders"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
               summary: >-
                 Group billing skipped messages of topic orders that were deleted or corrupt.
               description: >-
@@ -512,6 +539,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: "bad"}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
               summary: >-
                 A transaction has been open for more than five minutes, and holds back the readers of its partitions.
               description: >-

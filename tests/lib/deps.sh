@@ -15,7 +15,7 @@ set -euo pipefail
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev libmicrohttpd-dev libgnutls28-dev libwslay-dev
         libcurl4-openssl-dev libexpat1-dev)
-check=(bats curl g++ iproute2 jq openssl perl procps systemd strace tzdata zstd)
+check=(bats curl g++ iproute2 jq kcat openssl perl procps systemd strace tzdata zstd)
 dashboard=(esbuild node-react node-react-dom)
 browser=(chromium nginx-light)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.
@@ -88,6 +88,13 @@ if [ "$(id -u)" -ne 0 ]; then
         as_root=(sudo)
 fi
 
-echo "Installing: ${missing[*]}" >&2
-"${as_root[@]}" apt-get update -q >&2
-"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive "${install[@]}" -o DPkg::Lock::Timeout=600 >&2 </dev/null
+echo "Installing these Debian packages: ${missing[*]}" >&2
+log=$(mktemp)
+trap 'rm -f "$log"' EXIT
+{
+        "${as_root[@]}" apt-get update -q &&
+                "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive "${install[@]}" -o DPkg::Lock::Timeout=600
+} >"$log" 2>&1 </dev/null || {
+        cat "$log" >&2
+        exit 1
+}

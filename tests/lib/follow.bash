@@ -8,13 +8,15 @@
 # Packages without optimization, debug information or compression.
 quick_packages=(DEB_BUILD_OPTIONS='noopt nostrip' DEB_CFLAGS_APPEND=-g0 DPKG_DEB_COMPRESSOR_TYPE=none)
 
-# follow PAGE [BLOCKS] — runs the page, or only its first BLOCKS blocks, and leaves what it printed in $output.
-# With REAL_PACKAGES=1, `make deb` builds the packages and the commands run from their contents.
+# follow PAGE... — runs the pages one after the other, and leaves what they printed in $output. With BLOCKS=N, only the first N
+# blocks run. With REAL_PACKAGES=1, `make deb` builds the packages and the commands run from their contents.
 follow() {
         local script=$BATS_TEST_TMPDIR/script
 
         cp "${BASH_SOURCE[0]%/*}/follow-prelude.bash" "$script"
-        awk -v last="${2:-1000}" '/^```/ { inside = $0 == "```sh" && ++n <= last; next } inside' "$1" >>"$script"
+        # A block may be indented, as part of a list.
+        awk -v last="${BLOCKS:-1000}" 'FNR == 1 { print "echo; echo == " FILENAME }
+                /^ *```/ { inside = $1 == "```sh" && ++n <= last; next } inside' "$@" >>"$script"
 
         # The environment is a new user's. Optimization would only make the build slower. Without a network, the tools for the
         # dashboard cannot be installed; the packages include it regardless.
@@ -29,9 +31,9 @@ shows() { # TEXT
         grep -qF -- "$1" <<<"$output" || { echo "Not printed: $1" >&2 && return 1; }
 }
 
-# The README's first block builds and installs the packages and starts a node. The second sends and receives.
-follow_first_example() {
-        REAL_PACKAGES=1 follow README.md 2
+# The first block of the installation guide builds and installs the packages and starts a node. The second sends and receives.
+follow_installation() {
+        REAL_PACKAGES=1 BLOCKS=2 follow docs/installing.md
         shows 'Built the packages'
         shows "$(seq 1000000 | sha256sum)"
         shows healthy

@@ -87,28 +87,32 @@ start_gateway 8080 || start_gateway 0 || {
         exit 1
 }
 
+echo "Started a node on 127.0.0.1:$port (pid $pid). Its data is in $run/data."
+echo "The dashboard and the HTTP API are at $url/"
+
 n=$(grep -c '' "$file")
-echo "A node is running on 127.0.0.1:$port and unix:$socket (pid $pid). Its data is in $run/data."
-echo
-echo "\$ drmq-send demo < $file"
 "$bin/drmq-send" demo <"$file"
-echo "\$ drmq-recv demo --from -$n -e | diff - $file"
 "$bin/drmq-recv" demo --from "-$n" -e | diff - "$file"
-echo "The same $n lines came back. They were synced to disk before drmq-send exited."
-echo
-"$bin/drmqctl" status
+echo "Sent the $n lines of $file to the topic demo, synced them to disk, and read the same lines back."
+
+# The path of a socket has at most 107 bytes.
+brokers=unix:$PWD/$socket
+[ "${#brokers}" -le 112 ] && [[ $brokers != *,* ]] || brokers=127.0.0.1:$port
+{
+        echo '# Source this file to use the node and the gateway that "make run" started.'
+        # shellcheck disable=SC2016 # the reader's shell expands it
+        printf 'export PATH=%q:"$PATH" DRMQ_BROKERS=%q\n' "$bin" "$brokers"
+        printf 'src=%q url=%q\n' "$PWD" "$url"
+} >"$run/env"
 
 cat <<TXT
 
 Try it yourself:
-    export PATH="\$PWD/${bin#"$PWD"/}:\$PATH" DRMQ_BROKERS=127.0.0.1:$port
+    . $run/env
     seq 1000000 | drmq-send numbers --progress
     drmq-recv numbers -e | sha256sum
-    drmqctl topics list
-
-The dashboard and the HTTP API are at $url/
+    drmqctl status
     curl $url/topics/greetings/produce -d '{"value":"Hello, World!"}'
-    curl $url/topics/greetings/partitions/0/consume
 
 "make stop" stops the node and the gateway. "make run" restarts them with the same data.
 TXT

@@ -6,13 +6,13 @@
 load ../lib/drmq
 load ../lib/follow
 
-@test "a build from a git URL runs the README's first example and leaves the checkout clean" {
+@test "a build from a git URL installs and runs as the manual says and leaves the checkout clean" {
         source_dir=$(realpath "$BATS_TEST_DIRNAME/../..")
         unshare -rmnpf true 2>/dev/null || skip "there are no namespaces"
         [ -e "$source_dir/.git" ] || skip "the sources are not a git checkout"
 
         git clone -q "file://$source_dir" "$BATS_TEST_TMPDIR/clone"
         cd "$BATS_TEST_TMPDIR/clone"
-        follow_first_example
+        follow_installation
         [ "$(git status --porcelain --ignored)" = '!! build/' ]
 }

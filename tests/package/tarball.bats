@@ -34,9 +34,9 @@ make_from_package_build() { # ARGUMENT...
         cmp "$tarball" "$unpacked/build/${tarball##*/}"
 }
 
-@test "a build from the tarball runs the README's first example" {
+@test "a build from the tarball installs and runs as the manual says" {
         cd "$unpacked"
-        follow_first_example
+        follow_installation
 }
 
 @test "make deb does nothing if nothing changed, and recompiles only a changed file" {

@@ -332,8 +332,7 @@ EOF
         # The page uses fixed ports and the default socket, so it gets a network and a /run of its own.
         {
                 echo 'mount -t tmpfs none /run && ip link set lo up'
-                # A person does not type the next command before the node is up.
-                echo 'drmq-send() { until curl -sf --cacert ca.pem https://localhost:9093/health >/dev/null; do :; done; command drmq-send "$@"; }'
+                echo 'src=$PWD && mkdir -p build/run && touch build/run/env'
                 awk '/^```/ { inside = $0 == "```sh"; next } inside' "$BATS_TEST_DIRNAME/../../docs/tls.md"
         } >script
         run_timeout env -i PATH="$PATH:/usr/sbin" unshare -rmnpf --kill-child --mount-proc bash -e script </dev/null 3>&-
