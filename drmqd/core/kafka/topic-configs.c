@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/parse.h"
-#include "drmqd/core/kafka/topic-config-table.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
 
@@ -26,21 +25,6 @@ int64_t kafka_log_retention_ms(const struct kafka_call *call) {
 
 static int64_t quorum(const struct kafka_call *call, const struct topic *t) {
         return kafka_replication_factor(call, t) / 2 + 1;
-}
-
-static bool has_word(const char *list, const char *word) {
-        return config_list_has(list, word, strlen(word));
-}
-
-/* Copies the value of a config to @ret. Returns NULL if it is not set. */
-static const char *
-get_config(const char *configs, const char *name, char ret[static CONFIG_TEXT_MAX + 1]) {
-        const char *value = config_text_find(configs, name);
-
-        if (!value)
-                return NULL;
-        (void) snprintf(ret, strcspn(value, "\n") + 1, "%s", value);
-        return ret;
 }
 
 /* ---- From settings to configs ---- */
@@ -72,13 +56,13 @@ setting_text(const struct policy *p, enum policy_setting tag, char buffer[static
 static const char *current_value(const struct topic_policy *tp,
                                  const char *name,
                                  char buffer[static CONFIG_TEXT_MAX + 1]) {
-        if (get_config(tp->configs, name, buffer))
+        if (config_get(tp->configs, name, buffer))
                 return buffer;
-        /* derive_policy() gives these cleanup policies a retention that nobody has set. */
+        /* config_derive_policy() gives these cleanup policies a retention that nobody has set. */
         if (streq(name, "retention.ms") &&
             tp->policy.values[POLICY_RETENTION_MS] == RETENTION_FOREVER &&
-            get_config(tp->configs, "cleanup.policy", buffer) &&
-            (!buffer[0] || has_word(buffer, "compact")))
+            config_get(tp->configs, "cleanup.policy", buffer) &&
+            (!buffer[0] || config_has_word(buffer, "compact")))
                 return NULL;
         for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)
                 if (streq(name, policy_config_name(tag)))
@@ -159,7 +143,7 @@ static const char *set_config(char *configs, const char *name, const char *value
 static const char *
 combine_lists(const char *configs, const struct config_def *def, int8_t operation, char *value) {
         char old[CONFIG_TEXT_MAX + 1], given[CONFIG_TEXT_MAX + 1];
-        const char *list = get_config(configs, def->name, old) ?: def->fallback;
+        const char *list = config_get(configs, def->name, old) ?: def->fallback;
         bool fits = true;
         size_t n;
 
@@ -182,7 +166,7 @@ static const char *check_support(const struct kafka_call *call,
 
         if (def->only && !streq(value, def->only))
                 return "DRMQ supports only the default value";
-        if (streq(def->name, "cleanup.policy") && has_word(value, "acked") &&
+        if (streq(def->name, "cleanup.policy") && config_has_word(value, "acked") &&
             !streq(value, "acked"))
                 return "acked cannot be combined with another policy";
         if (streq(def->name, "min.insync.replicas") && parse_int64(value, &number) >= 0 &&
@@ -224,50 +208,6 @@ static void apply_config(struct kafka_call *call,
                                 c->name,
                                 c->value ?: "",
                                 problem);
-}
-
-static uint64_t numeric_setting(const char *configs, enum policy_setting tag) {
-        char buffer[CONFIG_TEXT_MAX + 1];
-        const char *text = get_config(configs, policy_config_name(tag), buffer);
-        const bool is_age = tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS;
-        int64_t number;
-
-        if (!text || parse_int64(text, &number) < 0)
-                return 0;
-        if (number < 0)
-                return is_age ? RETENTION_FOREVER : 0;
-        if (!is_age && number == (tag == POLICY_MIN_LAG_MS ? 0 : INT64_MAX))
-                return 0;
-        return (uint64_t) MAX(number, INT64_C(1)); /* 0 would mean that it is not set */
-}
-
-/* Configs that Kafka would not apply under the cleanup policy stay in the text, but give no setting. */
-static void derive_policy(const char *configs, struct policy *ret) {
-        char buffer[CONFIG_TEXT_MAX + 1];
-        uint64_t *v = ret->values;
-        const char *words;
-
-        for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)
-                v[tag] = numeric_setting(configs, tag);
-        if (!streq(get_config(configs, "remote.storage.enable", buffer) ?: "", "true"))
-                v[POLICY_LOCAL_RETENTION_MS] = 0;
-        v[POLICY_TIMESTAMPS] =
-                streq(get_config(configs, "message.timestamp.type", buffer) ?: "", "LogAppendTime")
-                        ? TIMESTAMPS_APPEND
-                        : TIMESTAMPS_CREATE;
-
-        words = get_config(configs, "cleanup.policy", buffer) ?: "delete";
-        v[POLICY_CLEANUP] = has_word(words, "compact") ? CLEANUP_COMPACT
-                            : has_word(words, "acked") ? CLEANUP_ACKED
-                                                       : CLEANUP_DELETE;
-        if (v[POLICY_CLEANUP] != CLEANUP_COMPACT)
-                v[POLICY_TOMBSTONE_MS] = v[POLICY_MIN_LAG_MS] = v[POLICY_MAX_LAG_MS] = 0;
-        if (!has_word(words, "delete") && !has_word(words, "acked")) {
-                v[POLICY_RETENTION_MS] = words[0] ? 0 : RETENTION_FOREVER;
-                v[POLICY_RETENTION_BYTES] = 0;
-        } else if (v[POLICY_CLEANUP] == CLEANUP_COMPACT && v[POLICY_RETENTION_MS] == 0 &&
-                   v[POLICY_RETENTION_BYTES] == 0)
-                v[POLICY_RETENTION_MS] = RETENTION_FOREVER; /* for setting_text() */
 }
 
 static Drmq__Proto__TopicSetting *add_setting(struct kafka_call *call,
@@ -323,8 +263,8 @@ static int list_changes(struct kafka_call *call,
         }
         for (size_t i = 0; has_topic_configs(call->broker) && i < n_config_defs; i++) {
                 const char *name = config_defs[i].name;
-                const char *was = get_config(from.configs, name, a),
-                           *is = get_config(to->configs, name, b);
+                const char *was = config_get(from.configs, name, a),
+                           *is = config_get(to->configs, name, b);
 
                 if ((was && is ? !streq(was, is) : was != is) &&
                     add_config(call, ret, name, is) < 0)
@@ -357,11 +297,11 @@ int kafka_change_topic_configs(struct kafka_call *call,
         }
         for (size_t i = 0; i < n && item->error == KAFKA_NONE; i++)
                 apply_config(call, item, t, configs + i, d.configs);
-        if (numeric_setting(d.configs, POLICY_MIN_LAG_MS) >
-            (numeric_setting(d.configs, POLICY_MAX_LAG_MS) ?: UINT64_MAX))
+        if (config_setting(d.configs, POLICY_MIN_LAG_MS) >
+            (config_setting(d.configs, POLICY_MAX_LAG_MS) ?: UINT64_MAX))
                 problem = "min.compaction.lag.ms exceeds max.compaction.lag.ms";
 
-        derive_policy(d.configs, &d.policy);
+        config_derive_policy(d.configs, &d.policy);
         /* A tool may send back the default that it was told. */
         if (!has_topic_configs(call->broker) &&
             d.policy.values[POLICY_MESSAGE_BYTES] == call->broker->batch_bytes_max)

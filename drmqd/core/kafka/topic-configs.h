@@ -4,7 +4,7 @@
 /* Translates between Kafka's topic configs and the topic settings of state/policy.h. */
 
 #include "drmqd/core/kafka/admin.h"
-#include "state/topic-configs.h"
+#include "state/topic-config-table.h"
 
 enum kafka_config_operation {
         KAFKA_CONFIG_SET = 0,
@@ -18,15 +18,6 @@ enum kafka_config_source {
         KAFKA_SOURCE_CLUSTER = 3,
         KAFKA_SOURCE_NODE = 4,
         KAFKA_SOURCE_DEFAULT = 5,
-};
-
-enum kafka_config_type {
-        KAFKA_CONFIG_BOOLEAN = 1,
-        KAFKA_CONFIG_STRING = 2,
-        KAFKA_CONFIG_INT = 3,
-        KAFKA_CONFIG_LONG = 5,
-        KAFKA_CONFIG_DOUBLE = 6,
-        KAFKA_CONFIG_LIST = 7,
 };
 
 /* A config in a request or in a response. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/kafka/topic-config-table.h"
+#include "state/topic-config-table.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -191,4 +191,62 @@ const char *config_expected(const struct config_def *def, char *buffer, size_t s
                                 maximum(def),
                                 streq(def->name, "compression.gzip.level") ? ", except 0" : "");
         return buffer;
+}
+
+bool config_has_word(const char *list, const char *word) {
+        return config_list_has(list, word, strlen(word));
+}
+
+const char *
+config_get(const char *configs, const char *name, char ret[static CONFIG_TEXT_MAX + 1]) {
+        const char *value = config_text_find(configs, name);
+
+        if (!value)
+                return NULL;
+        (void) snprintf(ret, strcspn(value, "\n") + 1, "%s", value);
+        return ret;
+}
+
+uint64_t config_setting(const char *configs, enum policy_setting tag) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+        const char *text = config_get(configs, policy_config_name(tag), buffer);
+        const bool is_age = tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS;
+        int64_t number;
+
+        if (!text || parse_int64(text, &number) < 0)
+                return 0;
+        if (number < 0)
+                return is_age ? RETENTION_FOREVER : 0;
+        if (!is_age && number == (tag == POLICY_MIN_LAG_MS ? 0 : INT64_MAX))
+                return 0;
+        return (uint64_t) MAX(number, INT64_C(1)); /* 0 would mean that it is not set */
+}
+
+void config_derive_policy(const char *configs, struct policy *ret) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+        uint64_t *v = ret->values;
+        const char *words;
+
+        for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)
+                v[tag] = config_setting(configs, tag);
+        if (!streq(config_get(configs, "remote.storage.enable", buffer) ?: "", "true"))
+                v[POLICY_LOCAL_RETENTION_MS] = 0;
+        v[POLICY_TIMESTAMPS] =
+                streq(config_get(configs, "message.timestamp.type", buffer) ?: "", "LogAppendTime")
+                        ? TIMESTAMPS_APPEND
+                        : TIMESTAMPS_CREATE;
+
+        words = config_get(configs, "cleanup.policy", buffer) ?: "delete";
+        v[POLICY_CLEANUP] = config_has_word(words, "compact") ? CLEANUP_COMPACT
+                            : config_has_word(words, "acked") ? CLEANUP_ACKED
+                                                              : CLEANUP_DELETE;
+        if (v[POLICY_CLEANUP] != CLEANUP_COMPACT)
+                v[POLICY_TOMBSTONE_MS] = v[POLICY_MIN_LAG_MS] = v[POLICY_MAX_LAG_MS] = 0;
+        if (!config_has_word(words, "delete") && !config_has_word(words, "acked")) {
+                v[POLICY_RETENTION_MS] = words[0] ? 0 : RETENTION_FOREVER;
+                v[POLICY_RETENTION_BYTES] = 0;
+        } else if (v[POLICY_CLEANUP] == CLEANUP_COMPACT && v[POLICY_RETENTION_MS] == 0 &&
+                   v[POLICY_RETENTION_BYTES] == 0)
+                v[POLICY_RETENTION_MS] =
+                        RETENTION_FOREVER; /* so that it reads back as "compact,delete" */
 }

@@ -3,7 +3,16 @@
 
 /* The topic configs of Kafka 4, with their types, defaults and valid values. */
 
-#include "drmqd/core/kafka/topic-configs.h"
+#include "state/topic-configs.h"
+
+enum kafka_config_type {
+        KAFKA_CONFIG_BOOLEAN = 1,
+        KAFKA_CONFIG_STRING = 2,
+        KAFKA_CONFIG_INT = 3,
+        KAFKA_CONFIG_LONG = 5,
+        KAFKA_CONFIG_DOUBLE = 6,
+        KAFKA_CONFIG_LIST = 7,
+};
 
 struct config_def {
         const char *name;
@@ -32,3 +41,11 @@ const char *config_list_next(const char **list, size_t *ret_n);
 bool config_list_has(const char *list, const char *item, size_t n);
 /* Appends the item unless the list has it. Returns false if there is no room. */
 bool config_list_add(char list[static CONFIG_TEXT_MAX + 1], const char *item, size_t n);
+bool config_has_word(const char *list, const char *word);
+
+/* Copies the value of a config to @ret. Returns NULL if it is not set. */
+const char *config_get(const char *configs, const char *name, char ret[static CONFIG_TEXT_MAX + 1]);
+/* The value that the configs give a numeric setting; 0: not set. */
+uint64_t config_setting(const char *configs, enum policy_setting tag);
+/* Configs that Kafka would not apply under the cleanup policy stay in the text, but give no setting. */
+void config_derive_policy(const char *configs, struct policy *ret);
