@@ -17,6 +17,8 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/cold/cache.h"
+#include "drmqd/core/cold/sample.h"
 #include "drmqd/core/conn/admission.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/cluster/mesh.h"
@@ -674,9 +676,14 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
         if (r >= 0)
                 r = range_reads_new(&b->range_reads);
         if (r >= 0)
+                r = cold_cache_new(b, &b->cold_cache);
+        if (r >= 0)
+                r = cold_sampler_new(b, &b->cold_sampler);
+        if (r >= 0)
                 r = scrubber_new(b, config, &b->scrubber);
         if (r < 0)
                 return r;
+        cold_cache_set_limit(b->cold_cache, config->cold_cache_bytes);
         r = cluster_is_unborn(b) ? 0 : broker_open_shards(b, reterr_what);
         if (r < 0)
                 return r;
@@ -853,6 +860,7 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
         broker_apply(b, config);
         ships_set_rate(b->ships, config->catch_up_bytes_per_second);
         scrubber_set_config(b->scrubber, config);
+        cold_cache_set_limit(b->cold_cache, config->cold_cache_bytes);
         mesh_configure(b->mesh, config);
         balancer_set_config(b->balancer, config);
         broker_shard_config(b, config);
@@ -907,6 +915,7 @@ struct broker *broker_free(struct broker *b) {
         produce_openings_free(b);
         ordered_rejects_free(b);
         job_calls_free(b);
+        b->cold_sampler = cold_sampler_free(b->cold_sampler);
         topics_free_all(b);
         decisions_free_all(b);
         hand_overs_free_all(b);
@@ -918,6 +927,7 @@ struct broker *broker_free(struct broker *b) {
                 shard_free(b->shards[b->n_shards - 1]);
         }
         mem_free(b->shards);
+        b->cold_cache = cold_cache_free(b->cold_cache);
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->datadir = datadir_free(b->datadir);

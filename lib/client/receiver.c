@@ -186,6 +186,9 @@ static void receiver_wait(struct receiver *v) {
                 end_usec = MAX(v->wait_end_usec, usec_add(v->joined_usec, ANNOUNCED_USEC));
         if (now < end_usec)
                 receiver_wake_at(v, end_usec);
+        else if (v->joined_usec > 0 && !receiver_has_announced(v) && sharer_has_met_busy(v->sharer))
+                receiver_leave(
+                        v, -EAGAIN, "there are messages, but they cannot be read at the moment");
         else if (v->joined_usec > 0)
                 receiver_leave(v, 0, "");
         else

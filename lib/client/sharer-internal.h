@@ -197,6 +197,7 @@ struct sharer {
         char *group, *name;
         uint64_t id;
         uint32_t lease_ms; /* the shortest of what was told */
+        bool has_met_busy; /* sharer_has_met_busy() */
         struct roster_watch watch;
         struct list claims;
         struct map topics; /* claims by name */

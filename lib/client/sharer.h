@@ -125,6 +125,8 @@ int sharer_subscription_result(struct sharer *s, const char *topic);
 bool sharer_has_subscription_result(const struct sharer *s, const char *topic);
 /* Before the first take: whether all messages that were leased to the member when it joined have arrived. */
 bool sharer_has_announced(const struct sharer *s);
+/* Whether a node has ever reported that it cannot read this member's messages for the moment. */
+bool sharer_has_met_busy(const struct sharer *s);
 /* Its result is not going to be asked for: what goes wrong with it is told by sharer_take(). */
 void sharer_subscription_tell(struct sharer *s, const char *topic);
 /* What of it is not settled is given back; messages that were handed out stay until the next take.

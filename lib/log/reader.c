@@ -1097,12 +1097,8 @@ static int run_once(struct log_read *r) {
 }
 
 static int note_stored(struct log_read *r, int k) {
-        if (k > 0) {
-                const struct log_read_slice *last = r->stored.slices + r->stored.n_slices - 1;
-                const struct batch_header *h = (const struct batch_header *) last->batch.data;
-
-                r->position.offset = last->base_offset + be32_get(h->last_offset_delta) + 1;
-        }
+        if (k > 0)
+                r->position.offset = store_result_next_offset(&r->stored);
         if (k == -EBADMSG) {
                 r->damage_index = r->stored.bad_pack ? r->stored.bad_pack->info.first_index : 0;
                 r->next_good_offset = r->stored.next_good_offset;

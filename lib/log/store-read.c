@@ -30,6 +30,13 @@ void store_result_done(struct store_result *result) {
         *result = (struct store_result){ 0 };
 }
 
+uint64_t store_result_next_offset(const struct store_result *result) {
+        const struct log_read_slice *last = result->slices + result->n_slices - 1;
+        const struct batch_header *h = (const struct batch_header *) last->batch.data;
+
+        return last->base_offset + be32_get(h->last_offset_delta) + 1;
+}
+
 size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset) {
         size_t low = 0, high = s->n_packs;
 
@@ -219,6 +226,7 @@ static int read_extent(struct reading *g, struct pack *p, const struct pack_exte
 int store_read_object(struct io *io,
                       struct pack *p,
                       const struct pack_extent *e,
+                      bool may_lose,
                       const struct store_query *q,
                       struct store_result *result) {
         struct reading g = {
@@ -227,7 +235,7 @@ int store_read_object(struct io *io,
                 .result = result,
                 .next_offset = q->what == PACK_KEY_OFFSET ? q->key : 0,
                 .end_offset = q->limit_offset,
-                .is_strict = true,
+                .is_strict = !may_lose,
         };
         int r;
 

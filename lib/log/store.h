@@ -160,12 +160,16 @@ bool store_query_is_evicted(const struct store *s, const struct store_query *q);
 /* Like store_read(), but reads one extent of an object in the bucket, through the files of @io. All of the
  * offsets below q->limit_offset that have no row in it were removed. If @e is NULL, they all were.
  * An error ends the read, and is returned only if nothing was read before it.
+ * @may_lose: treat corruption as a lost range
  * Return: 1; 0 no batch matches; -EBADMSG a recorded lost range; -EILSEQ corruption; the errors of @io. */
 int store_read_object(struct io *io,
                       struct pack *p,
                       const struct pack_extent *e,
+                      bool may_lose,
                       const struct store_query *q,
                       struct store_result *result);
+/* The offset after the last slice, of which there must be one. */
+uint64_t store_result_next_offset(const struct store_result *result);
 void store_result_done(struct store_result *result);
 /* Returns the position of the first pack that may hold an offset of the partition from @offset on, or
  * n_packs. That pack has an extent of the partition, or is PACK_UNREADABLE. */

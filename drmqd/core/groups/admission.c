@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "batch/envelope.h"
+#include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/node/core.h"
@@ -297,6 +298,10 @@ static int start_job(struct admission *a, const struct group *g) {
                                    /* hint= */ NULL,
                                    &s->read) < 0)
                         return -ENOMEM;
+        /* A span that is not filled fails, and is planned again. */
+        for (size_t i = 0, n_bytes = 0; i < a->n_spans && n_bytes < JOB_BYTES_MAX; i++)
+                if (cold_fill(a->broker, a->shard, a->spans[i].read) > 0)
+                        n_bytes += log_read_bytes(a->spans[i].read);
         a->reading = new (struct flight, 1);
         if (!a->reading)
                 return -ENOMEM;

@@ -597,6 +597,15 @@ static bool lease_is_at_work(const struct lease *l) {
         return offsets_next_gap(&l->member->group->done, l->first) < l->next_offset;
 }
 
+void coordinator_extend_unsent(struct coordinator *c, struct member *m) {
+        MAP_FOREACH(&m->unsent, n) {
+                struct lease *l = CONTAINER_OF(n, struct lease, in_unsent);
+
+                if (!lease_is_at_work(l))
+                        coordinator_extend(c, l);
+        }
+}
+
 /* It does not even ask for it. Who is at other messages of the partition keeps them: he is slow, and
  * others may have what he has no room for. Else all that he has goes with him. */
 static void coordinator_miss(struct coordinator *c, struct member *m, usec_t now) {

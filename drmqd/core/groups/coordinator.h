@@ -111,6 +111,8 @@ void seats_on_conn_gone(struct list *seats);
 void seats_forget_absent(struct list *seats, size_t n_partitions);
 /* What was said of a lease counts from now on anew. */
 void coordinator_extend(struct coordinator *c, struct lease *l);
+/* The member has asked for its messages, but they cannot be read yet. Extends the leases that wait for that. */
+void coordinator_extend_unsent(struct coordinator *c, struct member *m);
 
 /* Call it before a delayed batch is proposed. If the feature level allows it, it first proposes the entry
  * that enables the delay index. If that fails, each group defers the batch on its own. */

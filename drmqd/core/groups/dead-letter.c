@@ -16,6 +16,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
+#include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/groups/letter.h"
@@ -469,7 +470,7 @@ void dead_letters_go_on(struct dead_letters *d) {
                            /* max_bytes= */ 1,
                            /* hint= */ NULL,
                            &d->read);
-        if (r < 0) {
+        if (r < 0 || cold_is_unavailable(cold_fill(d->broker, d->shard, d->read))) {
                 try_again(d);
                 return;
         }

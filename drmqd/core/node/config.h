@@ -98,6 +98,7 @@ struct broker_config {
         uint64_t log_max_bytes;
         usec_t log_max_age_usec;
         usec_t scrub_interval_usec;      /* 0: no scheduled passes */
+        uint64_t cold_cache_bytes;       /* 0: the default */
         uint64_t scrub_bytes_per_second; /* of a requested pass; 0: no limit */
         usec_t clean_within_usec;        /* this and the next three: struct cleaner_config */
         uint64_t compact_memory_bytes;

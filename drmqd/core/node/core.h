@@ -157,6 +157,8 @@ struct broker {
         struct mender *mender;        /* mend.c */
         struct scrubber *scrubber;    /* scrub.c */
         struct range_reads *range_reads;
+        struct cold_cache *cold_cache;     /* cold/cache.h */
+        struct cold_sampler *cold_sampler; /* cold/sample.h */
         struct ordered_coordinator *ordered;
         struct mirror_reports *mirror_reports; /* service/mirrors.h */
         struct zone_cache *zones;              /* service/schedule-times.h */

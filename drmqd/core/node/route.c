@@ -96,6 +96,11 @@ broker_unreadable(const struct broker *b, uint64_t partition_id, const struct lo
 
         if (error != DRMQ_ERROR_NONE)
                 return error;
+        /* Replicas cannot repair cold data, and only the catalog can say that it is lost. */
+        if (read && log_read_cold_result(read) != 0)
+                return log_read_cold_result(read) > 0 || log_read_cold_result(read) == -EBADMSG
+                               ? DRMQ_ERROR_DAMAGED
+                               : DRMQ_ERROR_BUSY;
         if (read) {
                 log_read_damage(read, &index, &next_good_offset);
                 begun_usec = log_read_begun_usec(read);

@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "batch/batch.h"
+#include "log/store.h"
 
 #define READ_BYTES ((size_t) 1 << 20)
 
@@ -77,6 +78,11 @@ static void take_result(struct loss_search *l, int r) {
         uint64_t index = UINT64_MAX, next_offset = 0;
         const bool is_bisecting = l->low < l->high;
 
+        if (r == -EREMOTE) { /* evicted messages do not depend on the Raft log */
+                l->low = MAX(l->offset + 1,
+                             store_evicted_offset(shard_log_store(l->shard->log), l->partition_id));
+                return;
+        }
         if (r > 0) {
                 size_t n;
                 const struct log_read_slice *slices = log_read_slices(l->read, &n);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reports the scrubber's progress and findings to clients. */
 #include "base/alloc.h"
+#include "drmqd/core/cold/sample.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub-internal.h"
 
@@ -69,6 +70,7 @@ void handle_scrub(struct request *r) {
         _cleanup_(mem_freep) struct rows *rows = NULL;
         struct broker *b = r->broker;
         struct scrubber *x = b->scrubber;
+        struct cold_sampler_status cold;
 
         if (!request_unpack(r, &drmq__proto__scrub_request__descriptor, (void **) &q))
                 return;
@@ -91,6 +93,9 @@ void handle_scrub(struct request *r) {
                 if (shard_is_damaged(b->shards[i]) &&
                     scrubber_n_corrupt(x, b->shards[i]->number) == 0)
                         (void) add_row(rows, b->shards[i]->number, b->shards[i]->dir);
+        cold = cold_sampler_status(b->cold_sampler);
+        for (size_t i = 0; i < cold.n_findings; i++)
+                (void) add_row(rows, cold.findings[i].shard, (char *) cold.findings[i].key);
         for (size_t i = x->n_corrupt_nodes; i > 0; i--)
                 if (!peers_is_up(b->peers, x->corrupt_nodes[i - 1]))
                         scrubber_on_ping(x, x->corrupt_nodes[i - 1], /* has_corruption= */ false);
@@ -104,10 +109,12 @@ void handle_scrub(struct request *r) {
         if (!x->stats.is_running && x->next_usec != USEC_INFINITY)
                 m.next_ms = io_wall_ms(b->io) +
                             (int64_t) (usec_sub(x->next_usec, io_now(b->io)) / USEC_PER_MSEC);
-        m.n_found = x->stats.n_found;
+        m.n_found = x->stats.n_found + cold.n_found;
         m.n_repaired = x->stats.n_repaired;
         if (x->error < 0)
                 m.failure = (char *) strerrordesc_np(-x->error);
+        else if (cold.failure)
+                m.failure = (char *) cold.failure;
         m.corruption = rows->pointers;
         m.n_corruption = rows->n;
         m.n_omitted = rows->n_omitted;

@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/cold/sample.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 
@@ -148,6 +149,7 @@ static void begin_pass(struct scrubber *x) {
         x->done_bytes = 0;
         x->total_bytes = stored_bytes(x->broker);
         x->error = 0;
+        cold_sampler_start(x->broker->cold_sampler, x->is_requested);
 }
 
 static void end_pass(struct scrubber *x) {
@@ -285,7 +287,7 @@ bool scrubber_is_busy(const struct scrubber *x) {
         LIST_FOREACH(&x->findings, f, struct finding, link)
                 if (f->is_fresh)
                         return true;
-        return x->is_requested;
+        return x->is_requested || cold_sampler_status(x->broker->cold_sampler).is_requested;
 }
 
 struct scrub_stats scrubber_stats(const struct scrubber *x) {

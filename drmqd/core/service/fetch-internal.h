@@ -4,6 +4,7 @@
 /* A fetch while it is under way: for fetch.c, which leads it through its stages, and fetch-member.c, which
  * says what a member of groups reads. */
 
+#include "drmqd/core/cold/read.h"
 #include "drmqd/core/service/service.h"
 
 enum fetch_stage {
@@ -22,7 +23,8 @@ struct fetch_item {
         enum drmq_error error;
         uint64_t next_good_offset;
         struct log_read *read;
-        uint64_t n_dead; /* instead of a read: this many messages from offset on are deleted */
+        uint64_t n_dead;  /* instead of a read: this many messages from offset on are deleted */
+        bool awaits_cold; /* its messages are evicted, and not in the cache */
         /* of a member */
         uint64_t group_id;
         uint64_t last; /* of the run that is read from offset on */
@@ -50,6 +52,8 @@ struct fetch {
         usec_t begun_usec; /* since when there is something to do for it: for metrics */
         bool is_due;       /* answer with what there is, even nothing */
         struct io_job job;
+        struct cold_waiter cold;
+        int cold_error; /* of the items that await cold data, a failure if any has failed; 0: none does */
         size_t max_bytes;
         size_t min_bytes;
         uint64_t appended_bytes; /* fetch_appended_bytes() when it last began to read */
@@ -72,6 +76,12 @@ static inline struct conn *fetch_conn(const struct fetch *f) {
         return f->request ? f->request->conn : NULL;
 }
 
+static inline char *fetch_error_text(const struct fetch_item *item) {
+        return (char *) (item->awaits_cold && item->error == DRMQ_ERROR_BUSY
+                                 ? COLD_UNAVAILABLE_TEXT
+                                 : drmq_error_text(item->error));
+}
+
 /* ---- Of members of groups ---- */
 
 struct group_want;
@@ -84,6 +94,8 @@ bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *s
 /* Nobody can read what comes next: its delivery has failed, and it is in nobody's way. Where that lasts
  * it dies, and is counted as lost (dead-letter.c). */
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item);
+/* Keeps the member's leases from expiring while the item awaits cold data. */
+void fetch_member_await_cold(struct fetch *f, struct fetch_item *item);
 /* Returns the name of the item's lease group, or NULL if it has none. */
 const char *fetch_member_group(const struct fetch *f, const struct fetch_item *item);
 /* Takes the item's read from the cache of batches, if that has the run. Returns whether it did. */

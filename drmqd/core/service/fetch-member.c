@@ -176,6 +176,14 @@ int fetch_member_cache_span(struct fetch *f, struct fetch_item *item) {
         return 1;
 }
 
+void fetch_member_await_cold(struct fetch *f, struct fetch_item *item) {
+        struct shard *s;
+        const struct lease *l = f->member != 0 ? member_lease(f, item, &s) : NULL;
+
+        if (l)
+                coordinator_extend_unsent(s->coordinator, l->member);
+}
+
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item) {
         struct shard *s;
         struct lease *l = member_lease(f, item, &s);
@@ -541,10 +549,7 @@ size_t fetch_member_fill_partitions(const struct fetch *f,
                         partitions[n - 1].why_paused = (char *) item->why_paused;
                 if (item->error == DRMQ_ERROR_NONE || partitions[n - 1].error)
                         continue;
-                error_init(errors + n - 1,
-                           f->broker,
-                           item->error,
-                           (char *) drmq_error_text(item->error));
+                error_init(errors + n - 1, f->broker, item->error, fetch_error_text(item));
                 error_set_leader(errors + n - 1,
                                  f->request,
                                  broker_shard_number(f->broker, item->partition_id));

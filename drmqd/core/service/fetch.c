@@ -19,6 +19,8 @@
  *  I3  What a fetch itself takes is charged to the requests, but to the polls while it is parked:
  *      who waits for messages, however many, keeps nobody's request out. Past that limit a fetch is
  *      answered with nothing instead of parked.
+ *  I4  Evicted messages that are not in the cache (cold/read.h) hold up no other partition. A fetch that has
+ *      nothing else waits for them, even past its time, and then reports a retriable error.
  *
  * What a member of groups reads, and what is left out of it, says fetch-member.c.
  */
@@ -61,6 +63,9 @@
 #define MEMBER_AHEAD_BYTES 4096u
 /* Who was sent to other replicas and is back so soon has found nothing there. */
 #define SENT_ON_USEC (1 * USEC_PER_SEC)
+
+/* I4 */
+#define COLD_WAIT_USEC (1 * USEC_PER_SEC)
 
 /* Where a fetch ended: there the next one begins, of the same reader or, where a group shares the partition,
  * of another member. */
@@ -115,6 +120,7 @@ static void fetch_free(struct fetch *f) {
         assert(!io_job_is_pending(&f->job));
 
         io_timer_cancel(f->broker->io, &f->timeout);
+        cold_waiter_cancel(&f->cold);
         for (size_t i = 0; i < f->n_items; i++) {
                 watch_cancel(&f->items[i].watch);
                 log_read_free(f->items[i].read);
@@ -181,10 +187,7 @@ static void fetch_fill_header(const struct fetch *f,
                 p->next_good_offset = item->next_good_offset;
                 p->is_cut_off = fetch_is_in_vain(f, item);
                 if (item->error != DRMQ_ERROR_NONE) {
-                        error_init(errors + n,
-                                   f->broker,
-                                   item->error,
-                                   (char *) drmq_error_text(item->error));
+                        error_init(errors + n, f->broker, item->error, fetch_error_text(item));
                         error_set_leader(errors + n,
                                          f->request,
                                          broker_shard_number(f->broker, item->partition_id));
@@ -511,6 +514,10 @@ static int fetch_item_watch(struct fetch *f, struct fetch_item *item) {
         return watches_add(&s->watches, &item->watch, item->partition_id, fetch_on_change);
 }
 
+static void fetch_on_cold(struct cold_waiter *w) {
+        fetch_try(CONTAINER_OF(w, struct fetch, cold));
+}
+
 static void fetch_park(struct fetch *f) {
         budget_release(&f->broker->fetches, f->charged_bytes);
         f->charged_bytes = 0;
@@ -523,6 +530,8 @@ static void fetch_park(struct fetch *f) {
         }
         f->is_poll = true; /* I3 */
         request_recharge(f->request, 0);
+        if (f->cold_error < 0)
+                cold_cache_wait(f->broker->cold_cache, &f->cold, fetch_on_cold);
         for (size_t i = 0; i < f->n_items; i++)
                 if (fetch_item_watch(f, f->items + i) < 0) {
                         f->is_due = true; /* cannot watch: answer with nothing now */
@@ -764,8 +773,37 @@ static void fetch_pass(struct fetch *f) {
 static void fetch_rewind(struct fetch *f) {
         f->at = 0;
         f->has_waited = false;
-        for (size_t i = 0; i < f->n_items; i++)
+        f->cold_error = 0;
+        for (size_t i = 0; i < f->n_items; i++) {
                 f->items[i].why_paused = NULL;
+                f->items[i].awaits_cold = false;
+        }
+}
+
+/* I4. Passes over the current item, whose read has failed with @error. */
+static void fetch_pass_cold(struct fetch *f, int error) {
+        struct fetch_item *item = f->items + f->at;
+
+        item->read = log_read_free(item->read);
+        item->awaits_cold = true;
+        if (f->cold_error != IO_BUCKET_FAILED)
+                f->cold_error = error;
+        if (f->cold.due_usec == 0)
+                f->cold.due_usec = usec_add(io_now(f->broker->io), COLD_WAIT_USEC);
+        fetch_member_await_cold(f, item);
+        fetch_pass(f);
+}
+
+/* I4. Returns whether the fetch has waited long enough for cold data. If so, those items get their error. */
+static bool fetch_gives_up_cold(struct fetch *f) {
+        if (f->cold_error == 0 || (io_now(f->broker->io) < f->cold.due_usec &&
+                                   !(f->is_due && f->cold_error == IO_BUCKET_FAILED)))
+                return false;
+
+        for (size_t i = 0; i < f->n_items; i++)
+                if (f->items[i].awaits_cold)
+                        f->items[i].error = DRMQ_ERROR_BUSY;
+        return true;
 }
 
 /* Reads item after item until there is enough, then answers. May hand over to a job and return. */
@@ -807,6 +845,12 @@ static void fetch_read(struct fetch *f) {
                                    hint_get(f->broker, item->partition_id, item->offset),
                                    &item->read);
                 if (r >= 0)
+                        r = cold_fill(f->broker, s, item->read);
+                if (cold_is_unavailable(r)) {
+                        fetch_pass_cold(f, r);
+                        continue;
+                }
+                if (r == 0)
                         r = f->n_reads++ < READS_IN_TURN_MAX
                                     ? log_read_run(item->read, /* may_block= */ false)
                                     : -EAGAIN;
@@ -828,7 +872,8 @@ static void fetch_read(struct fetch *f) {
                 fetch_member_drop_ended(f);
         if (f->n_slices > 0 && !has_news && !f->is_due && fetch_falls_short(f))
                 fetch_park(f);
-        else if (f->n_slices > 0 || has_news || f->is_due)
+        else if (f->n_slices > 0 || has_news || fetch_gives_up_cold(f) ||
+                 (f->is_due && f->cold_error == 0))
                 fetch_answer(f);
         else if (f->broker->stage != BROKER_SERVING)
                 fetch_refuse(f);
@@ -856,6 +901,7 @@ static void fetch_try(struct fetch *f) {
 
         for (size_t i = 0; i < f->n_items; i++)
                 watch_cancel(&f->items[i].watch);
+        cold_waiter_cancel(&f->cold);
         list_remove(&f->queue);
         if (f->stage == FETCH_PARKED)
                 f->begun_usec = io_now(f->broker->io); /* that it waited was its wish */

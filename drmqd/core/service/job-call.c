@@ -26,6 +26,7 @@ struct job_call *job_call_free(struct job_call *call) {
                 slice_done(&call->items[i].bytes);
         }
         list_remove(&call->link);
+        cold_waiter_cancel(&call->cold);
         log_read_free(call->read);
         message_free(call->message);
         return mem_free(call);
@@ -192,6 +193,28 @@ static void forget_deleted(struct job_call *call, const struct partition *p) {
                         item->presence = JOB_ABSENT;
 }
 
+static void on_cold(struct cold_waiter *w) {
+        struct job_call *call = CONTAINER_OF(w, struct job_call, cold);
+
+        call->read = log_read_free(call->read);
+        job_call_read(call);
+}
+
+/* Runs the read that has been prepared. */
+static void start_read(struct broker *b, struct job_call *call) {
+        const int r = cold_fill(b, call->shard, call->read);
+
+        call->shard = NULL; /* I2 */
+        if (cold_await(b, &call->cold, r, on_cold))
+                return;
+        if (cold_is_unavailable(r)) {
+                request_fail(call->request, DRMQ_ERROR_BUSY, "Try again: " COLD_UNAVAILABLE_TEXT);
+                job_call_free(call);
+                return;
+        }
+        io_submit(b->io, IO_LANE_READ, &call->job);
+}
+
 void job_call_read(struct job_call *call) {
         struct broker *b = call->request->broker;
         enum drmq_error error = broker_route(b, call->partition_id, &call->shard);
@@ -237,8 +260,7 @@ void job_call_read(struct job_call *call) {
                 job_call_free(call);
                 return;
         }
-        call->shard = NULL; /* I2 */
-        io_submit(b->io, IO_LANE_READ, &call->job);
+        start_read(b, call);
 }
 
 /* ---- Beginning ---- */

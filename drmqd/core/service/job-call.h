@@ -11,6 +11,7 @@
 
 #include "base/parse.h"
 #include "batch/batch.h"
+#include "drmqd/core/cold/read.h"
 #include "drmqd/core/service/service.h"
 #include "log/reader.h"
 
@@ -59,6 +60,7 @@ struct job_call {
         size_t read_bytes, kept_bytes;
         struct log_read *read;
         struct io_job job;
+        struct cold_waiter cold;
 
         struct shard *shard; /* I2 */
         struct group_ask ask;

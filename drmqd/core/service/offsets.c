@@ -2,6 +2,7 @@
 /* Offsets by position and by time. A search by time may have to read: on the loop as far as the
  * page cache goes, else in a job, one query after the other. */
 #include "base/alloc.h"
+#include "drmqd/core/cold/read.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -19,6 +20,7 @@ struct query {
         struct request *request; /* NULL: the client is gone, a job still runs */
         struct broker *broker;
         struct io_job job;
+        struct cold_waiter cold;
         struct log_read *read;
         struct timestamp_search search;     /* of the query at hand, if it is_started */
         Drmq__Proto__OffsetsRequest *asked; /* message_free() */
@@ -29,6 +31,7 @@ struct query {
         unsigned n_searches;     /* on the loop, since others had their turn */
         enum drmq_error refusal; /* of all of it; NONE: there is none */
         uint64_t refusing_shard;
+        bool lacks_cold; /* cold data is unavailable, so the whole request fails */
 };
 
 static struct query *query_free(struct query *q) {
@@ -37,6 +40,7 @@ static struct query *query_free(struct query *q) {
 
         assert(!io_job_is_pending(&q->job));
         list_remove(&q->all);
+        cold_waiter_cancel(&q->cold);
         log_read_free(q->read);
         timestamp_search_done(&q->search);
         message_free(q->asked);
@@ -86,7 +90,9 @@ static void query_answer(struct query *q) {
         struct request *r = TAKE_PTR(q->request);
 
         r->on_gone = NULL;
-        if (q->refusal != DRMQ_ERROR_NONE)
+        if (q->lacks_cold)
+                request_fail(r, DRMQ_ERROR_BUSY, "Try again: " COLD_UNAVAILABLE_TEXT);
+        else if (q->refusal != DRMQ_ERROR_NONE)
                 request_fail_of(r,
                                 q->refusing_shard,
                                 q->refusal,
@@ -117,7 +123,9 @@ static void query_on_read(struct query *q, int r) {
         struct shard *s;
         size_t n = 0;
 
-        if (r == -EBADMSG || r == -EIO)
+        if (cold_is_unavailable(r))
+                q->lacks_cold = true;
+        else if (r == -EBADMSG || r == -EIO)
                 query_refuse_unreadable(q);
         else if (r < 0)
                 query_refuse(q, drmq_error_from_errno(r));
@@ -140,6 +148,8 @@ static void query_on_read(struct query *q, int r) {
         q->at++;
 }
 
+static void query_on_cold(struct cold_waiter *w);
+
 /* Continues a search by timestamp. @r: the result of its last job. Return: as query_step(). */
 static int query_search(struct query *q, int r) {
         Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
@@ -148,6 +158,8 @@ static int query_search(struct query *q, int r) {
 
         if (error == DRMQ_ERROR_NONE && r >= 0)
                 r = timestamp_search_step(q->broker, s, &q->search);
+        if (error == DRMQ_ERROR_NONE && cold_await(q->broker, &q->cold, r, query_on_cold))
+                return 0;
         if (r > 0) {
                 io_submit(q->broker->io, IO_LANE_READ, &q->job);
                 return 0;
@@ -165,7 +177,7 @@ static int query_search(struct query *q, int r) {
         return 1;
 }
 
-/* Return: 1 the query at hand is answered; 0 it is in a job. */
+/* Return: 1 the query at hand is answered; 0 it is in a job, or awaits cold data. */
 static int query_step(struct query *q) {
         const Drmq__Proto__OffsetQuery *asked = q->asked->query[q->at];
         Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
@@ -205,6 +217,12 @@ static int query_step(struct query *q) {
                 r = shard_log_find_time(
                         s->log, asked->partition_id, asked->time_ms, next, &q->read);
                 if (r >= 0)
+                        r = cold_fill(q->broker, s, q->read);
+                if (cold_await(q->broker, &q->cold, r, query_on_cold)) {
+                        q->read = log_read_free(q->read);
+                        return 0;
+                }
+                if (r == 0)
                         r = q->n_searches++ < SEARCHES_IN_TURN_MAX
                                     ? log_read_run(q->read, /* may_block= */ false)
                                     : -EAGAIN;
@@ -234,10 +252,17 @@ static int query_step(struct query *q) {
 }
 
 static void query_go_on(struct query *q) {
-        while (q->at < q->n)
+        while (q->at < q->n && !q->lacks_cold)
                 if (query_step(q) == 0)
                         return;
         query_answer(q);
+}
+
+static void query_on_cold(struct cold_waiter *w) {
+        struct query *q = CONTAINER_OF(w, struct query, cold);
+
+        if (!q->search.is_started || query_search(q, 0) > 0)
+                query_go_on(q);
 }
 
 static void query_job_done(struct io_job *job, int r) {

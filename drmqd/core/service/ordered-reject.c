@@ -12,6 +12,7 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
+#include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/hooks.h"
@@ -299,6 +300,7 @@ void handle_ordered_reject(struct request *r) {
                 return;
         }
 
+        (void) cold_fill(r->broker, s, j->read); /* the job reports a failure */
         tp = state_topic_partition(broker_metadata_state(r->broker), q->partition_id);
         memcpy(j->topic, tp->topic->name, strlen(tp->topic->name) + 1);
         j->partition = tp->number;

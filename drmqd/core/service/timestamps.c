@@ -2,7 +2,7 @@
 #include "drmqd/core/service/timestamps.h"
 
 #include "base/alloc.h"
-#include "log/store.h"
+#include "drmqd/core/cold/read.h"
 
 #define SPAN_BYTES ((size_t) 4 << 20)
 /* Enough for half a terabyte. At the limit all spans are forgotten. */
@@ -68,14 +68,37 @@ static void remember_span(struct broker *b, const struct timestamp_search *t) {
         (void) map_insert(&b->timestamps->spans, k, &k->node, NULL); /* it overlaps none */
 }
 
+/* Moves past an evicted extent without a match. Returns whether it did. */
+static bool
+skip_cold(const struct partition *p, uint64_t evicted_offset, struct timestamp_search *t) {
+        const struct cold_extent *e = t->offset < evicted_offset && !t->reads_cold
+                                              ? cold_find(p, t->offset, PACK_KEY_OFFSET, t->offset)
+                                              : NULL;
+
+        if (!e || e->max_timestamp_ms >= t->time_ms ||
+            (t->wants_highest && e->first_offset < t->offset))
+                return false;
+
+        t->has_guessed |= t->wants_highest;
+        t->highest_ms = MAX(t->highest_ms, e->max_timestamp_ms);
+        t->offset = e->next_offset;
+        return true;
+}
+
 /* Moves past deleted messages and known spans without a match. Returns where the next read ends. */
-static uint64_t
-skip(const struct broker *b, const struct partition *p, struct timestamp_search *t) {
+static uint64_t skip(const struct broker *b,
+                     const struct shard *s,
+                     const struct partition *p,
+                     struct timestamp_search *t) {
+        const uint64_t evicted_offset = store_evicted_offset(shard_log_store(s->log), p->id);
+
         for (;;) {
                 const struct timestamp_span *span;
                 const struct offset_range *dead;
 
                 t->offset = partition_next_live(p, MAX(t->offset, p->first_offset));
+                if (skip_cold(p, evicted_offset, t))
+                        continue;
                 span = find_span(b, p->id, t->offset);
                 /* The highest timestamp of a span that is partly deleted may no longer exist. */
                 if (!span || span->first > t->offset || span->highest_ms >= t->time_ms ||
@@ -92,11 +115,38 @@ skip(const struct broker *b, const struct partition *p, struct timestamp_search 
         }
 }
 
-static void restart(const struct shard *s, struct timestamp_search *t, int64_t time_ms) {
+static void restart(struct timestamp_search *t, int64_t time_ms) {
         t->time_ms = time_ms;
         t->offset = 0;
-        if (!t->wants_highest && store_next_offset(shard_log_store(s->log), t->partition_id) > 0)
-                t->store = store_ref(shard_log_store(s->log));
+        t->must_search_store = !t->wants_highest;
+}
+
+static struct store_query query_of(const struct timestamp_search *t) {
+        return (struct store_query){
+                .partition_id = t->partition_id,
+                .what = PACK_KEY_TIMESTAMP,
+                .key = (uint64_t) t->time_ms,
+                .limit_offset = t->end_offset,
+                .max_bytes = 1,
+        };
+}
+
+/* Skips the evicted batches that are too old. If all are, prepares the search of the store. */
+static int search_cold(struct broker *b, const struct shard *s, struct timestamp_search *t) {
+        _cleanup_(store_result_done) struct store_result result = {};
+        struct store *store = shard_log_store(s->log);
+        const struct store_query q = query_of(t);
+        const int r = store_query_is_evicted(store, &q) ? cold_read(b, s, &q, &result) : 0;
+
+        if (r < 0)
+                return r;
+
+        t->must_search_store = false;
+        if (r > 0)
+                t->offset = result.slices[0].base_offset;
+        else if (store_next_offset(store, t->partition_id) > 0)
+                t->store = store_ref(store);
+        return 0;
 }
 
 /* Only the event loop may look at the aborted ranges. Return: 1; -ENOMEM. */
@@ -123,6 +173,7 @@ static int hide_aborted(const struct state *state, struct timestamp_search *t) {
 int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t) {
         const struct partition *p = state_partition(s->state, t->partition_id);
         uint64_t limit;
+        int r;
 
         if (t->stage == TIMESTAMP_HIDING)
                 return hide_aborted(s->state, t);
@@ -132,10 +183,13 @@ int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_se
                 t->io = b->io;
                 t->now_ms = clock_is_sure(&b->clock) ? clock_now_ms(&b->clock) : 0;
                 t->found_ms = t->highest_ms = -1;
-                restart(s, t, t->wants_highest ? INT64_MAX : t->time_ms);
+                restart(t, t->wants_highest ? INT64_MAX : t->time_ms);
         }
         if (t->found_ms >= 0)
                 return 0;
+        r = t->must_search_store ? search_cold(b, s, t) : 0;
+        if (r < 0)
+                return r;
         if (t->store)
                 return 1;
         if (t->span_bytes >= SPAN_BYTES / 2) {
@@ -143,10 +197,16 @@ int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_se
                 t->span_bytes = 0;
         }
 
-        limit = p ? skip(b, p, t) : 0;
+        limit = p ? skip(b, s, p, t) : 0;
         if (t->offset >= limit && t->wants_highest && t->highest_ms >= 0) {
                 t->wants_highest = false;
-                restart(s, t, t->highest_ms);
+                restart(t, t->highest_ms);
+                return timestamp_search_step(b, s, t);
+        }
+        if (t->offset >= limit && t->has_guessed && !t->wants_highest && !t->reads_cold) {
+                t->reads_cold = t->wants_highest = true;
+                t->highest_ms = -1;
+                restart(t, INT64_MAX);
                 return timestamp_search_step(b, s, t);
         }
         if (t->offset >= limit) {
@@ -157,24 +217,20 @@ int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_se
                 t->span = (struct timestamp_span){ t->offset, t->offset, -1 };
                 t->span_bytes = 0;
         }
-        return shard_log_read(s->log, t->partition_id, t->offset, limit, SPAN_BYTES, NULL, &t->read)
-                       ?: 1;
+        r = shard_log_read(s->log, t->partition_id, t->offset, limit, SPAN_BYTES, NULL, &t->read);
+        if (r >= 0)
+                r = cold_fill(b, s, t->read);
+        return r < 0 ? r : 1;
 }
 
 /* Skips the stored batches that are too old. */
 static int search_store(struct timestamp_search *t) {
         _cleanup_(store_result_done) struct store_result result = {};
-        const int r = store_read(t->io,
-                                 t->store,
-                                 &(struct store_query){
-                                         .partition_id = t->partition_id,
-                                         .what = PACK_KEY_TIMESTAMP,
-                                         .key = (uint64_t) t->time_ms,
-                                         .limit_offset = t->end_offset,
-                                         .max_bytes = 1,
-                                 },
-                                 &result);
+        struct store_query q = query_of(t);
+        int r;
 
+        q.skips_evicted = true;
+        r = store_read(t->io, t->store, &q, &result);
         t->offset =
                 r > 0 ? result.slices[0].base_offset : store_next_offset(t->store, t->partition_id);
         return MIN(r, 0);

@@ -8,6 +8,8 @@
  * them, a span of a few megabytes at a time. The node remembers the highest timestamp of each span
  * that it has read, and later searches skip the spans that cannot match.
  *
+ * For evicted messages, the catalog has the highest timestamp of each extent (state/cold.h).
+ *
  * Transaction markers and aborted messages never match.
  */
 
@@ -28,6 +30,10 @@ struct timestamp_search {
         bool is_started;
         int64_t now_ms;
         int64_t highest_ms;
+        bool must_search_store; /* and the evicted messages, before any span is read */
+        /* A highest timestamp from the catalog may be that of a marker, or of an aborted message. If no message
+         * has it, the search starts over and reads the extents. */
+        bool has_guessed, reads_cold;
         struct store *store;
         struct log_read *read; /* after an error, the read that failed; may be NULL */
         struct timestamp_span {
@@ -40,7 +46,7 @@ struct timestamp_search {
 };
 
 /* Call it first, and again after each timestamp_search_run() that has succeeded.
- * Return: 1 run the search in a job; 0 it has ended; -ENOMEM. */
+ * Return: 1 run the search in a job; 0 it has ended; errors of cold_read(), after which it may be repeated. */
 int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t);
 /* Blocks. Return: 0; errors as log_read_run(). */
 int timestamp_search_run(struct timestamp_search *t);

@@ -37,6 +37,7 @@ struct cleaner {
         struct store *next;
         struct store_rules rules;
         uint64_t rules_index; /* the state had applied this entry */
+        bool has_evicted;     /* next has higher evicted offsets than the store */
         uint64_t step_bytes;
         uint64_t *kept; /* ids of the retired packs that a sweep leaves */
         size_t n_kept;

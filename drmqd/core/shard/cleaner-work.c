@@ -55,6 +55,7 @@ static usec_t note_result(struct cleaner *c, int error) {
 
 static bool start(struct cleaner *c, const struct cleaner_task *t) {
         c->work = *t;
+        c->work.may_evict = true;
         cleaner_start(c, &c->work);
         return true;
 }
@@ -341,7 +342,8 @@ static int survey_commit(struct cleaner_task *t, struct store *next) {
                     store_replace(next, i - 1, 1, NULL) < 0)
                         return -ENOMEM;
         }
-        return next->n_packs < n_before || shard_log_store(c->shard->log)->has_bad_copy;
+        return next->n_packs < n_before || c->has_evicted ||
+               shard_log_store(c->shard->log)->has_bad_copy;
 }
 
 static void survey_done(struct cleaner_task *t, int error) {

@@ -43,19 +43,24 @@ void cleaner_note_failure(struct cleaner *c, int error) {
         c->status.error = error;
 }
 
-static int add_rule(struct store_rules *rules, const struct partition *p) {
+static int add_rule(struct store_rules *rules, const struct partition *p, bool may_evict) {
+        const uint64_t evicted_offset = may_evict ? p->cold.local_offset : 0;
+        const uint64_t first = MAX(p->first_offset, evicted_offset);
         int r;
 
         r = store_rules_add_partition(rules, p->id, p->policy.purge_offset);
-        if (r >= 0)
-                r = store_rules_add_range(rules, 0, p->first_offset);
+        if (r < 0)
+                return r;
+        rules->rules[rules->n_rules - 1].evicted_offset = evicted_offset;
+        r = store_rules_add_range(rules, 0, first);
         for (size_t i = 0; i < p->policy.n_dead && r >= 0; i++)
-                r = store_rules_add_range(rules, p->policy.dead[i].first, p->policy.dead[i].end);
+                r = store_rules_add_range(
+                        rules, MAX(p->policy.dead[i].first, first), p->policy.dead[i].end);
         return r;
 }
 
 /* The same decisions as state_batch_fate(). */
-static int copy_rules(const struct state *state, struct store_rules *rules) {
+static int copy_rules(const struct state *state, bool may_evict, struct store_rules *rules) {
         int r;
 
         rules->expiry_horizon_ms = state->policies.expiry_horizon_ms;
@@ -67,7 +72,7 @@ static int copy_rules(const struct state *state, struct store_rules *rules) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
 
                 if (p->id != PARTITION_OUTCOMES)
-                        r = add_rule(rules, p);
+                        r = add_rule(rules, p, may_evict);
         }
         return r;
 }
@@ -103,7 +108,8 @@ void cleaner_start(struct cleaner *c, struct cleaner_task *t) {
         c->rules_index = s->state->index;
         r = store_copy(shard_log_store(s->log), &c->next);
         if (r >= 0)
-                r = copy_rules(s->state, &c->rules);
+                r = copy_rules(s->state, t->may_evict, &c->rules);
+        c->has_evicted = r >= 0 && store_rules_evict(&c->rules, c->next);
         if (r >= 0 && t->begin)
                 r = t->begin(t, c->next, &c->rules);
         if (r < 0)
@@ -116,6 +122,7 @@ static void save_when_synced(struct cleaner *c) {
         struct shard *s = c->shard;
 
         c->phase = CLEANER_SYNCING;
+        (void) store_rules_evict(&c->rules, c->next); /* an adoption has raised the end offsets */
         if (!grow(c->retired,
                   c->n_retired_allocated,
                   c->n_retired + shard_log_store(s->log)->n_packs))

@@ -12,6 +12,8 @@
  *     flush     if deleted messages have waited in the Raft log for half of log.clean_within, close the
  *               segment and take checkpoints, so that it can be adopted
  *
+ * For these tasks, messages below a partition's local offset (state/cold.h) count as deleted.
+ *
  * Each change to the store is a task. Other modules, such as compaction and repair, submit their own.
  *
  *  I1  One task runs at a time, and nothing else changes the store, except an installation.
