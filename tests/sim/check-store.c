@@ -72,9 +72,8 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
         for (uint64_t offset = partition_next_live(p, 0);
              offset < store_next_offset(store, p->id);) {
                 _cleanup_(store_result_done) struct store_result result = { 0 };
-                const struct store_query q = {
-                        p->id, PACK_KEY_OFFSET, offset, UINT64_MAX, 1U << 20U
-                };
+                const struct store_query q = { p->id,      PACK_KEY_OFFSET, offset,
+                                               UINT64_MAX, 1U << 20U,       false };
 
                 if (store_read(s->io, store, &q, &result) <= 0)
                         return offset;
