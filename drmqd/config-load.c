@@ -163,7 +163,8 @@ static int try_value(const struct config_key *k, const char *value) {
 }
 
 /* Quotes and a trailing comment are dropped, unless the value is valid with them. A path is, and a
- * node may already have its data there, so the path stays as written and gets a warning. */
+ * node may already have its data there, so the path stays as written and gets a warning. That does
+ * not apply to [cold], which no release has read in that way. */
 static int
 read_value(struct file_reader *f, const struct config_key *k, const struct ini_line *line) {
         _cleanup_(mem_freep) char *place = mem_asprintf("%s:%u", f->name, line->number);
@@ -178,7 +179,7 @@ read_value(struct file_reader *f, const struct config_key *k, const struct ini_l
         r = ini_cut_quotes(plain) || has_comment ? try_value(k, line->value) : -EINVAL;
         if (r == -ENOMEM)
                 return r;
-        if (r < 0)
+        if (r < 0 || strncmp(k->name, "cold.", strlen("cold.")) == 0)
                 return assign(f->config, k, plain, f->source, place, f->name, f->notes);
 
         r = config_notes_add(f->notes,

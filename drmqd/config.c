@@ -12,6 +12,8 @@
 #include "drmqd/config-listeners.h"
 #include "log/shard-log.h"
 #include "loop/stream-threads.h"
+#include "s3/s3.h"
+#include "s3/url.h"
 #include "state/cluster.h"
 #include "state/keys.h"
 
@@ -214,6 +216,19 @@ const struct config_key config_keys[] = {
         { "auth.metrics_token_file", CONFIG_FILENAME, MEMBER(metrics_token_file), 0, 0, "none", false,
           "bearer token that may read the metrics", {} },
 
+        { "cold.url", CONFIG_URL, MEMBER(cold.url), 0, 0, "none", false,
+          "the bucket or directory for cold data", {} },
+        { "cold.region", CONFIG_NAME, MEMBER(cold.region), 1, 63, "us-east-1", false,
+          "region of the bucket", {} },
+        { "cold.credentials_file", CONFIG_FILENAME, MEMBER(cold.credentials_file), 0, 0, "none", false,
+          "keys for the bucket, in the format of AWS's credentials file", {} },
+        { "cold.profile", CONFIG_NAME, MEMBER(cold.profile), 1, 128, "default", false,
+          "section of the credentials file", {} },
+        { "cold.ca_file", CONFIG_FILENAME, MEMBER(cold.ca_file), 0, 0, "the system's CAs", false,
+          "the CAs that sign the certificate of the bucket's service", {} },
+        { "cold.timeout", CONFIG_DURATION, MEMBER(cold.timeout_usec), 100 * USEC_PER_MSEC, USEC_PER_HOUR, "30s", false,
+          "timeout for a stalled request to the bucket", {} },
+
         { "metrics.partitions", CONFIG_COUNT, MEMBER(broker.metrics_partitions),
           0, METRICS_PARTITIONS_MAX, "1000", false,
           "maximum number of partitions with their own metric series", {} },
@@ -227,7 +242,7 @@ static_assert(ELEMENTSOF(config_keys) <= CONFIG_KEYS_MAX, "each key has an origi
 void config_init(struct config *c) {
         assert(c);
 
-        *c = (struct config){ .log_level = LOG_INFO };
+        *c = (struct config){ .log_level = LOG_INFO, .cold.timeout_usec = S3_TIMEOUT_USEC };
         broker_config_init(&c->broker);
 }
 
@@ -257,6 +272,11 @@ void config_done(struct config *c) {
         c->tls.client_ca_file = mem_free(c->tls.client_ca_file);
         c->tls.node_ca_file = mem_free(c->tls.node_ca_file);
         c->tls.advertise = mem_free(c->tls.advertise);
+        c->cold.url = mem_free(c->cold.url);
+        c->cold.region = mem_free(c->cold.region);
+        c->cold.credentials_file = mem_free(c->cold.credentials_file);
+        c->cold.profile = mem_free(c->cold.profile);
+        c->cold.ca_file = mem_free(c->cold.ca_file);
         for (size_t i = 0; i < config_n_keys; i++) {
                 c->origins[i].where = mem_free(c->origins[i].where);
                 c->pending[i] = mem_free(c->pending[i]);
@@ -338,6 +358,8 @@ char *config_key_describe(const struct config_key *k) {
                 return mem_strdup("a directory");
         case CONFIG_FILENAME:
                 return mem_strdup("a file");
+        case CONFIG_URL:
+                return mem_strdup("a URL");
         case CONFIG_ADDRESS:
                 return mem_strdup("HOST:PORT or unix:PATH");
         case CONFIG_LISTENERS:
@@ -367,8 +389,14 @@ char *config_key_describe(const struct config_key *k) {
 
 char *config_key_complain(const struct config_key *k, const char *value, int error) {
         _cleanup_(mem_freep) char *wanted = config_key_describe(k);
+        struct io_bucket_error problem;
+        struct s3_url url;
 
         assert(value);
+
+        /* A URL is not quoted, because it could contain a password. */
+        if (k->type == CONFIG_URL && s3_url_parse(value, /* endpoint= */ NULL, &url, &problem) < 0)
+                return mem_asprintf("%s: %s", k->name, problem.text);
 
         return wanted ? mem_asprintf("\"%s\" is %s for %s: it takes %s (default %s)",
                                      value,
@@ -400,6 +428,14 @@ static int set_string(char **s, const char *value) {
         mem_free(*s);
         *s = copy;
         return 0;
+}
+
+static int set_url(char **s, const char *value) {
+        struct io_bucket_error error;
+        struct s3_url url;
+
+        return s3_url_parse(value, /* endpoint= */ NULL, &url, &error) < 0 ? -EINVAL
+                                                                           : set_string(s, value);
 }
 
 static int set_address(char **s, const char *value) {
@@ -618,6 +654,7 @@ static void set_default(struct config *c, const struct config_key *k) {
         case CONFIG_NAME:
         case CONFIG_PATH:
         case CONFIG_FILENAME:
+        case CONFIG_URL:
         case CONFIG_ADDRESS:
         case CONFIG_LISTENERS:
         case CONFIG_PEERS:
@@ -677,6 +714,9 @@ int config_assign(struct config *c,
         case CONFIG_FILENAME:
                 r = set_string(member, value);
                 break;
+        case CONFIG_URL:
+                r = set_url(member, value);
+                break;
         case CONFIG_ADDRESS:
                 r = set_address(member, value);
                 break;
@@ -732,6 +772,7 @@ char *config_format(const struct config *c, const struct config_key *k) {
         case CONFIG_NAME:
         case CONFIG_PATH:
         case CONFIG_FILENAME:
+        case CONFIG_URL:
         case CONFIG_ADDRESS:
         case CONFIG_LISTENERS:
         case CONFIG_PEERS:

@@ -31,6 +31,7 @@ enum config_type {
         CONFIG_NAME,     /* from here to CONFIG_ASKED: a char *, NULL where nothing is said */
         CONFIG_PATH,
         CONFIG_FILENAME,
+        CONFIG_URL, /* of a bucket: s3/s3.h */
         CONFIG_ADDRESS,
         CONFIG_LISTENERS, /* drmqd/config-listeners.h */
         /* these two are lists, parted by commas: what is assigned is added */
@@ -98,6 +99,10 @@ struct config {
                 char *advertise;
                 bool requires_certificate;
         } tls;
+        struct {
+                char *url, *region, *credentials_file, *profile, *ca_file;
+                usec_t timeout_usec;
+        } cold;
         uint64_t sector_bytes; /* 0: ask the device */
 
         /* The core's part. Its names are set by the shell when it opens the broker. */

@@ -16,6 +16,7 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "drmqd/auth-files.h"
+#include "drmqd/bucket.h"
 #include "drmqd/certificates.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-listeners.h"
@@ -47,6 +48,7 @@ struct shell {
         struct broker_setting *settings; /* what the broker tells of the configuration */
         struct secret secret;
         struct certificates certificates;
+        struct io_bucket *bucket;
         struct broker_peer *nodes; /* that the configuration names */
         size_t n_nodes;
         bool is_open; /* other machines can reach it */
@@ -83,6 +85,7 @@ static void shell_done(struct shell *s) {
         if (s->loop)
                 io_timer_cancel(io_loop_io(s->loop), &s->watchdog_timer);
         io_loop_free(s->loop);
+        s3_close(s->bucket);
         certificates_done(&s->certificates);
 }
 
@@ -533,6 +536,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         };
         b.tracer = &s->tracer;
         io_loop_io(s->loop)->sector_bytes = (uint32_t) c->sector_bytes;
+        io_loop_io(s->loop)->bucket = s->bucket;
 
         r = broker_new(io_loop_io(s->loop), &b, &broker_events, s, &s->broker, &what);
         if (r == -ECANCELED) {
@@ -616,6 +620,8 @@ static int shell_start(struct shell *s) {
                                       s->config,
                                       getenv("CREDENTIALS_DIRECTORY"),
                                       s->secret.n > 0);
+        if (r == EX_OK)
+                r = bucket_open(s->config, &s->bucket);
         if (r != EX_OK)
                 return r;
 
@@ -687,6 +693,7 @@ int shell_check(const struct config *c) {
         _cleanup_(auth_files_done) struct auth_files files = {};
         struct broker_config unused;
         _cleanup_(certificates_done) struct certificates certificates = {};
+        _cleanup_(s3_closep) struct io_bucket *bucket = NULL;
         const char *names[LISTEN_MAX];
         char *texts[LISTEN_MAX] = {};
         bool is_open;
@@ -701,6 +708,8 @@ int shell_check(const struct config *c) {
         if (r == EX_OK)
                 r = certificates_open(
                         &certificates, c, getenv("CREDENTIALS_DIRECTORY"), secret.n > 0);
+        if (r == EX_OK)
+                r = bucket_open(c, &bucket);
         for (; r == EX_OK && n < c->n_listen; n++) {
                 names[n] = texts[n] = format_address(c->listen + n);
                 if (!names[n])

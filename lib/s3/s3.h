@@ -13,6 +13,8 @@
 
 #include "io/bucket.h"
 
+#define S3_TIMEOUT_USEC (30 * USEC_PER_SEC)
+
 /* Only the URL is required. */
 struct s3_config {
         const char *url;
@@ -24,7 +26,7 @@ struct s3_config {
         /* Used if there is no credentials file. Without them, requests are not signed. */
         const char *access_key, *secret_key, *session_token;
         const char *ca_file; /* default: the system's CAs */
-        usec_t timeout_usec; /* how long a request may make no progress; default: 30 seconds */
+        usec_t timeout_usec; /* how long a request may make no progress; default: S3_TIMEOUT_USEC */
 };
 
 /* For tools: fills in what is unset from AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, AWS_REGION,
