@@ -78,7 +78,7 @@ _drmqctl() {
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --min-compaction-lag= --max-compaction-lag= --max-message-bytes= --timestamps= --timestamp-before= --timestamp-after= \
                         --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
-                        --replicas= --rack-aware --data-dir= --accept-loss --wait --auto --progress --partition= --delay= --reason= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
+                        --replicas= --rack-aware --data-dir= --accept-loss --force --wait --auto --progress --partition= --delay= --reason= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --transactional-id= --expires= --label= --read= --write= \
                         --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
                         --produce= --consume= --requests= --connections= \
@@ -89,7 +89,7 @@ _drmqctl() {
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq schedules transactions whoami users acl tokens quota connections log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq schedules mirrors transactions whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume
@@ -129,6 +129,12 @@ _drmqctl() {
                 ;;
         'schedules list' | 'schedules pause' | 'schedules resume' | 'schedules run' | 'schedules remove')
                 _drmq_offer "$(_drmq_ask drmqctl schedules list)"
+                ;;
+        mirrors)
+                _drmq_offer list promote
+                ;;
+        'mirrors promote'*)
+                _drmq_offer "$(_drmq_ask drmqctl mirrors list)"
                 ;;
         transactions)
                 _drmq_offer list describe abort

@@ -69,6 +69,7 @@ _arguments -C -s -S \
         '--label=[tokens create\: a note for tokens list]:text: ' \
         '--read=[tokens create\: it can only read TOPIC]:topic: ' \
         '--write=[tokens create\: it can only write to TOPIC]:topic: ' \
+        '--force[mirrors promote\: even if messages may be missing]' \
         '--cron=[schedules add\: fire at these times]:cron: ' \
         '--zone=[schedules add\: time zone of --cron (default UTC)]:zone: ' \
         '--every=[schedules add\: fire at this interval]:every: ' \
@@ -117,6 +118,7 @@ first)
                 'acl:list, allow, revoke'
                 'tokens:list, create, revoke'
                 'schedules:list, add, pause, resume, run, remove'
+                'mirrors:list, promote'
                 'transactions:list, describe, abort'
                 'quota:list, set, remove'
                 'connections:list who is connected, on all nodes'
@@ -248,6 +250,15 @@ rest)
                                 'resume:continue a schedule with its next occurrence'
                                 'run:append the message of a schedule now'
                                 'remove:remove a schedule'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        mirrors)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'list:list mirrored topics with their source, state and lag'
+                                'promote:stop mirroring topics, and accept writes'
                         )
                         _describe verb verbs
                 fi

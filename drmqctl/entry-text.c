@@ -444,6 +444,9 @@ static void describe_admin(struct entry_text *t, char *line, size_t n_line) {
         case ADMIN_GROUP_CONFIG:
                 describe_group_config(b, line, n_line);
                 break;
+        case ADMIN_MIRROR:
+                describe_mirror(b, line, n_line);
+                break;
         case ADMIN_SCHEDULE:
                 describe_schedule(b, t->node, line, n_line);
                 break;
@@ -869,6 +872,9 @@ static void describe_group(struct entry_text *t, char *line, size_t n_line) {
         case GROUP_OP_SCHEDULE:
         case GROUP_OP_UNSCHEDULE:
                 describe_schedule_status(b, op == GROUP_OP_SCHEDULE, line, n_line);
+                break;
+        case GROUP_OP_MIRROR:
+                describe_mirror_operation(b, t->node, line, n_line);
                 break;
         case GROUP_OP_QUEUE:
                 describe_queue(b, line, n_line);

@@ -32,3 +32,9 @@ bool entry_text_next(struct entry_text *t, char *line, size_t n_line);
 
 /* entry-text-transactions.c: the rest of a GROUP_OP_TRANSACTION. */
 void describe_transaction(struct entry_text *t, char *line, size_t n_line);
+/* entry-text-mirrors.c: the rest of an ADMIN_MIRROR, and of a GROUP_OP_MIRROR. */
+void describe_mirror(struct byte_reader *b, char *line, size_t n_line);
+void describe_mirror_operation(struct byte_reader *b,
+                               const struct offline_node *node,
+                               char *line,
+                               size_t n_line);

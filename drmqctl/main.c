@@ -13,6 +13,7 @@
 #include "drmqctl/balance.h"
 #include "drmqctl/groups-alter.h"
 #include "drmqctl/jobs.h"
+#include "drmqctl/mirrors.h"
 #include "drmqctl/quotas.h"
 #include "drmqctl/dedup.h"
 #include "drmqctl/schedules.h"
@@ -27,6 +28,7 @@ enum {
         ARG_PARTITIONS,
         ARG_IF_NOT_EXISTS,
         ARG_YES,
+        ARG_FORCE,
         ARG_AT,
         ARG_TIMEOUT,
         ARG_SHARD,
@@ -271,6 +273,7 @@ static const struct option_spec options[] = {
           "quota set: requests, such as 500/s, or none",
           true },
         { ARG_QUOTA_CONNECTIONS, "connections", "N", "quota set: connections, or none", true },
+        { ARG_FORCE, "force", NULL, "mirrors promote: even if messages may be missing", true },
         { ARG_SCHEDULE_CRON,
           "cron",
           "EXPRESSION",
@@ -331,6 +334,7 @@ static const int group_alter_options[] = { ARG_RATE,          ARG_GROUP_CONCURRE
                                            ARG_GROUP_PER_KEY, ARG_GROUP_LEASE,
                                            ARG_GROUP_TRIES,   ARG_GROUP_BACKOFF,
                                            ARG_GROUP_BREAKER, 0 };
+static const int promote_options[] = { ARG_FORCE, 0 };
 static const int schedule_options[] = { ARG_SCHEDULE_CRON,     ARG_SCHEDULE_ZONE,
                                         ARG_SCHEDULE_EVERY,    ARG_SCHEDULE_KEY,
                                         ARG_SCHEDULE_VALUE,    ARG_SCHEDULE_HEADER,
@@ -868,6 +872,24 @@ static const struct verb verbs[] = {
           "remove a schedule",
           schedules_remove,
           .example = "schedules remove nightly" },
+        { "mirrors list",
+          "",
+          0,
+          0,
+          NULL,
+          "list mirrored topics with their source, state and lag",
+          mirrors_list,
+          .example = "mirrors list" },
+        { "mirrors promote",
+          "TOPIC...",
+          1,
+          VERB_ANY,
+          promote_options,
+          "stop mirroring topics, and accept writes",
+          mirrors_promote,
+          .example = "mirrors promote orders",
+          .details = "A running drmq-mirror must confirm that the source has nothing more. "
+                     "TOPIC may be a pattern, such as 'orders*'." },
         { "transactions list",
           "",
           0,
@@ -1170,6 +1192,9 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_IF_NOT_EXISTS:
                 arg_view.if_not_exists = true;
+                return 0;
+        case ARG_FORCE:
+                arg_view.force = true;
                 return 0;
         case ARG_YES:
                 arg_view.yes = true;

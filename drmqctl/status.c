@@ -179,6 +179,22 @@ static void find_stuck_schedules(drmq_client *client, struct findings *f) {
                              n_stuck == 1 ? "" : "s");
 }
 
+static void find_failing_mirrors(drmq_client *client, struct findings *f) {
+        const struct drmq_mirror *all;
+        size_t n, n_failing = 0;
+
+        if (f->health != CLUSTER_HEALTHY || drmq_mirrors_list(client, &all, &n) < 0)
+                return;
+        for (size_t i = 0; i < n; i++)
+                n_failing += all[i].problem[0] != '\0';
+        if (n_failing > 0)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "%zu mirror%s not being copied (see drmqctl mirrors list)",
+                             n_failing,
+                             n_failing == 1 ? " is" : "s are");
+}
+
 /* Returns "healthy", "degraded: node 3 is down, …" or "no quorum: …" as a new string, or NULL. */
 static char *describe_state(const struct findings *f, bool is_screen) {
         static const char *const names[] = {
@@ -398,6 +414,7 @@ int status_show(char **args, size_t n_args, void *userdata) {
                 return r;
         find_corrupt_nodes(v->client, &s.findings);
         find_stuck_schedules(v->client, &s.findings);
+        find_failing_mirrors(v->client, &s.findings);
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");

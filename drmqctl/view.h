@@ -12,7 +12,7 @@ struct view {
         drmq_client *client;
         enum output_form form;
         uint32_t n_partitions; /* --partitions; 0: not given */
-        bool if_not_exists, yes;
+        bool if_not_exists, yes, force;
         struct topic_settings settings; /* --retention and the like */
         const char *before;             /* --before; NULL: not given */
         const char *at;                 /* --at; NULL: not given */

@@ -305,6 +305,30 @@ groups:
           description: >-
             Run "drmqctl schedules list" for the reasons.
 
+      - alert: DrmqMirrorStopped
+        expr: min by (cluster, topic) (drmq_mirror_healthy{job="drmq"}) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-mirror-that-lags-or-has-stopped
+          summary: >-
+            Mirrored topic {{ $labels.topic }} is not being copied.
+          description: >-
+            Run "drmqctl mirrors list" for the reason.
+
+      - alert: DrmqMirrorLagging
+        expr: |-
+          max by (cluster, topic) (drmq_mirror_lag_seconds{job="drmq"}) > 60
+          unless min by (cluster, topic) (drmq_mirror_healthy{job="drmq"}) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-mirror-that-lags-or-has-stopped
+          summary: >-
+            Mirrored topic {{ $labels.topic }} is more than a minute behind its source.
+          description: >-
+            A failover now would lose the newer messages. Run "drmqctl mirrors list" to see whether it is catching up.
+
       - alert: DrmqDeadLetters
         expr: |-
           sum by (cluster, group, topic) (drmq_group_dead_total{job="drmq"})

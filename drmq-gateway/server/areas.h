@@ -26,6 +26,7 @@
         X(jobs) \
         X(consumer_groups) \
         X(schedules) \
+        X(mirrors) \
         X(sqs) \
         X(openapi) \
         /* end */

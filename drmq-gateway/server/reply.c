@@ -207,6 +207,7 @@ unsigned http_status_of_errno(int error) {
         case EALREADY:
         case ENOBUFS:
         case EMFILE:
+        case ETXTBSY:
                 return 409;
         case EMSGSIZE:
                 return 413;

@@ -44,6 +44,7 @@
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
+#include "drmqd/core/service/mirrors.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/scheduler.h"
@@ -288,6 +289,7 @@ static void on_settle(struct broker *b) {
                 return; /* nothing is answered any more */
 
         topics_settle(b);
+        mirror_reports_settle(b);
         watch_settle(b);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
@@ -829,6 +831,8 @@ int broker_new(struct io *io,
 
         r = ordered_coordinator_new(b, kafka_prefers_range, &b->ordered);
         if (r >= 0)
+                r = mirror_reports_new(&b->mirror_reports);
+        if (r >= 0)
                 r = balancer_new(b, config, &b->balancer);
         if (r >= 0)
                 r = transaction_service_new(b, &b->transactions);
@@ -930,6 +934,7 @@ struct broker *broker_free(struct broker *b) {
         b->cold_cache = cold_cache_free(b->cold_cache);
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
+        b->mirror_reports = mirror_reports_free(b->mirror_reports);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
         quorum_done(b);

@@ -59,10 +59,12 @@
         X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \
         X(STABLE_INCLUSIVE, "stable-inclusive")     /* a fetch reads the last stable offset too */ \
         X(ABORTED_SUPERSEDES, "aborted-supersedes") /* an aborted value supersedes a key */        \
-        X(EVICT_EARLY, "evict-early")       /* data is evicted before its upload is committed */   \
-        X(SWEEP_CURRENT, "sweep-current")   /* the sweep deletes objects of the current term */    \
-        X(OUTAGE_AS_GAP, "outage-as-gap")   /* a failed cold read counts as deleted messages */    \
-        X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
+        X(EVICT_EARLY, "evict-early")         /* data is evicted before its upload is committed */ \
+        X(SWEEP_CURRENT, "sweep-current")     /* the sweep deletes objects of the current term */  \
+        X(OUTAGE_AS_GAP, "outage-as-gap")     /* a failed cold read counts as deleted messages */  \
+        X(MIRROR_APPLIED, "mirror-applied")   /* a mirror's offset ignores entries in flight */    \
+        X(MIRROR_UNFENCED, "mirror-unfenced") /* a mirror may append after a promotion */          \
+        X(KEEP_CHRONICLE, "keep-chronicle")   /* what a node remembers is not freed */
 
 enum bug {
         BUG_NONE,

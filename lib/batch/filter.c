@@ -110,3 +110,63 @@ int batch_filter(const struct batch_view *v,
         h.max_timestamp_ms = be64_of((uint64_t) max_ms);
         return seal(&h, plain, size, context, ret);
 }
+
+/* The iterator has checked that the varint ends. */
+static const uint8_t *skip_varint(const uint8_t *p) {
+        while (*p++ & 0x80)
+                ;
+        return p;
+}
+
+/* Copies the record from @p up to @end, with another offset delta. */
+static void
+write_record(struct byte_writer *w, const uint8_t *p, const uint8_t *end, uint64_t delta) {
+        const uint8_t *attributes = skip_varint(p), *old_delta = skip_varint(attributes + 1);
+        const uint8_t *key = skip_varint(old_delta);
+        size_t length = (size_t) (old_delta - attributes) + 1 + (size_t) (end - key);
+
+        for (uint64_t zigzag = 2 * delta; zigzag >= 0x80; zigzag >>= 7)
+                length++;
+        byte_writer_uleb(w, 2 * length);
+        byte_writer_bytes(w, attributes, (size_t) (old_delta - attributes));
+        byte_writer_uleb(w, 2 * delta);
+        byte_writer_bytes(w, key, (size_t) (end - key));
+}
+
+int batch_cut_front(const struct batch_view *v, int32_t n, struct slice *ret) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        _cleanup_(buf_unrefp) struct buf *plain = NULL;
+        int64_t max_ms = INT64_MIN;
+        uint32_t n_records = 0;
+        struct batch_header h;
+        struct record record;
+        int r;
+
+        assert(n >= 0 && n <= v->last_offset_delta);
+
+        *ret = (struct slice){ 0 };
+        r = open_batch(&it, v, /* context= */ NULL);
+        if (r < 0)
+                return r;
+        for (const uint8_t *p = it.p; (r = batch_iterator_next(&it, &record)) > 0; p = it.p)
+                if (it.offset_delta >= n) {
+                        write_record(&w, p, it.p, (uint64_t) (it.offset_delta - n));
+                        max_ms = MAX(max_ms, record.timestamp_ms);
+                        n_records++;
+                }
+        if (r < 0 || n_records == 0)
+                return r;
+        plain = w.failed ? NULL : buf_new(BATCH_HEADER_BYTES + w.size);
+        if (!plain)
+                return -ENOMEM;
+
+        memcpy(plain->data + BATCH_HEADER_BYTES, w.data, w.size);
+        memcpy(&h, v->data, sizeof(h));
+        h.base_offset = be64_of((uint64_t) (v->base_offset + n));
+        h.last_offset_delta = be32_of((uint32_t) (v->last_offset_delta - n));
+        h.n_records = be32_of(n_records);
+        h.max_timestamp_ms = be64_of((uint64_t) max_ms);
+        r = seal(&h, plain, BATCH_HEADER_BYTES + w.size, /* context= */ NULL, ret);
+        return MIN(r, 0);
+}

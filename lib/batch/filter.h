@@ -28,3 +28,8 @@ int batch_filter(const struct batch_view *v,
                  struct codec_context *context,
                  const struct batch_selector *selector,
                  struct slice *ret);
+
+/* Makes a batch of the records after the first @n offsets of @v, which has more than @n. The new batch begins @n offsets
+ * later. If no record is left, @ret is empty.
+ * Return: 0; -EBADMSG the batch cannot be decoded; -ENOMEM. */
+int batch_cut_front(const struct batch_view *v, int32_t n, struct slice *ret);

@@ -591,6 +591,8 @@ static int append_settings(struct writer_log *l, const struct topic *t) {
 
         topic_draft_init(&d, t);
         topic_draft_write(&w, t->name, /* t= */ NULL, &d);
+        if (t->mirror)
+                mirror_write(&w, t->name, t->partitions[0]->id, /* old= */ NULL, t->mirror);
         return w.size > 0 || w.failed ? append_admin(l, &w, t->created_ms) : 0;
 }
 
@@ -896,6 +898,23 @@ static int append_operations(struct writer_log *l, struct byte_writer *w) {
         return r;
 }
 
+/* Before the messages, each gate admits the mirror, so that its gaps and groups are applied as they were. At the end,
+ * those of promoted topics get their value. */
+static int append_gates(struct writer_log *l, const struct state *messages, bool is_end) {
+        struct byte_writer w = {};
+
+        MAP_FOREACH(&messages->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                if (is_end ? p->mirror_gate == GATE_WRITERS : p->mirror_gate != GATE_NONE)
+                        mirror_write_op(
+                                &w, MIRROR_OP_GATE, p->id, is_end ? GATE_WRITERS : GATE_MIRROR);
+                if (is_end && p->mirror_gate != GATE_NONE && p->first_offset > 0)
+                        mirror_write_op(&w, MIRROR_OP_START, p->id, p->first_offset);
+        }
+        return w.size > 0 || w.failed ? append_operations(l, &w) : 0;
+}
+
 static int append_index_priorities(struct writer_log *l) {
         struct byte_writer w = {};
 
@@ -1003,9 +1022,17 @@ static int append_positions(struct writer_log *l, const struct state *messages) 
                 const struct position *p = CONTAINER_OF(n, struct position, by_key);
                 const char *metadata = position_metadata(messages, p->group, p->partition_id);
 
-                byte_writer_string(&w, p->group);
-                byte_writer_uleb(&w, p->partition_id);
-                byte_writer_uleb(&w, p->offset);
+                if (p->is_mirrored)
+                        mirror_write_group(&w,
+                                           p->partition_id,
+                                           &(struct mirror_group){ .name = p->group,
+                                                                   .offset = p->offset,
+                                                                   .metadata = "" });
+                else {
+                        byte_writer_string(&w, p->group);
+                        byte_writer_uleb(&w, p->partition_id);
+                        byte_writer_uleb(&w, p->offset);
+                }
                 if (metadata[0])
                         position_metadata_write(&w, p->group, p->partition_id, metadata);
                 position_extras_write(&w,
@@ -1254,6 +1281,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         c.messages = messages;
         r = messages->groups.has_priorities ? append_index_priorities(&l) : 0;
         if (r >= 0)
+                r = append_gates(&l, messages, /* is_end= */ false);
+        if (r >= 0)
                 r = salvage_store(&c, &l);
         while (r >= 0 && (r = walk_next(c.walk, &e)) > 0) {
                 /* A running daemon may have moved the missing entries to the store (I2). */
@@ -1293,6 +1322,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         r = append_deletions(&l, messages);
         if (r >= 0)
                 r = append_positions(&l, messages);
+        if (r >= 0)
+                r = append_gates(&l, messages, /* is_end= */ true);
         if (r >= 0)
                 r = append_schedule_statuses(&l, messages);
         if (r >= 0)

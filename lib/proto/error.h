@@ -70,7 +70,7 @@
         X(53, NO_COORDINATOR, EAGAIN, true, "the transaction coordinator is not available")        \
         X(54, OFFSET_PENDING, EAGAIN, true, "an open transaction is committing the offset")        \
         X(55, BUCKET, EINVAL, false, "the bucket for cold data cannot be used")                    \
-        X(56, MIRRORED, EROFS, false, "the topic is a mirror until drmqctl mirrors promote")       \
+        X(56, MIRRORED, ETXTBSY, false, "the topic is a mirror until drmqctl mirrors promote")     \
         X(57, NOT_MIRRORING, ESTALE, false, "the topic is not being mirrored from this source")    \
         X(58, WRONG_OFFSET, EILSEQ, false, "the partition does not end at the expected offset")
 

@@ -50,6 +50,8 @@ int group_get(struct state *s,
               uint64_t offset,
               unsigned flags,
               struct group **ret);
+/* Ends all leases, and continues at @offset. The caller touches the group. */
+void group_reset(struct group *g, uint64_t offset);
 /* Makes all new messages ready. @pending: of delays_pending(). Returns 0 or -ENOMEM. */
 int group_take_new(struct group *g, struct offsets *pending);
 /* Makes the delayed runs that are due at @time_ms ready. */

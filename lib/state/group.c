@@ -1007,6 +1007,7 @@ static int apply_join(struct state *s, struct byte_reader *b, bool is_share) {
         m->name = TAKE_PTR(name);
         m->window = (uint32_t) MIN(window, (uint64_t) GROUP_WINDOW_MAX);
         m->has_departed = false;
+        g->flags &= ~(unsigned) GROUP_MIRRORED;
         list_remove(&m->vacant);
         lease_ms =
                 configured(g, GROUP_CONFIGURED_LEASE, is_share, lease_ms, GROUP_LEASE_MS_DEFAULT);
@@ -1286,8 +1287,9 @@ void group_write_change(struct byte_writer *w,
         byte_writer_uleb(w, offset);
 }
 
-static void group_reset(struct group *g, uint64_t offset) {
+void group_reset(struct group *g, uint64_t offset) {
         group_clear(g);
+        g->flags &= ~(unsigned) GROUP_MIRRORED;
         g->n_resets++;
         g->n_recent = g->n_recent_dead = 0;
         g->first_offset = g->next_offset =
@@ -1410,6 +1412,8 @@ int groups_apply_op(struct state *s, struct byte_reader *b) {
                 return group_limits_apply(s, b) ?: groups_tell(&s->groups, GROUP_DONE);
         case GROUP_OP_QUEUE:
                 return groups_tell_or_fail(&s->groups, queue_apply_rules(s, b));
+        case GROUP_OP_MIRROR:
+                return mirror_apply_group_op(s, b);
         case GROUP_OP_SCHEDULE:
                 return schedule_apply_status(s, b);
         case GROUP_OP_UNSCHEDULE:

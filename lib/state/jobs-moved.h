@@ -24,6 +24,15 @@ int jobs_each_moved(
         const struct jobs *js,
         int (*each)(uint64_t partition_id, uint64_t offset, const char *group, void *userdata),
         void *userdata);
+/* Likewise for one partition. */
+int jobs_each_moved_of(const struct jobs *js,
+                       uint64_t partition_id,
+                       int (*each)(uint64_t offset, const char *group, void *userdata),
+                       void *userdata);
+bool job_has_moved(const struct jobs *js,
+                   uint64_t partition_id,
+                   uint64_t offset,
+                   const char *group);
 
 /* Returns the first offset from @offset on that is cancelled or has moved, or UINT64_MAX. */
 uint64_t jobs_next_skipped(const struct group *g, uint64_t offset);

@@ -174,6 +174,33 @@ int jobs_each_moved(
         return r;
 }
 
+int jobs_each_moved_of(const struct jobs *js,
+                       uint64_t partition_id,
+                       int (*each)(uint64_t offset, const char *group, void *userdata),
+                       void *userdata) {
+        const struct set_key key = { partition_id, MARK_MOVED, 0, "" };
+        int r = 0;
+
+        for (struct mark_set *set = set_of(map_find_ge(&js->sets, &key));
+             set && set->key.partition_id == partition_id;
+             set = set_of(map_next(&set->by_key)))
+                for (uint64_t at = 0;
+                     r >= 0 && (at = offsets_next(&set->offsets, at)) != UINT64_MAX;
+                     at++)
+                        r = each(at, set->group_name, userdata);
+        return r;
+}
+
+bool job_has_moved(const struct jobs *js,
+                   uint64_t partition_id,
+                   uint64_t offset,
+                   const char *group) {
+        const struct set_key key = { partition_id, MARK_MOVED, 0, group };
+        struct mark_set *set = set_of(map_find(&js->sets, &key));
+
+        return set && offsets_has(&set->offsets, offset);
+}
+
 void jobs_forget(const struct group *g, enum job_mark kind) {
         (void) unmark(g, kind, 0, UINT64_MAX); /* removing all needs no memory */
 }

@@ -54,6 +54,8 @@ static const struct section sections[] = {
           transaction_dependencies_decode },
         { 29, queues_are_used, queues_encode, queues_decode },
         { 31, limited_tokens_are_used, limited_tokens_encode, limited_tokens_decode },
+        { 32, mirrors_are_used, mirrors_encode, mirrors_decode },
+        { 33, mirror_gates_are_used, mirror_gates_encode, mirror_gates_decode },
         { 34, cold_is_used, cold_encode, cold_decode },
         { 0 },
 };

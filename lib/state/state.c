@@ -122,6 +122,8 @@ static void topic_free(struct state *s, struct topic *t) {
         map_remove(&s->topics, &t->by_name);
         list_remove(&t->policy.by_change);
         mem_free(t->policy.configs);
+        s->n_mirrors -= t->mirror != NULL;
+        mem_free(t->mirror);
         mem_free(t->partitions);
         mem_free(t->name);
         mem_free(t);
@@ -339,16 +341,18 @@ static void position_free(struct state *s, struct position *p) {
         mem_free(p);
 }
 
-static int
-position_set(struct state *s, const char *group, uint64_t partition_id, uint64_t offset) {
+int state_set_position(struct state *s, const char *group, uint64_t partition_id, uint64_t offset) {
         struct partition_key key = { .partition_id = partition_id, .group = group };
         struct map_node *n = map_find(&s->positions, &key);
         struct position *p;
 
         policies_touch(s, state_partition(s, partition_id));
         if (n) {
-                CONTAINER_OF(n, struct position, by_key)->offset = offset;
-                position_metadata_clear(s, CONTAINER_OF(n, struct position, by_key));
+                p = CONTAINER_OF(n, struct position, by_key);
+                p->offset = offset;
+                p->is_mirrored = false;
+                p->committed_ms = s->time_ms;
+                position_metadata_clear(s, p);
                 return 0;
         }
 
@@ -364,6 +368,7 @@ position_set(struct state *s, const char *group, uint64_t partition_id, uint64_t
 
         p->partition_id = partition_id;
         p->offset = offset;
+        p->committed_ms = s->time_ms;
         (void) map_insert(&s->positions, &key, &p->by_key, NULL); /* not there: looked above */
         return 0;
 }
@@ -463,7 +468,7 @@ static int apply_position(struct state *s, const char *group, struct byte_reader
         if (b->failed)
                 return byte_reader_result(b);
         transactions_on_position(s, group, id);
-        return groups_find(&s->groups, id, group) ? 0 : position_set(s, group, id, offset);
+        return groups_find(&s->groups, id, group) ? 0 : state_set_position(s, group, id, offset);
 }
 
 int state_apply_pending_position(struct state *s, const uint8_t *operations, size_t n) {
@@ -483,7 +488,7 @@ int state_apply_pending_position(struct state *s, const uint8_t *operations, siz
         if (groups_find(&s->groups, id, group))
                 return 0;
 
-        r = position_set(s, group, id, offset);
+        r = state_set_position(s, group, id, offset);
         while (r >= 0 && byte_reader_left(&b) > 0) {
                 const uint8_t name_size = byte_reader_u8(&b), op = byte_reader_u8(&b);
 
@@ -668,6 +673,8 @@ static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_m
                 return group_config_apply(s, b);
         if (op == ADMIN_SCHEDULE)
                 return schedule_apply(s, b);
+        if (op == ADMIN_MIRROR)
+                return mirror_apply(s, b);
         if (op == ADMIN_TRANSACTION_SLOT)
                 return transactions_apply_slot(s, b);
         if (op == ADMIN_CALL)
@@ -1040,7 +1047,7 @@ static int decode_positions(struct state *s, struct byte_reader *b) {
 
                 if (b->failed)
                         return byte_reader_result(b);
-                r = position_set(s, group, partition_id, offset);
+                r = state_set_position(s, group, partition_id, offset);
                 if (r < 0)
                         return r;
         }

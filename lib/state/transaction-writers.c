@@ -172,14 +172,15 @@ int transactions_on_batch(struct state *s, struct partition *p, const struct bat
         struct transaction_writer *w;
         struct open_range *x;
 
-        if (!batch_is_transactional(v)) {
+        /* The gaps of a mirror are counted like the markers that many of them replace. */
+        if (!batch_is_transactional(v) && (v->n_records > 0 || p->mirror_gate == GATE_NONE)) {
                 p->transactions.n_trailing = 0;
                 return 0;
         }
         p->transactions.is_used = true;
         p->transactions.n_hidden += n;
         p->transactions.n_trailing += n;
-        if (batch_is_control(v))
+        if (batch_is_control(v) || !batch_is_transactional(v))
                 return 0;
 
         w = transaction_find_writer(s, v->producer_id);

@@ -488,6 +488,45 @@ tests:
               description: >-
                 Run "drmqctl schedules list" for the reasons.
 
+  - name: DrmqMirrorStopped
+    interval: 1m
+    input_series:
+      - {series: 'drmq_mirror_healthy{job="drmq",cluster="bad",instance="bad:9092",topic="orders"}', values: 0x10}
+      - {series: 'drmq_mirror_healthy{job="drmq",cluster="good",instance="good:9092",topic="orders"}', values: 1x10}
+    alert_rule_test:
+      - {alertname: DrmqMirrorStopped, eval_time: 1m, exp_alerts: []}
+      - alertname: DrmqMirrorStopped
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", topic: "orders"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-mirror-that-lags-or-has-stopped
+              summary: >-
+                Mirrored topic orders is not being copied.
+              description: >-
+                Run "drmqctl mirrors list" for the reason.
+
+  - name: DrmqMirrorLagging
+    interval: 1m
+    input_series:
+      - {series: 'drmq_mirror_lag_seconds{job="drmq",cluster="bad",instance="bad:9092",topic="orders"}', values: 90x10}
+      - {series: 'drmq_mirror_healthy{job="drmq",cluster="bad",instance="bad:9092",topic="orders"}', values: 1x10}
+      - {series: 'drmq_mirror_lag_seconds{job="drmq",cluster="good",instance="good:9092",topic="orders"}', values: 2x10}
+      - {series: 'drmq_mirror_lag_seconds{job="drmq",cluster="stopped",instance="stopped:9092",topic="orders"}', values: 90x10}
+      - {series: 'drmq_mirror_healthy{job="drmq",cluster="stopped",instance="stopped:9092",topic="orders"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: DrmqMirrorLagging, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqMirrorLagging
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", topic: "orders"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-mirror-that-lags-or-has-stopped
+              summary: >-
+                Mirrored topic orders is more than a minute behind its source.
+              description: >-
+                A failover now would lose the newer messages. Run "drmqctl mirrors list" to see whether it is catching up.
+
   - name: DrmqDeadLetters
     interval: 1m
     input_series:

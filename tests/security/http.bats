@@ -70,6 +70,8 @@ GET /consumer-groups/{group}/topics/{topic}/jobs 403 200
 POST /consumer-groups/{group}/topics/{topic}/jobs/run 403 200 {"jobs":["0:0"]}
 POST /topics/{topic}/jobs/cancel 403 200 {"jobs":["0:0"]}
 POST /schedules/{schedule} 403 201 {"topic":"orders-2","every":"1h"}
+GET /mirrors 200 200
+POST /mirrors/{topic}/promote 403 400
 GET /schedules 200 200
 GET /schedules/{schedule} 404 200
 POST /schedules/{schedule}/pause 404 204

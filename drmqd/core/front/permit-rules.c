@@ -196,7 +196,7 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
         const struct topic *with = state_topic(metadata(k), t->with);
 
         return k->conn->broker->auto_create && t->n_setting == 0 && t->replicas == 0 &&
-               !t->is_rack_aware &&
+               !t->is_rack_aware && !t->mirror &&
                (with ? t->partitions <= with->n_partitions : t->if_missing && t->partitions == 0);
 }
 
@@ -459,6 +459,65 @@ void check_schedule_change(struct check *k, const void *message) {
                 need_partition(k, RIGHT_DESCRIBE, q->schedule->partition_id);
 }
 
+void check_mirrors(struct check *k, const void *message) {
+        const Drmq__Proto__MirrorsRequest *q = message;
+
+        for (size_t i = 0; i < q->n_topic; i++)
+                need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, q->topic[i]);
+}
+
+void check_mirror_report(struct check *k, const void *message) {
+        const Drmq__Proto__MirrorReportRequest *q = message;
+
+        for (size_t i = 0; i < q->n_report; i++)
+                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->report[i]->topic);
+}
+
+void check_mirror_change(struct check *k, const void *message) {
+        const Drmq__Proto__MirrorChangeRequest *q = message;
+
+        for (size_t i = 0; i < q->n_change; i++)
+                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->change[i]->topic);
+}
+
+void check_mirror_fence(struct check *k, const void *message) {
+        const Drmq__Proto__MirrorFenceRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_partition(k, RIGHT_MANAGE, q->partition_id[i]);
+}
+
+void check_mirror_append(struct check *k, const void *message) {
+        const struct mirror_slice *rows = (const struct mirror_slice *) k->table.data;
+
+        (void) message;
+        for (size_t i = 0; i < k->table.size / sizeof(*rows); i++) {
+                need_partition(k, RIGHT_MANAGE, le64_get(rows[i].partition_id));
+                need_partition(k, RIGHT_WRITE, le64_get(rows[i].partition_id));
+        }
+}
+
+void check_mirror_read(struct check *k, const void *message) {
+        const Drmq__Proto__MirrorReadRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                need_partition(k, RIGHT_READ, q->partition_id[i]);
+}
+
+void check_mirror_sync(struct check *k, const void *message) {
+        const Drmq__Proto__MirrorSyncRequest *q = message;
+
+        for (size_t i = 0; i < q->n_partition; i++) {
+                const Drmq__Proto__MirrorPartition *p = q->partition[i];
+
+                need_partition(k, RIGHT_MANAGE, p->partition_id);
+                if (p->n_cancelled > 0 || p->n_moved > 0)
+                        need_partition(k, RIGHT_WRITE, p->partition_id);
+                for (size_t n = 0; n < p->n_group; n++)
+                        need_group(k, RIGHT_READ, p->group[n]->name, p->partition_id);
+        }
+}
+
 void check_clean(struct check *k, const void *message) {
         if (((const Drmq__Proto__CleanRequest *) message)->start)
                 deny_operation(k, "start the cluster's cleaner");
@@ -627,6 +686,22 @@ void describe_schedule_change(const struct broker *b, const void *message, char 
         if (q->schedule && (unsigned) q->action < ELEMENTSOF(verbs))
                 (void) snprintf(
                         dest, n, "%s schedule \"%.249s\"", verbs[q->action], q->schedule->name);
+}
+
+void describe_mirror_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        static const char *const verbs[] = {
+                [DRMQ__PROTO__MIRROR_ACTION__MIRROR_STOP] = "stop mirroring",
+                [DRMQ__PROTO__MIRROR_ACTION__MIRROR_RESUME] = "resume mirroring",
+                [DRMQ__PROTO__MIRROR_ACTION__MIRROR_ADOPT] = "mirror into",
+                [DRMQ__PROTO__MIRROR_ACTION__MIRROR_PROMOTE] = "promote",
+                [DRMQ__PROTO__MIRROR_ACTION__MIRROR_FORCE] = "force the promotion of",
+                [DRMQ__PROTO__MIRROR_ACTION__MIRROR_OPEN] = "finish the promotion of",
+        };
+        const Drmq__Proto__MirrorChangeRequest *q = message;
+
+        (void) b;
+        if (q->n_change > 0 && (size_t) q->action < ELEMENTSOF(verbs) && verbs[q->action])
+                describe_topics(verbs[q->action], q->change[0]->topic, q->n_change, dest, n);
 }
 
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n) {

@@ -18,6 +18,7 @@
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/clean.h"
 #include "drmqd/core/service/group-alter.h"
+#include "drmqd/core/service/mirrors.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/scheduler.h"
 #include "drmqd/core/service/service.h"
@@ -176,14 +177,36 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .descriptor = MESSAGE(schedule_change), .check = check_schedule_change,
                 .describe = describe_schedule_change },
 
-        /* Mirrors */
-        [FRAME_MIRRORS] = { .name = "mirrors" },
-        [FRAME_MIRROR_REPORT] = { .name = "mirror_report" },
-        [FRAME_MIRROR_CHANGE] = { .name = "mirror_change" },
-        [FRAME_MIRROR_FENCE] = { .name = "mirror_fence" },
-        [FRAME_MIRROR_APPEND] = { .name = "mirror_append" },
-        [FRAME_MIRROR_READ] = { .name = "mirror_read" },
-        [FRAME_MIRROR_SYNC] = { .name = "mirror_sync" },
+        /* Mirrors. The listing has only the topics that the client may see. */
+        [FRAME_MIRRORS] = {
+                .name = "mirrors", .client = handle_mirrors,
+                .what = "list mirrors", .role = ROLE_USER,
+                .descriptor = MESSAGE(mirrors), .check = check_mirrors },
+        [FRAME_MIRROR_REPORT] = {
+                .name = "mirror_report", .client = handle_mirror_report,
+                .what = "mirror topics", .role = ROLE_USER,
+                .descriptor = MESSAGE(mirror_report), .check = check_mirror_report },
+        [FRAME_MIRROR_CHANGE] = {
+                .name = "mirror_change", .client = handle_mirror_change,
+                .what = "change mirrors", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(mirror_change), .check = check_mirror_change,
+                .describe = describe_mirror_change },
+        [FRAME_MIRROR_FENCE] = {
+                .name = "mirror_fence", .client = handle_mirror_fence,
+                .what = "change mirrors", .role = ROLE_USER,
+                .descriptor = MESSAGE(mirror_fence), .check = check_mirror_fence },
+        [FRAME_MIRROR_APPEND] = {
+                .name = "mirror_append", .client = handle_mirror_append, .stages = HELD_HANDING_OVER,
+                .what = "mirror topics", .role = ROLE_USER,
+                .check = check_mirror_append },
+        [FRAME_MIRROR_READ] = {
+                .name = "mirror_read", .client = handle_mirror_read,
+                .what = "read topics for a mirror", .role = ROLE_USER,
+                .descriptor = MESSAGE(mirror_read), .check = check_mirror_read },
+        [FRAME_MIRROR_SYNC] = {
+                .name = "mirror_sync", .client = handle_mirror_sync,
+                .what = "mirror groups", .role = ROLE_USER,
+                .descriptor = MESSAGE(mirror_sync), .check = check_mirror_sync },
 
         /* The state of the cluster. Clients need it to find leaders. Metrics are filtered. */
         [FRAME_STATUS] = {

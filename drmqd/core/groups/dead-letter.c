@@ -22,6 +22,7 @@
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 
 /* Where something is in the way (no topic yet, a full disk) it is tried again after this. */
@@ -228,9 +229,10 @@ find_partition(struct dead_letters *d, const char *group, uint64_t partition_id,
                         t->partitions[(source->number + i) % t->n_partitions];
 
                 if (tp->shard == d->shard->number)
-                        return tp->id;
+                        return mirror_rejects_writers(d->broker, tp->id) ? 0 : tp->id;
         }
-        make_topic(d, g, name, source->topic);
+        if (!topic_is_mirrored(t))
+                make_topic(d, g, name, source->topic);
         return 0;
 }
 
@@ -244,6 +246,19 @@ static uint64_t find_target(struct dead_letters *d, struct group *g) {
 
 uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id) {
         return find_partition(d, group, partition_id, /* g= */ NULL);
+}
+
+const char *
+dead_letters_mirror(const struct dead_letters *d, const char *group, uint64_t partition_id) {
+        const struct state *metadata = broker_metadata_state(d->broker);
+        const struct topic_partition *source = state_topic_partition(metadata, partition_id);
+        const struct group *g = groups_find(&d->shard->state->groups, partition_id, group);
+        char name[DEAD_LETTER_NAME_SIZE];
+        const struct topic *t =
+                source ? state_topic(metadata, target_name(d, group, g, source->topic, name))
+                       : NULL;
+
+        return topic_is_mirrored(t) ? t->name : NULL;
 }
 
 /* ---- The message ---- */

@@ -27,5 +27,8 @@ void dead_letters_go_on(struct dead_letters *d);
 /* For an ordered group: returns the partition of this shard that takes the dead letters of @partition_id. If
  * there is none yet, it returns 0 and begins to create it. */
 uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id);
+/* Returns the name of the group's dead-letter topic if that is a mirror, which takes no letters. Otherwise NULL. */
+const char *
+dead_letters_mirror(const struct dead_letters *d, const char *group, uint64_t partition_id);
 /* We lead no more. */
 void dead_letters_stop(struct dead_letters *d);

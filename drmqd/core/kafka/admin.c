@@ -44,6 +44,7 @@ static enum kafka_error change_error(enum drmq_error error, enum kafka_error inv
         case DRMQ_ERROR_TOO_MANY:
         case DRMQ_ERROR_TOO_LARGE:
         case DRMQ_ERROR_NOT_PERMITTED:
+        case DRMQ_ERROR_MIRRORED:
                 return KAFKA_POLICY_VIOLATION;
         case DRMQ_ERROR_UNKNOWN_TYPE:
                 return KAFKA_UNSUPPORTED_VERSION;

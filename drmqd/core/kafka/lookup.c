@@ -190,6 +190,8 @@ enum kafka_error kafka_partition_error(enum drmq_error error) {
         case DRMQ_ERROR_KEY_REQUIRED:
         case DRMQ_ERROR_COMPACTED:
                 return KAFKA_INVALID_RECORD;
+        case DRMQ_ERROR_MIRRORED:
+                return KAFKA_POLICY_VIOLATION;
         case DRMQ_ERROR_TOO_LARGE:
                 return KAFKA_MESSAGE_TOO_LARGE;
         case DRMQ_ERROR_BAD_TIMESTAMP:

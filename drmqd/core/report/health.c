@@ -10,6 +10,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/report-transactions.h"
+#include "drmqd/core/service/mirrors.h"
 #include "raft/membership.h"
 #include "state/shortfall.h"
 
@@ -224,6 +225,17 @@ static bool find_stuck_schedules(const struct broker *b, const struct reason *wh
         return n > 0 && explain(why, "%" PRIu64 " schedule%s cannot fire", n, n == 1 ? "" : "s");
 }
 
+/* It names no topic, because /health needs no login. */
+static bool find_failing_mirrors(const struct broker *b, const struct reason *why) {
+        struct mirror_status status;
+        uint64_t n = 0;
+
+        for (const struct topic *t = NULL; (t = mirror_next_status(b, t, &status));)
+                n += status.problem[0] != '\0';
+        return n > 0 &&
+               explain(why, "%" PRIu64 " mirror%s not being copied", n, n == 1 ? " is" : "s are");
+}
+
 static bool find_overdue_transaction(const struct broker *b, const struct reason *why) {
         return transactions_count_overdue(b) > 0 &&
                explain(why,
@@ -250,7 +262,7 @@ static bool find_degradation(const struct broker *b, const struct reason *why) {
                     find_lagging_member(b, b->shards[i], why))
                         return true;
         return find_shortfall(b, why) || find_stuck_schedules(b, why) ||
-               find_overdue_transaction(b, why);
+               find_overdue_transaction(b, why) || find_failing_mirrors(b, why);
 }
 
 enum broker_condition broker_condition(const struct broker *b, char *dest, size_t n_dest) {

@@ -16,6 +16,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/exposition.h"
+#include "drmqd/core/report/report-mirrors.h"
 #include "drmqd/core/report/users.h"
 #include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
@@ -928,6 +929,7 @@ static int report_all(struct report *r) {
         report_logs(r);
         report_states(r);
         report_schedules(&r->e, r->broker);
+        report_mirrors(&r->e, r->broker);
         report_transactions(&r->e, r->broker);
         k = report_groups(&r->e, r->broker);
         if (k < 0)

@@ -47,6 +47,7 @@ struct fetch {
         uint64_t member;  /* of groups; 0: it reads by offsets */
         bool accepts_excerpts;
         bool is_uncommitted;
+        bool with_envelopes;
         enum fetch_stage stage;
         struct io_timer timeout;
         usec_t begun_usec; /* since when there is something to do for it: for metrics */

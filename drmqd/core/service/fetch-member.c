@@ -31,6 +31,11 @@ static bool has_expired(const struct fetch_item *item, const struct log_read_sli
                (item->skips_empty && slice->batch.size == BATCH_HEADER_BYTES);
 }
 
+/* Such a gap is not counted as expired, because it may never have had messages. */
+static bool is_mirrored_gap(const struct group *g, const struct log_read_slice *slice) {
+        return g->partition->mirror_gate != GATE_NONE && slice->batch.size == BATCH_HEADER_BYTES;
+}
+
 static bool is_withheld(const struct fetch_item *item, const struct log_read_slice *slice) {
         return item->fetch->member != 0 &&
                (slice->not_before_ms > item->time_ms || has_expired(item, slice));
@@ -328,7 +333,7 @@ size_t fetch_member_on_read(struct fetch *f, struct fetch_item *item, uint64_t n
                         continue;
                 }
                 /* Whoever sent it may have said any time. */
-                due_ms = slices[i].is_hidden ? GROUP_DUE_SKIP
+                due_ms = slices[i].is_hidden || is_mirrored_gap(g, slices + i) ? GROUP_DUE_SKIP
                          : has_expired(item, slices + i)
                                  ? 0
                                  : MIN(slices[i].not_before_ms, (int64_t) OFFSET_MAX);
@@ -457,7 +462,8 @@ bool fetch_member_item_check(struct fetch *f,
                 item->time_ms = coordinator_now_ms(f->broker, *ret_shard);
                 item_heed_early(item, g);
                 item->wall_ms = expiry_ms(*ret_shard);
-                item->skips_empty = (*ret_shard)->state->policies.is_enabled;
+                item->skips_empty = (*ret_shard)->state->policies.is_enabled ||
+                                    g->partition->mirror_gate != GATE_NONE;
                 *ret_limit =
                         item->looks_ahead ? partition_stable_offset(g->partition) : item->last + 1;
                 return true;

@@ -645,7 +645,7 @@ static void fetch_on_read(struct fetch *f, int r) {
         }
         if (r > 0)
                 r = fetch_hide_aborted(f, item);
-        if (r > 0)
+        if (r > 0 && !f->with_envelopes)
                 r = envelopes_open(item->read, fetch_member_group(f, item));
         if (r > 0) {
                 size_t n_slices, n_bytes;
@@ -1086,6 +1086,7 @@ void handle_fetch(struct request *r) {
                 return;
         f->from_leader = q->from_leader;
         f->is_uncommitted = q->uncommitted;
+        f->with_envelopes = q->with_envelopes;
         f->min_bytes = MIN((size_t) q->min_bytes, f->max_bytes);
         for (size_t i = 0; i < n; i++) {
                 f->items[i].partition_id = le64_get(wants[i].partition_id);

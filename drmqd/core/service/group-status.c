@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "drmqd/core/conn/filter.h"
+#include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -114,7 +115,12 @@ static int listing_add_group(struct listing *l, struct group *g) {
                 row->status.next_offset = first_ready;
         row->status.n_delayed = g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
         row->status.n_dying = g->n_waiting[WAITING_DYING];
-        if (g->lacks_topic && row->status.n_dying > 0)
+        if (row->status.n_dying > 0 &&
+            dead_letters_mirror(
+                    coordinator_dead_letters(l->shard->coordinator), g->name, g->partition->id))
+                row->status.why_dying =
+                        (char *) "the dead-letter topic is a mirror until drmqctl mirrors promote";
+        else if (g->lacks_topic && row->status.n_dying > 0)
                 row->status.why_dying =
                         (char *) "the partition limit is reached (limits.partitions)";
         row->status.n_acked = g->n_acked;

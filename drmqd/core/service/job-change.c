@@ -13,6 +13,7 @@
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/job-call.h"
 #include "proto/table.h"
@@ -290,8 +291,11 @@ static uint64_t source_of(const struct job_call *call, const struct job_item *it
 /* Whether the message that died may still be in its topic. */
 static bool has_original(const struct job_call *call, const struct job_item *item) {
         const struct partition *p = state_partition(call->shard->state, source_of(call, item));
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
 
-        return p && p->id == item->origin_id && item->origin >= p->first_offset;
+        return p && t && topic_had_partition(t, item->partition, item->origin_id) &&
+               item->origin >= p->first_offset;
 }
 
 /* A job that died again after a reset has several letters. Only the first one that is retried queues it. */
@@ -322,6 +326,17 @@ static int claim_letter(struct job_call *call, uint64_t offset) {
                                                          .delivery = l->delivery });
 }
 
+/* Fails the request and returns true if the partition belongs to a mirror. */
+static bool reject_mirrored(struct request *r, uint64_t partition_id) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(r->broker), partition_id);
+
+        if (!mirror_rejects_writers(r->broker, partition_id))
+                return false;
+        request_fail(r, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, tp->topic->name, tp->topic->name);
+        return true;
+}
+
 /* Gives an outcome to each letter that cannot be retried. It stops before one that must wait, which the client
  * then asks for again. Returns the number of letters to retry, or -1 if the request has failed. */
 static int check_letters(struct job_call *call) {
@@ -342,6 +357,7 @@ static int check_letters(struct job_call *call) {
                          has_original(call, item))
                         item->outcome = "limit";
                 else if (
+                        reject_mirrored(call->request, source_of(call, item)) ||
                         !job_call_group(
                                 call,
                                 source_of(call, item),
@@ -503,6 +519,12 @@ void handle_job_change(struct request *r) {
                                 "Single jobs cannot be changed until every node runs this version");
                 return;
         }
+        /* A retry also writes to another topic, and this node may not know yet that it was promoted. */
+        if (broker_metadata_state(r->broker)->n_mirrors > 0 &&
+            request_await_metadata(r, handle_job_change))
+                return;
+        if (q->action != DRMQ__PROTO__JOB_ACTION__JOB_RUN && reject_mirrored(r, q->partition_id))
+                return;
         call = job_call_new(r,
                             &message,
                             q->partition_id,

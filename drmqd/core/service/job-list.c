@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/job-call.h"
 #include "proto/table.h"
@@ -104,10 +105,8 @@ static void name_orphan(const struct job_call *call, struct job_item *item) {
                 state_topic(broker_metadata_state(call->request->broker), call->topic);
         Drmq__Proto__Job *row = &item->row;
 
-        if (!t ||
-            (item->origin_id > 0 ? row->partition < t->n_partitions &&
-                                           t->partitions[row->partition]->id == item->origin_id
-                                 : row->time_ms == 0 || row->time_ms >= t->created_ms))
+        if (!t || (item->origin_id > 0 ? topic_had_partition(t, row->partition, item->origin_id)
+                                       : row->time_ms == 0 || row->time_ms >= t->created_ms))
                 return;
         row->partition = 0;
         row->offset = ORPHAN_FIRST + call->partition * ORPHANS_PER_PARTITION +

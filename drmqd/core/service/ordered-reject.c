@@ -16,6 +16,7 @@
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
@@ -133,9 +134,13 @@ validate(struct request *r, const Drmq__Proto__OrderedRejectRequest *q, struct s
         else if (must_wait(b, q))
                 request_fail(r, DRMQ_ERROR_BUSY, "Earlier dead letters are still being written");
         else {
-                target = dead_letters_target(
-                        coordinator_dead_letters(s->coordinator), q->group, q->partition_id);
-                if (target == 0)
+                struct dead_letters *d = coordinator_dead_letters(s->coordinator);
+                const char *mirror = dead_letters_mirror(d, q->group, q->partition_id);
+
+                target = dead_letters_target(d, q->group, q->partition_id);
+                if (mirror)
+                        request_fail(r, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, mirror, mirror);
+                else if (target == 0)
                         request_fail(
                                 r,
                                 DRMQ_ERROR_BUSY,

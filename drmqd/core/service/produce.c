@@ -25,6 +25,7 @@
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/produce-open.h"
@@ -303,6 +304,7 @@ struct judged {
         struct shard *shard; /* NULL: not here, the error says why */
         uint64_t shard_number;
         unsigned part;
+        bool is_mirrored;
 };
 
 /* Clients could not forward or redrive such a message. @v is uncompressed and has been verified. */
@@ -352,11 +354,13 @@ static enum drmq_error check_settings(const struct produce *p, unsigned i, struc
         const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
         const struct broker *b = r->broker;
         const enum drmq_error error =
-                policy_check_batch(r,
-                                   j->shard,
-                                   i,
-                                   &j->view,
-                                   p->n_settles > 0 ? le64_get(p->settles->partition_id) : 0);
+                j->is_mirrored ? DRMQ_ERROR_MIRRORED
+                               : policy_check_batch(
+                                         r,
+                                         j->shard,
+                                         i,
+                                         &j->view,
+                                         p->n_settles > 0 ? le64_get(p->settles->partition_id) : 0);
 
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
                 policy_prepare_expiry(b, j->shard);
@@ -696,6 +700,25 @@ static bool produce_is_refused(struct produce *p, const struct judged *judged, b
         return true;
 }
 
+/* Whether a mirrored topic rejects the whole request, which then ends here. Unlike a row, that can name the topic. */
+static bool
+produce_is_mirrored(const struct produce *p, const struct judged *judged, bool is_atomic) {
+        const char *name = NULL;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                if (!is_atomic && (!judged[i].is_mirrored ||
+                                   (name && name != topic_name(p->request->broker, judged + i))))
+                        return false;
+                if (judged[i].is_mirrored)
+                        name = topic_name(p->request->broker, judged + i);
+        }
+        if (name && p->is_silent)
+                request_drop(p->request);
+        else if (name)
+                request_fail(p->request, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, name, name);
+        return name;
+}
+
 /* Reads the rows. Return: 0; -EPROTO they are longer or shorter than the batches: answered. */
 static int produce_route(struct request *r,
                          const struct produce_slice *rows,
@@ -717,6 +740,7 @@ static int produce_route(struct request *r,
                 judged[i].batch_bytes = n_bytes;
                 judged[i].error = broker_route(r->broker, judged[i].partition_id, &judged[i].shard);
                 judged[i].shard_number = broker_shard_number(r->broker, judged[i].partition_id);
+                judged[i].is_mirrored = mirror_rejects_writers(r->broker, judged[i].partition_id);
                 pos += n_bytes;
         }
         if (!r->batch_offsets && pos != r->frame.body.size) {
@@ -944,11 +968,13 @@ void produce_judge(struct request *r) {
         if (produce_route(r, rows, judged, n) < 0)
                 return;
         for (size_t i = 0; i < n; i++)
-                if (judged[i].error == DRMQ_ERROR_UNKNOWN_PARTITION) {
+                if (judged[i].error == DRMQ_ERROR_UNKNOWN_PARTITION || judged[i].is_mirrored) {
                         if (produce_awaits_metadata(r))
                                 return;
                         break;
                 }
+        if (produce_is_mirrored(p, judged, q->atomic))
+                return;
         produce_split(p, judged);
         p->settles = (const void *) q->settle.data;
         p->n_settles = q->settle.len / sizeof(p->settles[0]);

@@ -3,6 +3,7 @@
 
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/groups/delay-limits.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/record-rules.h"
 #include "state/schedule-message.h"
@@ -32,6 +33,8 @@ static const struct {
                                   "the clock was set back, and the coming occurrences have already "
                                   "been appended" },
         [SCHEDULE_NO_MEMORY] = { DRMQ_ERROR_NO_MEMORY, "the leader is out of memory" },
+        [SCHEDULE_MIRRORED] = { DRMQ_ERROR_MIRRORED,
+                                "the topic is a mirror until drmqctl mirrors promote" },
 };
 
 const char *schedule_problem_text(enum schedule_problem p) {
@@ -93,6 +96,8 @@ enum schedule_problem schedule_check_message(const struct broker *b, const struc
                 MIN(settings[POLICY_MESSAGE_BYTES] ?: UINT64_MAX, b->batch_bytes_max);
         struct schedule_message m;
 
+        if (mirror_rejects_writers(b, x->partition_id))
+                return SCHEDULE_MIRRORED;
         (void) schedule_message_decode(x->message, x->message_bytes, &m);
         if (settings[POLICY_CLEANUP] == CLEANUP_COMPACT && !m.key)
                 return SCHEDULE_NEEDS_KEY;

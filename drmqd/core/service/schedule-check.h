@@ -19,6 +19,7 @@ enum schedule_problem {
         SCHEDULE_TOO_MANY_FAILED,
         SCHEDULE_CLOCK_BACK,
         SCHEDULE_NO_MEMORY,
+        SCHEDULE_MIRRORED,
         _SCHEDULE_PROBLEM_MAX,
 };
 

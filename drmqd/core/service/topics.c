@@ -23,6 +23,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "state/dead-letter.h"
@@ -585,8 +586,9 @@ static uint32_t change_reach(struct change *c,
                              enum drmq_error *error) {
         uint32_t n;
 
-        if (!with || (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
-                      queue_dead_target(broker_metadata_state(c->broker), with) != t))
+        if (!with || topic_is_mirrored(t) ||
+            (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+             queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
         if (!has_room(c->broker, n_new + n - t->n_partitions)) {
@@ -644,6 +646,9 @@ static void change_create(struct change *c, struct byte_writer *w) {
                 else {
                         write_create(c, w, q->topic[i]->name, with, k, n, &next_id);
                         write_settings(c->broker, w, q->topic[i]);
+                        if (q->topic[i]->mirror)
+                                mirror_write_new(
+                                        w, q->topic[i]->name, next_id - n, q->topic[i]->mirror);
                         n_new += n;
                 }
         }
@@ -684,6 +689,11 @@ static void change_alter(struct change *c, struct byte_writer *w) {
         c->invalid_settings = policy_change(c->broker, &d, q->setting, q->n_setting);
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
+        else if (q->mirror_epoch != 0 && (!t->mirror || t->mirror->epoch != q->mirror_epoch ||
+                                          t->mirror->state >= MIRROR_PROMOTING))
+                c->errors[0] = DRMQ_ERROR_NOT_MIRRORING;
+        else if (q->mirror_epoch == 0 && n > t->n_partitions && topic_is_mirrored(t))
+                c->errors[0] = DRMQ_ERROR_MIRRORED;
         else if (!has_room(c->broker, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
         else
@@ -1410,7 +1420,9 @@ void handle_topic_create(struct request *r) {
 
         n = q->n_topic;
         for (size_t i = 0; i < n; i++)
-                if (!settings_are_valid(r, q->topic[i]) || !placement_is_valid(r, q->topic[i]))
+                if (!settings_are_valid(r, q->topic[i]) || !placement_is_valid(r, q->topic[i]) ||
+                    (q->topic[i]->mirror &&
+                     (!mirrors_are_known(r) || !mirror_source_is_valid(r, q->topic[i]->mirror))))
                         return;
         names = new (char *, n + 1);
         if (!names) {

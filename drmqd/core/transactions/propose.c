@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "batch/filler.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/transactions/internal.h"
 
 bool ticket_is_in_flight(const struct shard *s, uint64_t ticket) {
@@ -32,6 +33,13 @@ static bool is_on_shard(const struct broker *b, const struct shard *s, uint64_t 
         return broker_shard_number(b, partition_id) == s->number;
 }
 
+/* A transaction may have added a mirrored partition, although it cannot write to it. */
+static bool is_closed_to_markers(const struct broker *b, const struct shard *s, uint64_t id) {
+        const struct partition *p = state_partition(s->state, id);
+
+        return mirror_rejects_writers(b, id) && !(p && transaction_oldest_range(&p->transactions));
+}
+
 /* Nothing depends on a marker, so the transaction ends even if there is no memory for them. */
 static void propose_markers(const struct broker *b,
                             struct shard *s,
@@ -47,7 +55,8 @@ static void propose_markers(const struct broker *b,
                 uint8_t *batch = batches->data + (size_t) n * FILLER_RECORD_BYTES;
                 struct batch_view v;
 
-                if (!is_on_shard(b, s, id) || offset >= OFFSET_MAX - 1)
+                if (!is_on_shard(b, s, id) || offset >= OFFSET_MAX - 1 ||
+                    is_closed_to_markers(b, s, id))
                         continue;
                 marker_make(batch, end->producer_id, (int16_t) end->epoch, end->is_commit, time_ms);
                 if (batch_view_init(batch, FILLER_RECORD_BYTES, &v) != 0 ||

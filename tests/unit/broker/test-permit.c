@@ -109,6 +109,7 @@ static const struct protocol kafka = {
 
 static const struct produce_slice produced = { .partition_id = { { ACCESS_PARTITION } } };
 static const struct fetch_want fetched = { .partition_id = { { ACCESS_PARTITION } } };
+static const struct mirror_slice mirrored = { .partition_id = { { ACCESS_PARTITION } } };
 static const struct group_want leased = { .partition_id = { { ACCESS_PARTITION } },
                                           .group_id = { { ACCESS_GROUP_ID } } };
 static const struct settle_row settled = {
@@ -172,6 +173,17 @@ static const struct operation operations[] = {
         { &native, FRAME_JOB_CHANGE, ROLE_USER, D, M, REQUEST(JobChange, job_change, .group = "g", .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_RUN) },
         { &native, FRAME_JOB_CHANGE, ROLE_USER, R, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_RETRY) },
         { &native, FRAME_JOB_CHANGE, ROLE_USER, M, 0, REQUEST(JobChange, job_change, .partition_id = ACCESS_PARTITION, .action = DRMQ__PROTO__JOB_ACTION__JOB_DELETE) },
+        { &native, FRAME_MIRRORS, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_MIRRORS, ROLE_USER, D, 0, REQUEST(Mirrors, mirrors, NAMED(topic)) },
+        { &native, FRAME_TOPIC_CREATE, ROLE_USER, M, 0, REQUEST(TopicCreate, topic_create, ONE(topic, NewTopic, new_topic,
+          .name = "t", .if_missing = true, .mirror = PROTO(MirrorSource, mirror_source, .label = "x"))) },
+        { &native, FRAME_MIRROR_REPORT, ROLE_USER, M, 0, REQUEST(MirrorReport, mirror_report, ONE(report, MirrorReport, mirror_report, .topic = "t")) },
+        { &native, FRAME_MIRROR_CHANGE, ROLE_USER, M, 0, REQUEST(MirrorChange, mirror_change, ONE(change, MirrorChange, mirror_change, .topic = "t")) },
+        { &native, FRAME_MIRROR_FENCE, ROLE_USER, M, 0, REQUEST(MirrorFence, mirror_fence, PARTITION) },
+        { &native, FRAME_MIRROR_APPEND, ROLE_USER, M | W, 0, REQUEST(MirrorAppend, mirror_append), TABLE(mirrored) },
+        { &native, FRAME_MIRROR_READ, ROLE_USER, R, 0, REQUEST(MirrorRead, mirror_read, PARTITION) },
+        { &native, FRAME_MIRROR_SYNC, ROLE_USER, M | R, R, REQUEST(MirrorSync, mirror_sync, ONE(partition, MirrorPartition, mirror_partition,
+          .partition_id = ACCESS_PARTITION, ONE(group, MirrorGroup, mirror_group, .name = "g"))) },
         { &native, FRAME_SCHEDULES, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_SCHEDULE_CHANGE, ROLE_USER, W, 0, REQUEST(ScheduleChange, schedule_change, .call = 1,
           .action = DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD, .schedule = PROTO(Schedule, schedule, .topic = "t")) },

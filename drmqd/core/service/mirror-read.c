@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* In a source cluster, returns the groups and the marks of jobs in the form in which a target takes them. */
+#include "base/alloc.h"
+#include "drmqd/core/conn/filter.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/mirrors.h"
+#include "state/jobs-moved.h"
+
+/* A response is ended after the partition with which it reaches about this size. */
+#define READ_BYTES ((size_t) 1 << 20)
+
+/* Builds a response. Its parts are allocated one by one, and its strings are borrowed from the state. */
+struct reading {
+        struct request *request;
+        const struct state *state;
+        void **parts;
+        size_t n_parts, n_allocated, n_bytes;
+        bool has_failed;
+        Drmq__Proto__MirrorPartition *partition; /* the current one */
+        size_t n_groups_allocated, n_moved_allocated;
+};
+
+static void reading_done(struct reading *x) {
+        for (size_t i = 0; i < x->n_parts; i++)
+                mem_free(x->parts[i]);
+        mem_free(x->parts);
+}
+
+/* Takes @part, which may be NULL, until the response is sent. Returns NULL if memory has run out. */
+static void *keep(struct reading *x, void *part, size_t n_bytes) {
+        if (!part || !grow(x->parts, x->n_allocated, x->n_parts + 1)) {
+                x->has_failed = true;
+                return mem_free(part);
+        }
+        x->n_bytes += n_bytes;
+        return x->parts[x->n_parts++] = part;
+}
+
+/* Returns up to @n_max ranges of @set from @offset on, as pairs. */
+static uint64_t *
+read_ranges(struct reading *x, struct offsets *set, uint64_t offset, size_t n_max, size_t *ret_n) {
+        uint64_t *pairs = NULL;
+        size_t n = 0, n_allocated = 0;
+
+        while (set && n < 2 * n_max && (offset = offsets_next(set, offset)) != UINT64_MAX) {
+                if (!grow(pairs, n_allocated, n + 2)) {
+                        x->has_failed = true;
+                        break;
+                }
+                pairs[n++] = offset;
+                pairs[n++] = offset = offsets_next_gap(set, offset);
+        }
+        *ret_n = n;
+        return pairs ? keep(x, pairs, n * sizeof(*pairs)) : NULL;
+}
+
+static bool may_see(const struct reading *x, const char *group) {
+        return x->request->conn &&
+               filter_shows_group(x->request->conn, group, x->partition->partition_id);
+}
+
+/* Returns NULL if the group is left out. */
+static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64_t offset) {
+        Drmq__Proto__MirrorPartition *p = x->partition;
+        Drmq__Proto__MirrorGroup *m;
+
+        if (!may_see(x, name))
+                return NULL;
+        m = keep(x,
+                 grow(p->group, x->n_groups_allocated, p->n_group + 1)
+                         ? new (Drmq__Proto__MirrorGroup, 1)
+                         : NULL,
+                 sizeof(*m) + strlen(name));
+        if (!m)
+                return NULL;
+        drmq__proto__mirror_group__init(m);
+        m->name = name;
+        m->offset = offset;
+        return p->group[p->n_group++] = m;
+}
+
+static int add_moved(uint64_t offset, const char *group, void *userdata) {
+        struct reading *x = userdata;
+        Drmq__Proto__MirrorPartition *p = x->partition;
+        Drmq__Proto__MirrorMoved *m;
+
+        if (!may_see(x, group))
+                return 0;
+        m = keep(x,
+                 grow(p->moved, x->n_moved_allocated, p->n_moved + 1)
+                         ? new (Drmq__Proto__MirrorMoved, 1)
+                         : NULL,
+                 sizeof(*m) + strlen(group));
+        if (!m)
+                return -ENOMEM;
+        drmq__proto__mirror_moved__init(m);
+        m->group = (char *) group;
+        m->offset = offset;
+        p->moved[p->n_moved++] = m;
+        return 0;
+}
+
+static void read_groups(struct reading *x) {
+        Drmq__Proto__MirrorPartition *p = x->partition;
+        const struct partition *partition = state_partition(x->state, p->partition_id);
+        const struct groups *gs = &x->state->groups;
+        Drmq__Proto__MirrorGroup *m;
+
+        x->n_groups_allocated = x->n_moved_allocated = 0;
+        for (struct map_node *n = state_position_from(x->state, p->partition_id, ""); n;
+             n = map_next(n)) {
+                const struct position *position = CONTAINER_OF(n, struct position, by_key);
+
+                if (position->partition_id != p->partition_id)
+                        break;
+                m = position->extras.negative == 0 ? add_group(x, position->group, position->offset)
+                                                   : NULL;
+                if (m && position->metadata) {
+                        m->metadata = position->metadata;
+                        x->n_bytes += strlen(m->metadata);
+                }
+        }
+        for (struct group *g = partition ? groups_first_of(gs, partition) : NULL; g;
+             g = group_next_of(g)) {
+                m = add_group(x, g->name, g->first_offset);
+                if (!m)
+                        continue;
+                m->has_leases = true;
+                m->is_share = (g->flags & GROUP_NO_BREAKER) != 0;
+                m->done = read_ranges(
+                        x, &g->done, g->first_offset, MIRROR_DONE_RANGES_MAX, &m->n_done);
+        }
+        p->cancelled = read_ranges(
+                x, jobs_cancelled(&gs->jobs, p->partition_id), 0, JOB_MARKS_MAX, &p->n_cancelled);
+        (void) jobs_each_moved_of(&gs->jobs, p->partition_id, add_moved, x);
+        if (p->group)
+                (void) keep(x, p->group, 0);
+        if (p->moved)
+                (void) keep(x, p->moved, 0);
+}
+
+void handle_mirror_read(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__MirrorReadRequest *q = NULL;
+        _cleanup_(reading_done) struct reading x = { .request = r };
+        Drmq__Proto__MirrorReadResponse response = DRMQ__PROTO__MIRROR_READ_RESPONSE__INIT;
+        Drmq__Proto__MirrorPartition *all;
+        struct shard *s;
+
+        if (!request_unpack(r, &drmq__proto__mirror_read_request__descriptor, (void **) &q))
+                return;
+        s = mirror_route(r, q->partition_id, q->n_partition_id, handle_mirror_read);
+        if (!s)
+                return;
+
+        x.state = s->state;
+        all = keep(&x, new (Drmq__Proto__MirrorPartition, q->n_partition_id), 0);
+        response.partition = keep(&x, new (Drmq__Proto__MirrorPartition *, q->n_partition_id), 0);
+        for (size_t i = 0; !x.has_failed && x.n_bytes < READ_BYTES && i < q->n_partition_id; i++) {
+                Drmq__Proto__MirrorPartition *p = x.partition = all + i;
+
+                drmq__proto__mirror_partition__init(p);
+                p->partition_id = q->partition_id[i];
+                partition_bounds(r->broker, p->partition_id, &p->first_offset, &p->end_offset);
+                p->stable_offset = broker_stable_offset(r->broker, p->partition_id);
+                if (!q->ends_only)
+                        read_groups(&x);
+                response.partition[response.n_partition++] = p;
+        }
+        if (x.has_failed)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &response, NULL, 0, NULL, 0);
+}
