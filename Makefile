@@ -306,6 +306,8 @@ $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests
 $(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
+mirror_parsers := $(patsubst %,obj/drmq-mirror/kafka/%.o,properties records settings wire)
+$(B)/tests/unit/tools/test-mirror-kafka $(addprefix $(B)/tests/fuzz/replay-mirror-,properties response): $(mirror_parsers:%=$(B)/%)
 
 $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
@@ -526,6 +528,7 @@ $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-g
 $(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
+$(F)/fuzz-mirror-properties $(F)/fuzz-mirror-response: $(mirror_parsers:%=$(F)/%)
 
 .PHONY: fuzz fuzzers
 fuzzers: $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))

@@ -1,0 +1,439 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmq-mirror/kafka/connection.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "drmq-mirror/kafka/keystore.h"
+
+#define CLIENT_ID "drmq-mirror"
+#define SILENCE_USEC (15 * USEC_PER_SEC)
+#define THROTTLE_USEC_MAX (5 * USEC_PER_MINUTE)
+/* Kafka accepts no larger request by default, and therefore no larger batch. */
+#define RESPONSE_BYTES_MAX ((size_t) 112 << 20)
+#define DECODED_BYTES_MAX ((size_t) 64 << 20)
+#define TOO_OLD "it is too old; drmq-mirror needs Kafka 2.8 or later"
+
+static struct io *io_of(const struct connection *c) {
+        return io_loop_io(c->dialer->loop);
+}
+
+void connection_release(struct connection *c) {
+        arena_done(&c->arena);
+        c->in = mem_free(c->in);
+        c->response = NULL;
+        c->n_read = 0;
+}
+
+static void disconnect(struct connection *c) {
+        c->stream = io_stream_close(c->stream);
+        c->scram = mem_free(c->scram);
+        c->is_ready = false;
+        kafka_message_done(&c->out);
+        connection_release(c);
+}
+
+void connection_close(struct connection *c) {
+        disconnect(c);
+        kafka_message_done(&c->pending);
+        io_timer_cancel(io_of(c), &c->timer);
+        c->is_busy = false;
+}
+
+static void finish(struct connection *c, int result) {
+        io_timer_cancel(io_of(c), &c->timer);
+        if (c->stream)
+                io_stream_want(c->stream,
+                               IO_STREAM_READABLE); /* to notice if the broker closes it */
+        c->is_busy = false;
+        c->result = result;
+        if (c->on_done)
+                c->on_done(c);
+}
+
+static void _printf_(3, 4) fail(struct connection *c, int result, const char *format, ...) {
+        const int n = snprintf(c->text,
+                               sizeof(c->text),
+                               "Kafka broker %.100s:%u: ",
+                               c->address->host,
+                               c->address->port);
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(c->text + n, sizeof(c->text) - (size_t) n, format, ap);
+        va_end(ap);
+        log_debug("%s", c->text);
+        connection_close(c);
+        finish(c, result);
+}
+
+static void fail_stream(struct connection *c, int r) {
+        const struct kafka_properties *p = &c->dialer->properties;
+        const bool is_first =
+                c->sent == WIRE_API_VERSIONS || (c->sent == WIRE_METADATA && !p->mechanism);
+
+        /* A broker that is shutting down also closes connections, so only a rejection is final. */
+        if (c->stream->error_text)
+                fail(c, r == IO_TLS_FAILED ? -EACCES : -ENOTCONN, "%s", c->stream->error_text);
+        else if (r == 0 || r == -ECONNRESET)
+                fail(c,
+                     -ENOTCONN,
+                     "it closed the connection%s",
+                     is_first ? " (does it need security.protocol or a login in the file of -F?)"
+                              : "");
+        else
+                fail(c,
+                     -ENOTCONN,
+                     "%s",
+                     r == -ENXIO ? "the host name is unknown" : strerrordesc_np(-r));
+}
+
+/* Without memory for the timer, the call would never end. */
+static void set_timer(struct connection *c, usec_t deadline_usec) {
+        if (io_timer_set(io_of(c), &c->timer, deadline_usec) < 0) {
+                (void) log_oom();
+                abort();
+        }
+}
+
+static int encode(enum wire_request request,
+                  int32_t correlation,
+                  const struct wire_message *body,
+                  struct kafka_message *ret) {
+        const struct kafka_wire *wire = wire_requests + request;
+        const struct kafka_header header = { .key = wire->key,
+                                             .version = wire->max_version,
+                                             .correlation = correlation,
+                                             .client_id = CLIENT_ID };
+
+        return body ? kafka_encode_request(wire, &header, body, ret) : -ENOMEM;
+}
+
+static void start_writing(struct connection *c, enum wire_request request) {
+        connection_release(c);
+        c->sent = request;
+        c->n_written = 0;
+        set_timer(c, io_now(io_of(c)) + SILENCE_USEC);
+        io_stream_want(c->stream, IO_STREAM_READABLE | IO_STREAM_WRITABLE);
+}
+
+/* The requests before the call have the correlation id 0. */
+static void
+send_preamble(struct connection *c, enum wire_request request, const struct wire_message *body) {
+        if (encode(request, 0, body, &c->out) < 0)
+                fail(c, -ENOMEM, "out of memory");
+        else
+                start_writing(c, request);
+}
+
+static void send_call(struct connection *c) {
+        c->is_ready = true;
+        if (!(c->supported >> c->request & 1)) {
+                fail(c,
+                     -EPROTONOSUPPORT,
+                     "it does not support version %d of %s",
+                     wire_requests[c->request].max_version,
+                     wire_requests[c->request].name);
+                return;
+        }
+        c->out = c->pending;
+        c->pending = (struct kafka_message){};
+        start_writing(c, c->request);
+}
+
+/* ---- Versions and login ---- */
+
+static void on_versions(struct connection *c, const struct wire_message *m) {
+        const uint32_t required = (1u << WIRE_FIRST_OPTIONAL) - 1;
+        const char *mechanism = c->dialer->properties.mechanism;
+
+        c->supported = 0;
+        for (const struct wire_api *a = m->apis; a < m->apis + m->n_apis; a++)
+                for (size_t i = 0; i < _WIRE_REQUEST_MAX; i++)
+                        if (a->key == wire_requests[i].key &&
+                            a->min_version <= wire_requests[i].max_version &&
+                            a->max_version >= wire_requests[i].max_version)
+                                c->supported |= 1u << i;
+        for (size_t i = 0; i < m->n_features; i++)
+                c->dialer->is_drmq |= streq(m->features[i].name, "drmq.feature.level");
+
+        if ((c->supported >> WIRE_FETCH_BY_NAME & 1) && !(c->supported >> WIRE_LIST_GROUPS & 1))
+                fail(c, -EPROTONOSUPPORT, "it is a controller; use the address of a broker");
+        else if ((c->supported & required) != required && !c->dialer->is_drmq)
+                fail(c, -EPROTONOSUPPORT, TOO_OLD);
+        else if (mechanism)
+                send_preamble(c, WIRE_SASL_HANDSHAKE, &(struct wire_message){ .name = mechanism });
+        else
+                send_call(c);
+}
+
+static void send_token(struct connection *c, const char *token, size_t n) {
+        c->n_tokens++;
+        send_preamble(c,
+                      WIRE_SASL_AUTHENTICATE,
+                      &(struct wire_message){ .token = { (const uint8_t *) token, n } });
+}
+
+static void on_handshake(struct connection *c, const struct wire_message *m) {
+        const struct kafka_properties *p = &c->dialer->properties;
+        char text[SCRAM_NAME_MAX + PASSWORD_BYTES_MAX + 3] = "";
+        uint8_t random[SCRAM_NONCE_BYTES];
+        size_t n = 0;
+
+        c->n_tokens = 0;
+        if (m->error != KAFKA_NONE) {
+                for (size_t i = 0; i < m->n_mechanisms && n < 200; i++)
+                        n += (size_t) snprintf(
+                                text + n, sizeof(text) - n, " %.40s", m->mechanisms[i]);
+                fail(c,
+                     -EACCES,
+                     "it does not accept sasl.mechanism=%s; %s%s",
+                     p->mechanism,
+                     n > 0 ? "it offers:" : "this listener has no logins",
+                     text);
+        } else if (streq(p->mechanism, "PLAIN")) {
+                n = (size_t) snprintf(text,
+                                      sizeof(text),
+                                      "%c%s%c%s",
+                                      0,
+                                      p->values[PROPERTY_USER],
+                                      0,
+                                      p->values[PROPERTY_PASSWORD]);
+                send_token(c, text, n);
+        } else {
+                io_random(io_of(c), random, sizeof(random));
+                c->scram = new0(struct scram, 1);
+                if (!c->scram ||
+                    scram_client_start(c->scram,
+                                       streq(p->mechanism, "SCRAM-SHA-256") ? SCRAM_SHA_256
+                                                                            : SCRAM_SHA_512,
+                                       p->values[PROPERTY_USER],
+                                       random) < 0)
+                        fail(c, -ENOMEM, "out of memory");
+                else
+                        send_token(c, c->scram->out, strlen(c->scram->out));
+        }
+}
+
+static void on_token(struct connection *c, const struct wire_message *m) {
+        char *const *values = c->dialer->properties.values;
+
+        if (m->error != KAFKA_NONE)
+                fail(c,
+                     -EACCES,
+                     "it rejected the login of user %s: %s",
+                     values[PROPERTY_USER],
+                     m->text);
+        else if (c->scram && c->n_tokens == 1) {
+                if (scram_client_prove(c->scram,
+                                       values[PROPERTY_PASSWORD],
+                                       SCRAM_ITERATIONS_MIN,
+                                       m->token.data,
+                                       m->token.size) < 0)
+                        fail(c, -EACCES, "its SCRAM challenge is invalid");
+                else
+                        send_token(c, c->scram->out, strlen(c->scram->out));
+        } else if (c->scram && scram_client_finish(c->scram, m->token.data, m->token.size) < 0)
+                fail(c, -EACCES, "it could not prove that it knows the user's password");
+        else {
+                c->scram = mem_free(c->scram);
+                if (m->lifetime_ms > 0 && m->lifetime_ms < INT64_MAX / 1000)
+                        c->renew_usec = usec_add(io_now(io_of(c)),
+                                                 (usec_t) m->lifetime_ms * (USEC_PER_MSEC * 3 / 4));
+                send_call(c);
+        }
+}
+
+/* ---- The stream ---- */
+
+static void on_response(struct connection *c) {
+        const struct kafka_wire *wire = wire_requests + c->sent;
+        struct kafka_header header = { .key = wire->key, .version = wire->max_version };
+        const struct wire_message *m;
+        void *body;
+        int r;
+
+        /* A broker that lacks this version of ApiVersions responds in version 0. */
+        if (c->sent == WIRE_API_VERSIONS && c->n_read >= 10 &&
+            be16_load(c->in + 8) == KAFKA_UNSUPPORTED_VERSION) {
+                fail(c, -EPROTONOSUPPORT, TOO_OLD);
+                return;
+        }
+        c->arena = (struct arena){ .limit_bytes = DECODED_BYTES_MAX };
+        r = kafka_decode_response(
+                wire, (struct kafka_bytes){ c->in, c->n_read }, &c->arena, &header, &body);
+        if (r >= 0 && header.correlation != (c->is_ready ? c->correlation : 0))
+                r = -EBADMSG;
+        if (r < 0) {
+                fail(c,
+                     r,
+                     "its %s response is %s",
+                     wire->name,
+                     r == -EBADMSG ? "invalid" : "too large");
+                return;
+        }
+
+        m = c->response = body;
+        if (m->throttle_ms > 0)
+                c->throttled_until_usec =
+                        io_now(io_of(c)) +
+                        MIN((usec_t) m->throttle_ms * USEC_PER_MSEC, THROTTLE_USEC_MAX);
+        if (c->is_ready)
+                finish(c, 0);
+        else if (c->sent == WIRE_API_VERSIONS)
+                on_versions(c, m);
+        else if (c->sent == WIRE_SASL_HANDSHAKE)
+                on_handshake(c, m);
+        else
+                on_token(c, m);
+}
+
+static bool begin_response(struct connection *c) {
+        const size_t size = kafka_message_length(c->prefix);
+
+        if (c->prefix[0] == 0x15 && c->prefix[1] == 3) /* a TLS alert */
+                fail(c,
+                     -EACCES,
+                     "it expects TLS; set security.protocol to SSL or SASL_SSL in the file of -F");
+        else if (size > RESPONSE_BYTES_MAX || size < 8)
+                fail(c,
+                     -EBADMSG,
+                     "it does not speak the Kafka protocol, or its response has more than %zu MiB",
+                     RESPONSE_BYTES_MAX >> 20);
+        else if (!(c->in = mem_alloc(size)))
+                fail(c, -ENOMEM, "out of memory");
+        else {
+                memcpy(c->in, c->prefix, sizeof(c->prefix));
+                return true;
+        }
+        return false;
+}
+
+static void read_response(struct connection *c) {
+        for (;;) {
+                const size_t size = c->in ? kafka_message_length(c->prefix) : sizeof(c->prefix);
+                const ssize_t k = io_stream_read(
+                        c->stream, (c->in ?: c->prefix) + c->n_read, size - c->n_read);
+
+                if (k <= 0) {
+                        if (k != -EAGAIN)
+                                fail_stream(c, (int) k);
+                        return;
+                }
+                set_timer(c, io_now(io_of(c)) + SILENCE_USEC);
+                c->n_read += (size_t) k;
+                if (c->n_read < size)
+                        continue;
+                if (c->in) {
+                        kafka_message_done(&c->out);
+                        on_response(c);
+                        return;
+                }
+                if (!begin_response(c))
+                        return;
+        }
+}
+
+static void write_request(struct connection *c) {
+        const struct slice *s = c->out.slices; /* a request without batches has only one */
+        const struct iovec iov = { (void *) (s->data + c->n_written), s->size - c->n_written };
+        const ssize_t k = io_stream_writev(c->stream, &iov, 1);
+
+        /* After a failure, the read explains it. */
+        c->n_written += k > 0 ? (size_t) k : 0;
+        if (c->n_written == s->size || (k < 0 && k != -EAGAIN))
+                io_stream_want(c->stream, IO_STREAM_READABLE);
+}
+
+static void on_stream(_unused_ struct io_stream *stream, unsigned events, void *userdata) {
+        struct connection *c = userdata;
+        uint8_t byte;
+
+        if (!c->is_busy || c->is_waiting) {
+                if (io_stream_read(c->stream, &byte, 1) != -EAGAIN) {
+                        c->stream = io_stream_close(c->stream);
+                        c->is_ready = false;
+                }
+                return;
+        }
+        if (events & IO_STREAM_WRITABLE)
+                write_request(c);
+        if (events & IO_STREAM_READABLE)
+                read_response(c);
+}
+
+/* New connections use renewed certificates. */
+static void refresh_tls(struct kafka_dialer *d) {
+        char text[TLS_TEXT_MAX];
+        struct tls_context *next;
+
+        if (!d->tls || d->tls_stamp == keystore_stamp(&d->properties))
+                return;
+        d->tls_stamp = keystore_stamp(&d->properties);
+        if (keystore_load(&d->properties, &next, text) < 0) {
+                log_warning("Keeping the previous certificates for Kafka: %s", text);
+                return;
+        }
+        io_loop_set_client_tls(d->loop, next);
+        tls_context_free(d->tls);
+        d->tls = next;
+}
+
+static void on_timer(_unused_ struct io_timer *timer, void *userdata) {
+        struct connection *c = userdata;
+        int r;
+
+        if (!c->is_waiting) {
+                fail(c,
+                     -ENOTCONN,
+                     "it has not responded for %u seconds",
+                     (unsigned) (SILENCE_USEC / USEC_PER_SEC));
+                return;
+        }
+        c->is_waiting = false;
+        if (!c->pending.slices) {
+                fail(c, -ENOMEM, "out of memory");
+                return;
+        }
+        if (c->is_ready && io_now(io_of(c)) < c->renew_usec) {
+                send_call(c);
+                return;
+        }
+
+        disconnect(c);
+        refresh_tls(c->dialer);
+        c->renew_usec = USEC_INFINITY;
+        r = io_connect(io_of(c), c->address, on_stream, c, &c->stream);
+        if (r < 0)
+                fail(c, -ENOTCONN, "%s", strerrordesc_np(-r));
+        else
+                send_preamble(c,
+                              WIRE_API_VERSIONS,
+                              &(struct wire_message){ .name = CLIENT_ID, .text = DRMQ_VERSION });
+}
+
+void connection_init(struct connection *c,
+                     struct kafka_dialer *dialer,
+                     const struct address *address) {
+        *c = (struct connection){ .dialer = dialer,
+                                  .address = address,
+                                  .timer = { .on_timer = on_timer, .userdata = c } };
+}
+
+void connection_call(struct connection *c,
+                     enum wire_request request,
+                     const struct wire_message *body,
+                     usec_t delay_usec) {
+        assert(!c->is_busy);
+
+        c->request = request;
+        c->correlation = c->correlation % INT32_MAX + 1;
+        c->is_busy = c->is_waiting = true;
+        (void) encode(
+                request, c->correlation, body, &c->pending); /* on_timer() reports a failure */
+        connection_release(c);
+        set_timer(c, MAX(io_now(io_of(c)) + delay_usec, c->throttled_until_usec));
+}
