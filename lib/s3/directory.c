@@ -178,7 +178,7 @@ static int step_get(struct task *t) {
         k = open_root(t);
         if (k < 0)
                 return (int) k;
-        t->fd = openat(t->root_fd, t->key, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+        t->fd = openat(t->root_fd, t->key, O_RDONLY | O_CLOEXEC);
         if (t->fd < 0 || fstat(t->fd, &st) < 0)
                 return errno == ENOTDIR ? -ENOENT : -errno;
         if (!S_ISREG(st.st_mode))
