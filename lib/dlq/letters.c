@@ -215,7 +215,9 @@ struct search {
         const struct dead_topic *topic;
         uint64_t partition, offset;
         uint64_t partition_id; /* 0: unknown */
-        uint64_t n_left;       /* letters that may still be examined */
+        uint64_t
+                source_id; /* if it was a mirror, ids from this one on are its source's; else UINT64_MAX */
+        uint64_t n_left; /* letters that may still be examined */
         struct dead_match *match;
         bool is_found;
 };
@@ -237,6 +239,20 @@ static void describe_letter(const drmq_message *m, struct dead_match *match) {
         match->n_failures = dead_header_number(m, DEAD_HEADER_FAILURES, &v) ? (uint32_t) v : 0;
 }
 
+static uint64_t find_source_id(drmq_client *c, const char *topic) {
+        const struct drmq_mirror *all;
+        uint64_t id;
+        size_t n;
+
+        if (drmq_mirrors_list(c, &all, &n) < 0)
+                return UINT64_MAX;
+        for (size_t i = 0; i < n; i++)
+                if (streq(all[i].topic, topic) &&
+                    parse_uint64_range(all[i].source_topic_id, 1, UINT64_MAX, &id) >= 0)
+                        return id;
+        return UINT64_MAX;
+}
+
 /* It stops at a letter of the message that is left. */
 static int search_letter(const drmq_message *m, void *userdata) {
         const uint32_t place = drmq_message_partition(m);
@@ -250,7 +266,7 @@ static int search_letter(const drmq_message *m, void *userdata) {
         if (!dead_header_number(m, DEAD_HEADER_PARTITION, &partition) ||
             partition != s->partition ||
             (s->partition_id > 0 && dead_header_number(m, DEAD_HEADER_PARTITION_ID, &id) &&
-             id != s->partition_id))
+             id != s->partition_id && id < s->source_id))
                 return 0;
         s->match->n_seen++;
         if (!dead_header_number(m, DEAD_HEADER_OFFSET, &offset))
@@ -292,6 +308,7 @@ int dead_letters_search(drmq_client *c,
                 return -ENOMEM;
         if (drmq_topic_describe(c, t->topic, &source) >= 0 && partition < source->n_partitions)
                 s.partition_id = source->partitions[partition].id;
+        s.source_id = find_source_id(c, t->topic);
         r = dead_letters_read(c, &whole, search_letter, &s);
         return r < 0 ? r : s.is_found;
 }

@@ -159,6 +159,8 @@ is_aborted(const struct compaction *c, const struct part *p, const struct batch_
 
 /* Whether the pass drops a batch of the current part without looking at its records (I4). */
 static bool drops_batch(const struct compaction *c, const struct batch_view *v) {
+        if (v->n_records == 0)
+                return (uint64_t) batch_next_offset(v) <= c->part->tombstone_end;
         if (!batch_is_transactional(v))
                 return false; /* such a control batch holds a job: see batch/envelope.h */
         return batch_is_control(v) ? (uint64_t) v->base_offset < c->part->tombstone_end

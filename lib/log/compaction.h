@@ -17,7 +17,7 @@
  *  I3  Messages without a key stay, and so do whole batches that cannot be decoded. Those batches, and
  *      batches with a time to live, supersede nothing.
  *  I4  No aborted batch is left below compacted_offset, and none supersedes anything. Transaction markers
- *      are not messages, and are dropped together with the tombstones around them.
+ *      and the empty batches of a mirror are not messages, and are dropped together with the tombstones around them.
  */
 
 #include "log/store-rewrite.h"

@@ -166,6 +166,18 @@ static int set_gate(struct state *s, uint64_t id, enum mirror_gate gate) {
         return r;
 }
 
+/* A group that was waiting at the end has only gaps before it, so it loses nothing. */
+static int set_start(struct state *s, struct partition *p, uint64_t offset) {
+        for (struct group *g = groups_first_of(&s->groups, p); g; g = group_next_of(g))
+                if (g->first_offset >= partition_data_end(p) && g->first_offset < offset) {
+                        const unsigned flags = g->flags;
+
+                        group_reset(g, offset);
+                        g->flags = flags;
+                }
+        return partition_trim(s, p, offset, /* n_bytes= */ 0);
+}
+
 int mirror_apply_group_op(struct state *s, struct byte_reader *b) {
         _cleanup_(mirror_operation_done) struct mirror_operation o = {};
         const int r = mirror_operation_read(b, &o);
@@ -176,7 +188,7 @@ int mirror_apply_group_op(struct state *s, struct byte_reader *b) {
         if (o.op == MIRROR_OP_GATE)
                 return set_gate(s, o.partition_id, (enum mirror_gate) o.value);
         if (o.op == MIRROR_OP_START)
-                return p ? partition_trim(s, p, o.value, /* n_bytes= */ 0) : 0;
+                return p ? set_start(s, p, o.value) : 0;
         if (mirror_gate_of(s, o.partition_id) == GATE_WRITERS ||
             mirror_judge_group(s, o.partition_id, &o.group) != MIRROR_GROUP_CHANGES)
                 return 0;
