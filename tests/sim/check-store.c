@@ -64,8 +64,9 @@ bool sim_store_is_erased(const struct broker *b) {
 /* Returns the first offset in the store that should have a batch and has none, or UINT64_MAX. */
 static uint64_t find_missing(const struct shard *s, const struct partition *p) {
         const struct store *store = shard_log_store(s->log);
-        /* The batches that have expired cannot be told from the state. */
-        const bool may_remove = s->state->policies.expiry_horizon_ms > 0 ||
+        /* The gaps of a mirror and the batches that have expired cannot be told from the state. */
+        const bool may_remove = p->mirror_gate != GATE_NONE ||
+                                s->state->policies.expiry_horizon_ms > 0 ||
                                 store_partition(store, p->id)->compacted_offset > 0 ||
                                 p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT;
 

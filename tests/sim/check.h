@@ -31,6 +31,8 @@
  *                   the rules of a job queue (check-jobs.h)
  *     repeated, skipped
  *                   each occurrence of a schedule is appended once, or reported as missed (timekeeper.h)
+ *     mirrored, promoted
+ *                   a mirrored topic equals its source, and a promotion ends all mirroring (mirrors.h)
  *     isolated, atomic, copied, hanging
  *                   what transactions make visible (check-transactions.h)
  *     owners, fenced

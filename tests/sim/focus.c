@@ -188,6 +188,15 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "mirrors",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_MIRRORS | SIM_PART_OPERATOR,
+                .acts = CRASHES | CUTS | ACT(BREAK) | ACT(PAUSE) | ACT(SLOW_DISK) | ACT(DISK_FULL),
+                .pause_max_usec = 2 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "transactions",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,

@@ -29,6 +29,7 @@ enum sim_part {
         SIM_PART_TIMEKEEPER = 1U << 14U,
         SIM_PART_DISPATCHER = 1U << 15U,   /* only in a focus */
         SIM_PART_TRANSACTIONS = 1U << 16U, /* only in a focus */
+        SIM_PART_MIRRORS = 1U << 17U,      /* only in a focus */
 };
 
 struct sim_focus {

@@ -24,6 +24,7 @@
 #include "tests/sim/keeper.h"
 #include "tests/sim/kafka-group.h"
 #include "tests/sim/kafka.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator.h"
 #include "tests/sim/owners.h"
@@ -76,6 +77,7 @@ struct run {
         struct sim_keeper *keeper;         /* NULL if there is none */
         struct sim_updater *updater;       /* NULL if there is none */
         struct sim_owners owners;          /* all is NULL if there are none */
+        struct sim_mirrors *mirrors;       /* NULL if there are none */
         struct sim_timekeeper *timekeeper; /* NULL if there is none */
         struct sim_operator operator;
         struct sim_history *history; /* NULL: none is kept */
@@ -534,6 +536,7 @@ static void tear_down(struct run *run) {
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
         sim_timekeeper_free(run->timekeeper);
+        sim_mirrors_free(run->mirrors);
         sim_updater_free(run->updater);
         sim_transactions_free(run->transactions);
         sim_kafka_free(run->kafka);
@@ -882,6 +885,10 @@ static bool updater_is_done(struct run *run) {
         return sim_updater_is_done(run->updater);
 }
 
+static bool mirrors_are_done(struct run *run) {
+        return sim_mirrors_are_done(run->mirrors);
+}
+
 static bool timekeeper_is_done(struct run *run) {
         return sim_timekeeper_is_done(run->timekeeper);
 }
@@ -1078,6 +1085,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 run->keeper = sim_keeper_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_UPDATER))
                 run->updater = sim_updater_start(&run->clients, o->seed);
+        if (run->check && has(run, SIM_PART_MIRRORS))
+                run->mirrors = sim_mirrors_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_TIMEKEEPER))
                 run->timekeeper = sim_timekeeper_start(&run->clients, o->seed);
         if (run->check && has(run, SIM_PART_KAFKA))
@@ -1108,6 +1117,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_dispatcher_calm(run->dispatcher);
         if (run->keeper)
                 sim_keeper_calm(run->keeper);
+        if (run->mirrors)
+                sim_mirrors_calm(run->mirrors);
         if (run->timekeeper)
                 sim_timekeeper_calm(run->timekeeper);
         if (run->updater)
@@ -1153,6 +1164,10 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
             !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
                 return;
         run->keeper = sim_keeper_free(run->keeper);
+        if (run->mirrors &&
+            !run_until(run, mirrors_are_done, "the mirrored topics are promoted and read"))
+                return;
+        run->mirrors = sim_mirrors_free(run->mirrors);
         if (run->timekeeper &&
             !run_until(run, timekeeper_is_done, "the schedules are paused and read"))
                 return;

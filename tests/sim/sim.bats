@@ -78,6 +78,10 @@ exercised() {
                 'replicas of dead nodes rebuilt' 'power cut'
 }
 
+@test "two mirrors compete, and their topics are promoted, under faults" {
+        exercised mirrors 'batches mirrored' 'mirrored batches at a wrong offset' 'mirrored batches after a promotion began' 'power cut'
+}
+
 @test "schedules fire under faults" {
         exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
 }
@@ -207,6 +211,14 @@ exercised() {
 
 @test "planted: an occurrence and its progress are two entries" {
         found fire-apart schedules repeated skipped
+}
+
+@test "planted: a mirror's expected offset ignores the entries in flight" {
+        found mirror-applied mirrors mirrored
+}
+
+@test "planted: a mirror may append after a promotion" {
+        found mirror-unfenced mirrors promoted
 }
 
 @test "planted: a checkpoint leaves producers out" {

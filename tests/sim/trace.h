@@ -73,6 +73,10 @@ enum sim_count {
         SIM_COUNT_TRANSACTIONS_COPIED,
         SIM_COUNT_ZOMBIES_FENCED,
         SIM_COUNT_EPOCH_OVERFLOWS,
+        /* In mirrors. */
+        SIM_COUNT_MIRRORED,
+        SIM_COUNT_MIRROR_CONFLICTS,
+        SIM_COUNT_MIRROR_FENCED,
         _SIM_COUNT_MAX,
 };
 
