@@ -12,6 +12,7 @@
  *     ahead of the reader.
  * I5: a partition is held at its last stable offset, while the others of its shard go on. When that offset
  *     has moved, the shard is read again from there, and batches that were handled before are passed over.
+ * I6: wanted messages that are only in the bucket are reported, and fail the run.
  */
 
 #include "drmq-recv/directory.h"
@@ -93,6 +94,7 @@ struct directory {
         bool wants_headers;
         uint64_t n, n_bytes;
         uint64_t n_damaged;
+        bool has_met_evicted; /* I6 */
         usec_t last_usec;
 };
 
@@ -502,15 +504,59 @@ static bool is_wanted_pack(const struct directory *d,
                (!s->from_time || p->info.last_time_ms >= d->config->from_value);
 }
 
-/* Moves on to @offset. What the store lacks before it was removed, unless a pack is unreadable. */
+/* Whether the bucket may have a wanted message from @first up to @end. */
+static bool is_wanted_cold(const struct directory *d,
+                           const struct log *l,
+                           const struct source *s,
+                           uint64_t first,
+                           uint64_t end) {
+        const struct partition *p = state_partition(l->state, s->id);
+
+        if (!p || p->cold.cold_offset < end)
+                return true;
+        for (size_t i = cold_extent_index(p, first);
+             i < p->cold.n_extents && p->cold.extents[i]->first_offset < end;
+             i++) {
+                const struct cold_extent *e = p->cold.extents[i];
+
+                if (e->object->info.last_index >= l->stored_index &&
+                    !has_expired(d, l, e->max_expires_ms) &&
+                    (!s->from_time || e->last_time_ms >= d->config->from_value))
+                        return true;
+        }
+        return false;
+}
+
+/* I6 */
+static void tell_evicted(
+        struct directory *d, const struct log *l, struct source *s, uint64_t from, uint64_t end) {
+        const uint64_t first = next_live(l, s, MAX(from, s->from_offset));
+
+        if (first >= end || !is_wanted_cold(d, l, s, first, end))
+                return;
+        d->has_met_evicted = true;
+        progress_clear(&d->progress);
+        log_error("%s/%" PRIu32 ": offsets %" PRIu64 " to %" PRIu64
+                  " are in cold storage, which --dir cannot read; read them from a running node",
+                  s->topic,
+                  s->number,
+                  first,
+                  end - 1);
+}
+
+/* Moves on to @offset. What the store lacks before it was removed, unless it is evicted or a pack is
+ * unreadable. */
 static void pass_to(struct directory *d,
                     const struct log *l,
                     struct source *s,
                     const struct store *store,
                     uint64_t offset) {
         uint64_t from = s->next_offset == UNKNOWN ? 0 : s->next_offset;
+        const uint64_t evicted = MIN(store_evicted_offset(store, s->id), offset);
         struct store_loss loss;
 
+        tell_evicted(d, l, s, from, evicted);
+        from = MAX(from, evicted);
         for (; store_find_loss(store, s->id, from, offset, &loss); from = loss.end)
                 if (is_wanted_pack(d, l, s, loss.pack))
                         tell_stored_loss(d, l, s, loss.pack->path, 0, loss.first, loss.end);
@@ -1187,7 +1233,7 @@ int directory_run(const struct directory_config *config) {
                           d.n_damaged,
                           plural(d.n_damaged, "range was", "ranges were"));
                 r = EXIT_FAILED;
-        } else if (r == 0 && !has_all(&d))
+        } else if (r == 0 && (d.has_met_evicted || !has_all(&d)))
                 r = EXIT_FAILED;
         else if (r == 0 && d.n == 0 && config->output->fail_if_empty)
                 r = EXIT_NOTHING;

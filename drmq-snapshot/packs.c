@@ -188,6 +188,11 @@ static int end_manifest(struct packs *p) {
                 return log_error_errno(
                         -EBADMSG, "%s does not list all packs of its shard", p->file->path);
 
+        if (store_has_evicted(store))
+                log_notice("Shard %" PRIu64 " has messages in cold storage, which are not in the "
+                           "archive and were not checked. A restored node needs the same bucket",
+                           p->file->shard);
+
         p->n_seen = 0;
         p->last_index = store->last_index;
         return 0;

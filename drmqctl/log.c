@@ -742,7 +742,11 @@ int log_verify(char **args, size_t n_args, void *userdata) {
                          sums.n_messages,
                          sums.n_damaged,
                          sums.n_notes);
-                r = sums.n_damaged > 0 ? EXIT_FAILED : EXIT_DONE;
+                if (sums.n_evicted > 0)
+                        log_warning("%" PRIu64 " partition(s) have messages in cold storage, which "
+                                    "this command cannot read; drmqctl scrub samples them",
+                                    sums.n_evicted);
+                r = sums.n_damaged > 0 ? EXIT_FAILED : sums.n_evicted > 0 ? EXIT_PARTLY : EXIT_DONE;
         }
 
         offline_node_free(v.node);
@@ -835,6 +839,12 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                         log_info("Kept %" PRIu64 " %s, with permissions and tokens",
                                  sums.n_users,
                                  plural(sums.n_users, "user", "users"));
+                if (sums.n_objects > 0)
+                        log_notice("The copy refers to %" PRIu64 " %s in cold storage, which were "
+                                   "not read. It needs the same cold.url, and writes there only "
+                                   "after: drmqctl cold takeover",
+                                   sums.n_objects,
+                                   plural(sums.n_objects, "object", "objects"));
                 log_warn_of_review(sums.review, sums.had_other_nodes);
                 if (sums.n_anew > 0)
                         log_warning("%" PRIu64 " partition(s) are empty: their shards had no "

@@ -228,6 +228,8 @@ const struct config_key config_keys[] = {
           "the CAs that sign the certificate of the bucket's service", {} },
         { "cold.timeout", CONFIG_DURATION, MEMBER(cold.timeout_usec), 100 * USEC_PER_MSEC, USEC_PER_HOUR, "30s", false,
           "timeout for a stalled request to the bucket", {} },
+        { "cold.cache_size", CONFIG_SIZE, MEMBER(broker.cold_cache_bytes), MIB, TIB, "32M", true,
+          "memory for data that is read from the bucket", {} },
 
         { "metrics.partitions", CONFIG_COUNT, MEMBER(broker.metrics_partitions),
           0, METRICS_PARTITIONS_MAX, "1000", false,

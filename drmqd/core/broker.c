@@ -103,6 +103,7 @@ void broker_config_init(struct broker_config *c) {
                 .moves_per_node = MOVES_PER_NODE_DEFAULT,
                 .scrub_interval_usec = SCRUB_INTERVAL_USEC_DEFAULT,
                 .scrub_bytes_per_second = SCRUB_RATE_DEFAULT,
+                .cold_cache_bytes = COLD_CACHE_BYTES_DEFAULT,
                 .clean_within_usec = CLEAN_WITHIN_USEC_DEFAULT,
                 .clean_bytes_per_second = CLEAN_RATE_DEFAULT,
                 .compact_memory_bytes = KEY_MAP_BYTES_DEFAULT,

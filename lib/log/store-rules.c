@@ -39,6 +39,13 @@ int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t en
         return 0;
 }
 
+int store_rules_add_evicted(struct store_rules *rules, uint64_t offset) {
+        assert(rules->n_rules > 0 && rules->rules[rules->n_rules - 1].n_ranges == 0);
+
+        rules->rules[rules->n_rules - 1].evicted_offset = offset;
+        return store_rules_add_range(rules, 0, offset);
+}
+
 static int rule_compare(const void *key, const void *rule) {
         return CMP(*(const uint64_t *) key, ((const struct store_rule *) rule)->partition_id);
 }

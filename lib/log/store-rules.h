@@ -34,6 +34,8 @@ void store_rules_done(struct store_rules *rules);
 /* Both append in ascending order. A range belongs to the last partition. Return: 0; -ENOMEM. */
 int store_rules_add_partition(struct store_rules *rules, uint64_t id, uint64_t purge_offset);
 int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t end);
+/* Adds the offsets below @offset, which are in the bucket, as the first range of the last partition. */
+int store_rules_add_evicted(struct store_rules *rules, uint64_t offset);
 
 /* Raises the evicted offsets of @s to those of the rules. Returns whether any has changed. */
 bool store_rules_evict(const struct store_rules *rules, struct store *s);

@@ -176,7 +176,7 @@ void store_partition_mix(struct store_partition *to, const struct store_partitio
 
 /* ---- The manifest ---- */
 
-static bool has_evicted(const struct store *s) {
+bool store_has_evicted(const struct store *s) {
         for (size_t i = 0; i < s->n_partitions; i++)
                 if (s->partitions[i].evicted_offset > 0)
                         return true;
@@ -184,7 +184,7 @@ static bool has_evicted(const struct store *s) {
 }
 
 int store_encode(const struct store *s, struct byte_writer *w) {
-        const uint32_t version = has_evicted(s) ? MANIFEST_VERSION_EVICTED : MANIFEST_VERSION;
+        const uint32_t version = store_has_evicted(s) ? MANIFEST_VERSION_EVICTED : MANIFEST_VERSION;
         const size_t start = w->size;
         size_t n, n_padding;
         uint8_t *p;

@@ -96,6 +96,7 @@ const struct store_partition *store_partition(const struct store *s, uint64_t id
 /* Both return 0 in that case. */
 uint64_t store_next_offset(const struct store *s, uint64_t partition_id);
 uint64_t store_evicted_offset(const struct store *s, uint64_t partition_id);
+bool store_has_evicted(const struct store *s);
 /* The size of all packs. */
 uint64_t store_bytes(const struct store *s);
 /* Whether @name is the manifest or a file of a pack. */

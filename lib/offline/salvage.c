@@ -20,6 +20,7 @@
 #include "batch/filler.h"
 #include "offline/offline-log.h"
 #include "offline/recover.h"
+#include "offline/salvage-cold.h"
 #include "offline/store-walk.h"
 #include "offline/walk.h"
 #include "state/jobs-moved.h"
@@ -158,12 +159,11 @@ static int writer_log_append(struct writer_log *l, struct entry *e) {
         return r;
 }
 
-/* All of it is synced, and committed: a checkpoint says so. */
-static int writer_log_finish(struct writer_log *l) {
-        _cleanup_(byte_writer_done) struct byte_writer w = {};
+static int writer_log_sync(struct writer_log *l) {
         int r;
 
-        while (l->durable_index < shard_log_last_index(l->log)) {
+        while (l->durable_index < shard_log_last_index(l->log) || shard_log_is_rolling(l->log) ||
+               shard_log_is_dropping(l->log)) {
                 struct shard_log_stats stats;
 
                 shard_log_stats(l->log, &stats);
@@ -176,8 +176,17 @@ static int writer_log_finish(struct writer_log *l) {
         }
         while (io_posix_dispatch(l->io, 0) > 0) /* index files */
                 ;
-        if (l->state->index == 0)
-                return l->error;
+        return l->error;
+}
+
+/* All of it is synced, and committed: a checkpoint says so. */
+static int writer_log_finish(struct writer_log *l) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        int r;
+
+        r = writer_log_sync(l);
+        if (r < 0 || l->state->index == 0)
+                return r;
 
         r = state_encode(l->state, &w);
         if (r < 0)
@@ -293,9 +302,16 @@ static int course_go_to(struct course *c, uint64_t index) {
 /* Offsets @from..@to - 1 of a partition are not there. */
 static void course_miss(const struct course *c, uint64_t partition_id, uint64_t from, uint64_t to) {
         const struct partition *p = state_partition(c->start, partition_id);
+        struct partition *tiered = state_partition(c->messages, partition_id);
         struct salvage *s = c->salvage;
 
         from = p ? MAX(from, p->first_offset) : from; /* the others were to go */
+        /* The bucket has them, so the copy treats them as evicted. */
+        if (tiered && from < to && from < tiered->cold.cold_offset) {
+                tiered->cold.local_offset =
+                        MAX(tiered->cold.local_offset, MIN(to, tiered->cold.cold_offset));
+                from = tiered->cold.cold_offset;
+        }
         p = c->messages->policies.is_enabled ? state_partition(c->messages, partition_id) : NULL;
 
         while ((from = p ? partition_next_live(p, from) : from) < to) {
@@ -589,6 +605,14 @@ static int append_settings(struct writer_log *l, const struct topic *t) {
         struct byte_writer w = {};
         struct topic_draft d;
 
+        /* Only the setting itself can record that a topic has been tiered. */
+        if (t->policy.was_tiered && !policy_is_tiered(&t->policy.policy)) {
+                policy_write_topic(
+                        &w,
+                        t->name,
+                        &(struct policy){ .values[POLICY_LOCAL_RETENTION_MS] = RETENTION_FOREVER });
+                policy_write_topic(&w, t->name, &(struct policy){});
+        }
         topic_draft_init(&d, t);
         topic_draft_write(&w, t->name, /* t= */ NULL, &d);
         if (t->mirror)
@@ -804,16 +828,20 @@ static uint64_t written_offset(const struct writer_log *l, uint64_t id) {
         return p ? p->next_offset : 0;
 }
 
-/* Fills a partition up to @offset. What the store lacks was removed, unless a pack is unreadable. */
+/* Fills a partition up to @offset. What the store lacks was removed, unless it is evicted or a pack is
+ * unreadable. */
 static int pass_to(const struct course *c,
                    struct writer_log *l,
                    const struct store *store,
                    uint64_t id,
                    uint64_t offset) {
         const uint64_t next = written_offset(l, id);
+        const uint64_t evicted = MIN(store_evicted_offset(store, id), offset);
         struct store_loss loss;
 
-        for (uint64_t from = next; store_find_loss(store, id, from, offset, &loss); from = loss.end)
+        course_miss(c, id, next, evicted);
+        for (uint64_t from = MAX(next, evicted); store_find_loss(store, id, from, offset, &loss);
+             from = loss.end)
                 course_miss(c, id, loss.first, loss.end);
         return append_filler(l, id, next, offset, &(struct entry){});
 }
@@ -1263,6 +1291,29 @@ static int fill_up(struct writer_log *l, const struct course *c, uint64_t id, ui
         return append_filler(l, id, next, offset, &(struct entry){});
 }
 
+static int salvage_cold(struct salvage *s, struct writer_log *l, const struct state *messages) {
+        struct byte_writer w = {};
+        int r;
+
+        /* The state's time must not be below that of any evicted message. */
+        policy_write_enable(&w);
+        r = append_admin(l, &w, messages->time_ms);
+        if (r >= 0)
+                r = writer_log_sync(l);
+        if (r >= 0)
+                r = shard_log_roll(l->log);
+        if (r >= 0)
+                r = writer_log_sync(l);
+        if (r >= 0)
+                r = salvage_cold_copy(l->state, messages);
+        if (r < 0)
+                return r;
+
+        s->sums.n_objects += messages->cold.objects.n_nodes;
+        shard_log_set_commit(l->log, l->state->index);
+        return salvage_cold_evict(l->io, l->dir, l->log, l->state);
+}
+
 static int salvage_messages(struct salvage *s, uint64_t number, const struct state *messages) {
         _cleanup_(writer_log_done) struct writer_log l = {};
         _cleanup_(course_done) struct course c = {};
@@ -1333,6 +1384,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 s->sums.n_forgotten_ids += messages->keys.by_hash.n_nodes;
         else if (r >= 0)
                 r = append_keys(&l, &messages->keys);
+        if (r >= 0 && messages->cold.objects.n_nodes > 0)
+                r = salvage_cold(s, &l, messages);
         return r < 0 ? r : writer_log_finish(&l);
 }
 

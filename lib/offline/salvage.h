@@ -14,6 +14,8 @@
  * The batches of packs go back into the new log, and topic settings are kept. What the shard's state says is
  * deleted stays deleted. If the manifest is lost, packs are found by their trailers.
  *
+ * The catalog of cold data is kept (salvage-cold.h). Lost messages that are also in the bucket are read from there.
+ *
  * Transactions are ended (transactions.h). Committed batches become ordinary ones. The others keep their
  * attribute, which hides them in a log that has no transactions.
  *
@@ -43,6 +45,7 @@ struct salvage_sums {
         struct transaction_sums transactions;
         uint64_t n_undecided;     /* messages that are hidden because their outcome is lost */
         uint64_t n_forgotten_ids; /* and idempotency keys, of shards that have lost something */
+        uint64_t n_objects;       /* in the bucket, which the copy refers to */
         uint64_t n_users;
         bool had_other_nodes;
         enum review review;

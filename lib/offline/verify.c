@@ -1074,6 +1074,26 @@ static int verify_pack(struct shard_verify *s, const struct pack *p) {
         return 0;
 }
 
+static void note_evicted(struct shard_verify *s, const struct store *store, const char *path) {
+        for (size_t i = 0; i < store->n_partitions; i++) {
+                const struct store_partition *stored = store->partitions + i;
+                const struct partition *p = s->state ? state_partition(s->state, stored->id) : NULL;
+                const uint64_t first = p ? p->first_offset : 0;
+
+                if (first >= stored->evicted_offset ||
+                    (!p && s->state && s->state->index >= store->last_index))
+                        continue;
+                s->v->sums.n_evicted++;
+                tell(s->v,
+                     (struct verify_finding){ .path = path,
+                                              .shard = s->number,
+                                              .partition_id = stored->id,
+                                              .first_offset = first,
+                                              .last_offset = stored->evicted_offset - 1,
+                                              .what = "in cold storage, and not verified" });
+        }
+}
+
 static int verify_store(struct shard_verify *s, const struct store *store) {
         _cleanup_(mem_freep) char *path = mem_asprintf("%s/" STORE_MANIFEST_NAME, s->dir);
         int r = 0;
@@ -1088,6 +1108,7 @@ static int verify_store(struct shard_verify *s, const struct store *store) {
         else if (store->has_bad_copy)
                 tell_file(s->v, path, 0, "one copy is corrupt; the other is intact");
         s->v->sums.n_files += store->sequence > 0;
+        note_evicted(s, store, path);
 
         for (size_t i = 0; i < store->n_packs && r >= 0; i++)
                 r = verify_pack(s, store->packs[i]);

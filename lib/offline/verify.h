@@ -43,6 +43,7 @@ struct verify_sums {
         uint64_t n_messages;
         uint64_t n_damaged; /* findings that are damage */
         uint64_t n_notes;   /* and that are not */
+        uint64_t n_evicted; /* partitions with messages that are only in the bucket */
 };
 
 /**

@@ -121,6 +121,34 @@ void transactions_forget_aborted(struct state *s, struct partition *p, uint64_t 
         }
 }
 
+int transactions_copy_aborted(struct state *s,
+                              struct partition *p,
+                              const struct partition *from,
+                              uint64_t offset) {
+        struct list *own;
+
+        p->transactions.is_used |= from->transactions.is_used;
+        transactions_forget_aborted(s, p, offset);
+        LIST_FOREACH(&p->transactions.aborted, x, struct aborted_range, of_partition)
+                x->first = MAX(x->first, offset);
+
+        own = p->transactions.aborted.next;
+        LIST_FOREACH(&from->transactions.aborted, x, struct aborted_range, of_partition) {
+                struct aborted_range *copy;
+
+                if (x->first >= offset)
+                        continue;
+                copy = aborted_new(s, p, x->producer_id, x->first);
+                if (!copy)
+                        return -ENOMEM;
+                copy->end = MIN(x->end, offset);
+                copy->is_closed = true;
+                list_remove(&copy->of_partition);
+                list_append(own, &copy->of_partition); /* before the partition's own ranges */
+        }
+        return 0;
+}
+
 /* ---- Open ranges ---- */
 
 struct open_range *

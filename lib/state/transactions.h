@@ -244,6 +244,11 @@ static inline struct open_range *transaction_oldest_range(const struct partition
 bool transaction_has_member(const struct transaction *t, struct transaction_member m);
 bool transaction_offset_is_pending(const struct state *s, const char *group, uint64_t partition_id);
 
+/* For salvage: replaces the aborted ranges of @p below @offset by those of @from. Return: 0; -ENOMEM. */
+int transactions_copy_aborted(struct state *s,
+                              struct partition *p,
+                              const struct partition *from,
+                              uint64_t offset);
 /* Whether a batch below the last stable offset must be hidden from readers of committed data. That includes
  * a transactional batch below the first offset, whose outcome is no longer known. It is false for markers. */
 bool transaction_batch_is_aborted(const struct state *s,

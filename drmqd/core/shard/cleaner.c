@@ -49,10 +49,10 @@ static int add_rule(struct store_rules *rules, const struct partition *p, bool m
         int r;
 
         r = store_rules_add_partition(rules, p->id, p->policy.purge_offset);
-        if (r < 0)
-                return r;
-        rules->rules[rules->n_rules - 1].evicted_offset = evicted_offset;
-        r = store_rules_add_range(rules, 0, first);
+        if (r >= 0)
+                r = store_rules_add_evicted(rules, evicted_offset);
+        if (r >= 0)
+                r = store_rules_add_range(rules, evicted_offset, p->first_offset);
         for (size_t i = 0; i < p->policy.n_dead && r >= 0; i++)
                 r = store_rules_add_range(
                         rules, MAX(p->policy.dead[i].first, first), p->policy.dead[i].end);

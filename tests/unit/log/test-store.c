@@ -107,6 +107,7 @@ static int adopt(struct fixture *x, bool may_lose) {
                 r = store_adoption_step(a, &n_bytes);
         while (r > 0);
         store_adoption_free(a);
+        (void) store_rules_evict(&x->rules, next);
         publish(x, next);
         return r;
 }
@@ -152,7 +153,8 @@ static void teardown(struct fixture *x) {
         log_fixture_done(&x->f);
 }
 
-/* Reads a partition from @offset on, and describes each offset: m a message, - removed, ! corrupt. */
+/* Reads a partition from @offset on, and describes each offset: m a message, - removed, ! corrupt,
+ * c evicted. */
 static const char *survey_from(struct fixture *x, uint64_t id, uint64_t offset, size_t max_bytes) {
         static char text[1024];
 
@@ -168,6 +170,11 @@ static const char *survey_from(struct fixture *x, uint64_t id, uint64_t offset, 
                 ASSERT_OK(shard_log_read(
                         x->f.log, id, offset, x->next_offset, max_bytes, NULL, &read));
                 r = log_read_run(read, /* may_block= */ true);
+                if (r == -EREMOTE) {
+                        *to++ = 'c';
+                        offset++;
+                        continue;
+                }
                 if (r == -EBADMSG) {
                         log_read_damage(read, &index, &end);
                         ASSERT_GT(end, offset);
@@ -502,6 +509,80 @@ TEST(a_receiver_keeps_its_packs_and_cuts_the_one_that_overlaps_them) {
         shard_log_set_store(receiver.f.log, built);
         receiver.next_offset = sender.next_offset;
         ASSERT_STREQ(survey(&receiver, 3), "mmmmmmmm--mm");
+        teardown(&sender);
+        teardown(&receiver);
+}
+
+static void set_evicted(struct fixture *x, uint64_t offset) {
+        store_rules_done(&x->rules);
+        for (uint64_t id = 1; id <= N_PARTITIONS; id++) {
+                ASSERT_OK(store_rules_add_partition(&x->rules, id, 0));
+                ASSERT_OK(store_rules_add_evicted(&x->rules, id == 2 ? offset : 0));
+        }
+}
+
+static uint32_t manifest_version(struct fixture *x) {
+        uint8_t header[12];
+
+        ASSERT_EQ(sim_disk_peek(x->f.disk, LOG_FIXTURE_DIR "/manifest", header, sizeof(header), 0),
+                  sizeof(header));
+        return le32_load(header + 8);
+}
+
+TEST(evicted_offsets_are_never_read_as_removed) {
+        _cleanup_(log_read_freep) struct log_read *read = NULL;
+        struct fixture x;
+
+        setup(&x, 1, 2);
+        ASSERT_OK(adopt(&x, /* may_lose= */ false));
+        ASSERT_EQ(manifest_version(&x), 1);
+
+        write_segment(&x, 2);
+        set_evicted(&x, 6);
+        ASSERT_OK(adopt(&x, /* may_lose= */ false));
+        ASSERT_OK(rewrite(&x, 0, 2, /* may_lose= */ false));
+        reopen(&x);
+        ASSERT_EQ(manifest_version(&x), 2);
+        ASSERT_STREQ(survey(&x, 1), "mmmmmmmm");
+        ASSERT_STREQ(survey(&x, 2), "ccccccmm");
+
+        ASSERT_OK(shard_log_find_time(x.f.log, 2, 0, x.next_offset, &read));
+        ASSERT_EQ(log_read_run(read, /* may_block= */ true), -EREMOTE);
+        read = log_read_free(read);
+        teardown(&x);
+}
+
+TEST(a_receiver_keeps_its_own_evicted_offsets) {
+        _cleanup_(store_unrefp) struct store *built = NULL;
+        struct fixture sender, receiver;
+        const struct store *own;
+        const struct pack *sent;
+
+        setup(&sender, 1, 2);
+        setup(&receiver, 1, 2);
+        set_evicted(&receiver, 2);
+        ASSERT_OK(adopt(&receiver, /* may_lose= */ false));
+        ASSERT_OK(rewrite(&receiver, 0, 1, /* may_lose= */ false));
+        write_segment(&sender, 1);
+        ASSERT_OK(adopt(&sender, /* may_lose= */ false));
+        ASSERT_OK(rewrite(&sender, 0, 2, /* may_lose= */ false));
+
+        own = shard_log_store(receiver.f.log);
+        sent = shard_log_store(sender.f.log)->packs[0];
+        ASSERT_OK(io_mkdir(receiver.f.io, LOG_FIXTURE_DIR "/incoming"));
+        send_file(&sender, &receiver, sent->path, strrchr(sent->path, '/') + 1);
+        ASSERT_OK(incoming_build_store(
+                receiver.f.io,
+                LOG_FIXTURE_DIR,
+                own,
+                install_keep_index(own),
+                send_file(&sender, &receiver, LOG_FIXTURE_DIR "/manifest", SENT_MANIFEST_NAME)));
+        ASSERT_OK(
+                store_open(receiver.f.io, LOG_FIXTURE_DIR "/incoming", LOG_FIXTURE_SHARD, &built));
+
+        shard_log_set_store(receiver.f.log, built);
+        receiver.next_offset = sender.next_offset;
+        ASSERT_STREQ(survey(&receiver, 2), "ccmmmm");
         teardown(&sender);
         teardown(&receiver);
 }

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "offline/salvage-cold.h"
+
+#include "base/alloc.h"
+#include "log/store-rewrite.h"
+
+static int copy_partition(struct state *to, const struct partition *from) {
+        struct partition *p = state_partition(to, from->id);
+
+        if (!p || from->cold.cold_offset == 0)
+                return 0;
+
+        p->cold.cold_offset = from->cold.cold_offset;
+        p->cold.local_offset = from->cold.local_offset;
+        /* Retention by age relies on it, and empty batches have no time of their own. */
+        p->last_append_ms = MAX(p->last_append_ms, from->last_append_ms);
+        return transactions_copy_aborted(to, p, from, from->cold.cold_offset);
+}
+
+int salvage_cold_copy(struct state *to, const struct state *from) {
+        int r = 0;
+
+        to->cold.is_used = true;
+        for (struct map_node *n = map_first(&from->partitions); n && r >= 0; n = map_next(n))
+                r = copy_partition(to, CONTAINER_OF(n, struct partition, by_id));
+
+        for (struct map_node *n = map_first(&from->cold.objects); n && r >= 0; n = map_next(n)) {
+                const struct cold_object *o = CONTAINER_OF(n, struct cold_object, by_id);
+                struct cold_object *copy =
+                        mem_dup(o, sizeof(*o) + o->info.n_extents * sizeof(o->extents[0]));
+
+                if (!copy)
+                        return -ENOMEM;
+                for (uint32_t i = 0; i < o->info.n_extents; i++)
+                        copy->extents[i].object = copy;
+                r = cold_insert(to, copy);
+        }
+        return r;
+}
+
+/* Nothing is deleted by these rules: the daemon's cleaner does that later. */
+static int make_rules(const struct state *s, struct store_rules *rules) {
+        MAP_FOREACH(&s->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                if (store_rules_add_partition(rules, p->id, /* purge_offset= */ 0) < 0 ||
+                    store_rules_add_evicted(rules, p->cold.local_offset) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+int salvage_cold_evict(struct io *io,
+                       const char *dir,
+                       struct shard_log *log,
+                       const struct state *s) {
+        _cleanup_(store_rules_done) struct store_rules rules = {};
+        _cleanup_(store_unrefp) struct store *store = NULL;
+        struct store_adoption *adoption = NULL;
+        uint64_t n_bytes = 0;
+        int r;
+
+        r = make_rules(s, &rules);
+        if (r >= 0)
+                r = store_copy(shard_log_store(log), &store);
+        if (r >= 0)
+                r = store_adoption_new(log,
+                                       s->index,
+                                       shard_log_n_segments(log),
+                                       store,
+                                       &rules,
+                                       /* may_lose= */ false,
+                                       &adoption);
+        if (r < 0)
+                return r;
+        do
+                r = store_adoption_step(adoption, &n_bytes);
+        while (r > 0);
+        store_adoption_free(adoption);
+        if (r < 0)
+                return r;
+
+        (void) store_rules_evict(&rules, store);
+        r = store_save(io, dir, store);
+        if (r < 0)
+                return r;
+        shard_log_set_store(log, store);
+        return shard_log_drop(log, store->last_index);
+}
