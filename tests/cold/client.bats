@@ -11,11 +11,16 @@ teardown() {
 
 meets_contract() { # STORE
         [[ " ${DRMQ_COLD_STORES:-$1} " == *" $1 "* ]] || skip "not in DRMQ_COLD_STORES"
-        store_start "$1" "$BATS_TEST_TMPDIR/store"
+        if [ "$1" = minio ]; then
+                store_start_tls "$BATS_TEST_TMPDIR/store"
+                export DRMQ_TEST_BUCKET_CA=$STORE_CA
+        else
+                store_start "$1" "$BATS_TEST_TMPDIR/store"
+        fi
         DRMQ_TEST_BUCKET=$STORE_URL DRMQ_TEST_BUCKET_CREDENTIALS=$STORE_CREDENTIALS "$DRMQ_BUILD/tests/unit/io/test-bucket"
 }
 
-@test "the S3 client works with MinIO" {
+@test "the S3 client works with MinIO, over TLS" {
         meets_contract minio
 }
 

@@ -45,7 +45,7 @@ store_install() {
 
 # store_curl [OPTION]... URL - a signed request. The parameters of a query must be sorted and encoded.
 store_curl() {
-        curl --silent --show-error --fail --noproxy '*' --max-time 30 --aws-sigv4 aws:amz:us-east-1:s3 \
+        curl --silent --show-error --fail --noproxy '*' --max-time 30 ${STORE_CA:+--cacert "$STORE_CA"} --aws-sigv4 aws:amz:us-east-1:s3 \
                 --user "$STORE_ACCESS_KEY:$STORE_SECRET_KEY" --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"
 }
 
@@ -74,6 +74,7 @@ store_start() {
         export STORE_KIND=$1 STORE_DIR=$2 STORE_PORT STORE_ENDPOINT STORE_URL STORE_CREDENTIALS=$2/credentials
         STORE_PORT=$(store_free_ports)
         STORE_ENDPOINT=http://127.0.0.1:$STORE_PORT
+        [ -z "${STORE_CA:-}" ] || STORE_ENDPOINT=https://127.0.0.1:$STORE_PORT
         STORE_URL=$STORE_ENDPOINT/drmq
 
         store_install "$STORE_KIND" || return
@@ -81,6 +82,16 @@ store_start() {
         printf '[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n' \
                 "$STORE_ACCESS_KEY" "$STORE_SECRET_KEY" >"$STORE_CREDENTIALS"
         store_restart
+}
+
+# store_start_tls DIRECTORY - MinIO with a self-signed certificate, which is the file $STORE_CA.
+store_start_tls() {
+        export STORE_CA=$1/.minio/certs/public.crt
+
+        mkdir -p "$1/.minio/certs"
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=store \
+                -addext subjectAltName=IP:127.0.0.1 -keyout "$1/.minio/certs/private.key" -out "$STORE_CA" 2>/dev/null
+        store_start minio "$1"
 }
 
 store_exec_minio() {

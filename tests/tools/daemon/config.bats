@@ -602,3 +602,28 @@ secret_is_refused() {
         expect 0
         silent
 }
+
+@test "the [cold] section may have quotes and comments, and its files are checked" {
+        printf '[default]\naws_access_key_id = id\naws_secret_access_key = hidden\n' >"$etc/s3"
+        printf '[cold]\nurl = "http://127.0.0.1:1/bucket/prefix" # old data\ncredentials_file = %s   # keys\n' "$etc/s3" >"$etc/drmq.conf"
+        check
+        expect 0
+        silent
+        check --set cold.profile=other
+        expect 78
+        says 'has no section \[other\]'
+        check --set "cold.ca_file=$etc/missing"
+        expect 78
+        says 'Cannot read the CA file'
+
+        start
+        shows cold.url http://127.0.0.1:1/bucket/prefix file "$etc/drmq.conf:2"
+}
+
+@test "a password in cold.url is rejected and not logged" {
+        printf 'cold.url = https://id:hidden@127.0.0.1:1/bucket\n' >"$etc/drmq.conf"
+        check
+        expect 78
+        says 'drmq.conf:1: cold.url: .*credentials file'
+        [[ $stderr != *hidden* ]]
+}

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /* The contract of io/bucket.h, for the simulated bucket and a directory. If DRMQ_TEST_BUCKET names a bucket
- * and DRMQ_TEST_BUCKET_CREDENTIALS its credentials file, it is tested instead (tests/cold/client.bats). */
+ * and DRMQ_TEST_BUCKET_CREDENTIALS its credentials file, it is tested instead (tests/cold/client.bats).
+ * DRMQ_TEST_BUCKET_CA names the CA of an https:// bucket. */
 
 #include <unistd.h>
 
@@ -40,6 +41,7 @@ static void run_real(const char *name, void (*test)(struct io_bucket *b)) {
         const struct s3_config config = {
                 .url = url,
                 .credentials_file = getenv("DRMQ_TEST_BUCKET_CREDENTIALS"),
+                .ca_file = getenv("DRMQ_TEST_BUCKET_CA"),
         };
         _cleanup_(s3_closep) struct io_bucket *b = NULL;
 
@@ -271,12 +273,16 @@ TEST(a_missing_bucket_is_reported) {
                 &(struct s3_config){
                         .url = url,
                         .credentials_file = getenv("DRMQ_TEST_BUCKET_CREDENTIALS"),
+                        .ca_file = getenv("DRMQ_TEST_BUCKET_CA"),
                 },
                 IO_BUCKET_NO_BUCKET);
 }
 
 TEST(wrong_credentials_are_reported) {
-        struct s3_config config = { .url = getenv("DRMQ_TEST_BUCKET") };
+        struct s3_config config = {
+                .url = getenv("DRMQ_TEST_BUCKET"),
+                .ca_file = getenv("DRMQ_TEST_BUCKET_CA"),
+        };
 
         if (!config.url)
                 test_skip("needs a service");
@@ -284,4 +290,10 @@ TEST(wrong_credentials_are_reported) {
         config.access_key = "test-access-key";
         config.secret_key = "wrong";
         assert_all_fail(&config, IO_BUCKET_DENIED);
+}
+
+TEST(an_unknown_certificate_is_rejected) {
+        if (!getenv("DRMQ_TEST_BUCKET_CA"))
+                test_skip("needs a service with TLS");
+        assert_all_fail(&(struct s3_config){ .url = getenv("DRMQ_TEST_BUCKET") }, IO_BUCKET_TLS);
 }
