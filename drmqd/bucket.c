@@ -24,9 +24,12 @@ int bucket_open(const struct config *c, struct io_bucket **ret) {
         char path[PATH_MAX];
 
         if (!config.url) {
-                if (config.credentials_file || config.region)
-                        log_warning(
-                                "The [cold] section has no effect, because cold.url is not set");
+                if (config.credentials_file)
+                        log_event(
+                                LOG_WARNING,
+                                DRMQ_MESSAGE_CONFIG_PROBLEM,
+                                /* fields= */ NULL,
+                                "cold.credentials_file has no effect, because cold.url is not set");
                 return EX_OK;
         }
 

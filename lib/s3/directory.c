@@ -79,23 +79,23 @@ static int step_close(struct task *t) {
         return 0;
 }
 
-static int open_listing(int root_fd, const char *path, DIR **ret) {
+/* Returns NULL and sets errno on failure. */
+static DIR *open_listing(int root_fd, const char *path) {
         const int fd = openat(root_fd, path[0] ? path : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        DIR *d = fd < 0 ? NULL : fdopendir(fd);
 
-        if (fd < 0)
-                return errno > 0 ? -errno : -EIO;
-        *ret = fdopendir(fd);
-        if (*ret)
-                return 0;
-        fd_close(fd);
-        return -ENOMEM;
+        if (fd >= 0 && !d) {
+                fd_close(fd);
+                errno = ENOMEM;
+        }
+        return d;
 }
 
 static void remove_stale_temporaries(int root_fd) {
+        DIR *d = open_listing(root_fd, "");
         struct stat st;
-        DIR *d = NULL;
 
-        if (open_listing(root_fd, "", &d) < 0)
+        if (!d)
                 return;
         for (const struct dirent *e; (e = readdir(d));)
                 if (strncmp(e->d_name, TEMPORARY_PREFIX, strlen(TEMPORARY_PREFIX)) == 0 &&
@@ -273,12 +273,11 @@ static int compare_paths(const void *a, const void *b) {
 static int list_directory(struct task *t, const char *parent) {
         char **paths = NULL;
         size_t n = 0;
-        DIR *d = NULL;
+        DIR *d = open_listing(t->root_fd, parent);
         int r;
 
-        r = open_listing(t->root_fd, parent, &d);
-        if (r < 0)
-                return r;
+        if (!d)
+                return -errno;
         r = read_paths(t, d, parent, &paths, &n);
         closedir(d);
 

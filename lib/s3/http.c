@@ -40,7 +40,7 @@
         X(slist_free_all)
 
 static struct {
-#define DECLARE(name) typeof(curl_##name) *name;
+#define DECLARE(name) typeof(curl_##name) *(name);
         CURL_FUNCTIONS(DECLARE)
 #undef DECLARE
         bool is_loaded;

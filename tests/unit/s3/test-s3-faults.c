@@ -271,12 +271,13 @@ TEST(a_writer_repeats_a_part_and_aborts_after_a_late_error) {
 
 TEST(a_silent_service_times_out) {
         unsigned port;
-        _cleanup_(fd_closep) int fd = listen_on_loopback(&port);
+        const int fd = listen_on_loopback(&port);
         _cleanup_(mem_freep) char *url = mem_asprintf("http://127.0.0.1:%u/b", port);
         _cleanup_(s3_closep) struct io_bucket *b = NULL;
 
         ASSERT_OK(s3_open(&(struct s3_config){ .url = url, .timeout_usec = 50000 }, &b, &error));
         ASSERT_EQ(get(b), IO_BUCKET_TIMEOUT);
+        fd_close(fd);
 }
 
 static int run_get(struct io_job *job) {

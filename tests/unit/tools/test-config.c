@@ -738,6 +738,7 @@ TEST(no_memory_for_a_value_leaves_the_old_one) {
         for (size_t i = 0; i < config_n_keys; i++) {
                 const struct config_key *k = config_keys + i;
                 const char *first = k->type == CONFIG_PEERS ? "2:a:1"
+                                    : k->type == CONFIG_URL ? "file:///a"
                                     : k->type == CONFIG_ADDRESS || k->type == CONFIG_ASKED ||
                                                     k->type == CONFIG_ADDRESSES
                                             ? "a:1"
