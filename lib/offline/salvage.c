@@ -769,6 +769,18 @@ static int salvage_entry(struct salvage *s,
                         continue; /* groups are told anew */
                 if (!state_partition(messages, slice->partition_id))
                         continue; /* deleted since */
+                /* A partition can have several batches in an entry. The earlier ones are written first. */
+                if (n > 0 && slice->base_offset > next) {
+                        struct entry front = *e;
+
+                        front.n_slices = n;
+                        n = 0;
+                        r = writer_log_append(l, &front);
+                        if (r < 0)
+                                return r;
+                        p = state_partition(l->state, slice->partition_id);
+                        next = p ? p->next_offset : 0;
+                }
                 if (slice->base_offset < next ||
                     batch_view_init(slice->batch, slice->batch_bytes, &v) != 0 ||
                     slice->base_offset >= OFFSET_MAX - (uint64_t) v.last_offset_delta ||
