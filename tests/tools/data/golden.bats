@@ -408,3 +408,29 @@ serves_store() { # NODE
         stop_drmqd schedules
         jq -se 'map([.name, .state, .value]) == [["nightly", "active", "build"], ["often", "paused", "v"]] and .[1].fired == 2' <<<"$output"
 }
+
+@test "a directory with mirrors is read, and salvaged" {
+        local name socket
+        mkdir "$(drmqd_dir mirrors)" "$(drmqd_dir salvaged-mirrors)"
+        tar -C "$(drmqd_dir mirrors)" -xzf "$golden/mirrors/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir mirrors)/data" >dump
+        for text in 'mirror moved of far:9092, epoch 1: promoted' 'copy/0 accepts only its mirror' 'moved/0 accepts no mirror' \
+                'copy/0 starts at 100' 'offset of reader at copy/0 103' 'group workers at copy/0 103'; do
+                grep -q "$text" dump
+        done
+        drmqctl log verify "$(drmqd_dir mirrors)/data"
+        drmqctl log salvage "$(drmqd_dir mirrors)/data" --to "$(drmqd_dir salvaged-mirrors)/data"
+        for name in mirrors salvaged-mirrors; do
+                socket=unix:$(drmqd_dir "$name")/socket
+                start_drmqd_as "$name"
+                {
+                        drmqctl -b "$socket" mirrors list | cut -f1,3
+                        drmq-send -b "$socket" copy x 2>&1 | grep -o 'mirrors promote copy'
+                        drmq-send -b "$socket" moved d
+                        drmq-recv -b "$socket" moved -e -f '%o %v\n'
+                        timeout 30 drmq-recv -b "$socket" copy -g workers -n 1
+                } >found || true
+                stop_drmqd "$name"
+                diff found <(printf '%s\n' $'copy\tmirroring' $'moved\tpromoted' 'mirrors promote copy' '100 a' '103 b' '105 c' '106 d' b)
+        done
+}
