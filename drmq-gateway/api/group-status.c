@@ -19,11 +19,6 @@ static json_t *number(uint64_t value) {
         return json_integer((json_int_t) value);
 }
 
-/* Clients choose their names, which need not be UTF-8. */
-static json_t *text(const char *value) {
-        return json_string(value) ?: json_string("(not UTF-8)");
-}
-
 /* Member ids have 63 bits, which is more than JavaScript's numbers hold. */
 static json_t *member_id(uint64_t id) {
         return json_sprintf("%016" PRIx64, id);
@@ -313,7 +308,7 @@ static json_t *queue_json(const struct drmq_group_info *g, int *r) {
         set(p, "tries", number(g->n_tries), r);
         set(p, "paused", json_boolean(g->is_paused), r);
         if (g->is_paused)
-                set(p, "pause_reason", text(g->why_paused), r);
+                set(p, "pause_reason", json_lossy_string(g->why_paused), r);
         return p;
 }
 
@@ -330,7 +325,7 @@ static void add_queue_member(json_t *by_id, const struct drmq_group_member *m, i
                               "id",
                               member_id(m->member),
                               "name",
-                              text(m->name),
+                              json_lossy_string(m->name),
                               "kind",
                               "queue",
                               "connected",
@@ -384,7 +379,7 @@ static int describe_leases(drmq_client *c, const char *group, json_t *json) {
                 set(lease, "last_offset", number(l->last_offset), &r);
                 set(lease, "messages", number(l->n_messages), &r);
                 set(lease, "member", member_id(l->member), &r);
-                set(lease, "member_name", text(l->member_name), &r);
+                set(lease, "member_name", json_lossy_string(l->member_name), &r);
                 set(lease, "delivery", number(l->n_deliveries), &r);
                 set(lease, "failures", number(l->n_failures), &r);
                 set(lease,
@@ -406,9 +401,9 @@ static int describe_ordered(drmq_client *c, const char *group, json_t *json, jso
                 const struct drmq_ordered_member *m = members + i;
                 json_t *member = json_pack("{sososs}",
                                            "id",
-                                           text(m->member),
+                                           json_lossy_string(m->member),
                                            "name",
-                                           text(m->member),
+                                           json_lossy_string(m->member),
                                            "kind",
                                            "ordered");
                 json_t *assignment = json_array();

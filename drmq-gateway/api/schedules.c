@@ -91,20 +91,11 @@ static int get_schedule(struct http_request *q, drmq_client *c) {
         return r < 0 ? r : http_reply_json(q, 200, schedule_to_json(info));
 }
 
-/* jansson permits a NUL in a string, which would cut it short. */
-static int read_text(struct http_request *q, const char *name, const char **ret) {
-        const int r = http_json_string(q, name, ret);
-
-        if (r > 0 && (!**ret || strlen(*ret) != json_string_length(json_object_get(q->json, name))))
-                return http_fail(q, 400, "Field \"%s\" must not be empty or contain a NUL.", name);
-        return r;
-}
-
 static int read_timing(struct http_request *q, struct drmq_schedule *s) {
         const char *every = NULL;
 
-        if (read_text(q, "topic", &s->topic) < 0 || read_text(q, "cron", &s->cron) < 0 ||
-            read_text(q, "zone", &s->zone) < 0 || read_text(q, "every", &every) < 0)
+        if (http_json_text(q, "topic", &s->topic) < 0 || http_json_text(q, "cron", &s->cron) < 0 ||
+            http_json_text(q, "zone", &s->zone) < 0 || http_json_text(q, "every", &every) < 0)
                 return -EINVAL;
         if (!s->topic)
                 return http_fail(q, 400, "Field \"topic\" is required.");
@@ -169,20 +160,16 @@ static int run_schedule(struct http_request *q, drmq_client *c) {
                                          (json_int_t) offset));
 }
 
-static int reply_done(struct http_request *q, int r) {
-        return r < 0 ? r : http_reply_empty(q, 204);
-}
-
 static int pause_schedule(struct http_request *q, drmq_client *c) {
-        return reply_done(q, drmq_schedule_pause(c, http_param(q, "schedule")));
+        return http_reply_done(q, drmq_schedule_pause(c, http_param(q, "schedule")));
 }
 
 static int resume_schedule(struct http_request *q, drmq_client *c) {
-        return reply_done(q, drmq_schedule_resume(c, http_param(q, "schedule")));
+        return http_reply_done(q, drmq_schedule_resume(c, http_param(q, "schedule")));
 }
 
 static int remove_schedule(struct http_request *q, drmq_client *c) {
-        return reply_done(q, drmq_schedule_remove(c, http_param(q, "schedule")));
+        return http_reply_done(q, drmq_schedule_remove(c, http_param(q, "schedule")));
 }
 
 static const struct route routes[] = {

@@ -27,6 +27,10 @@
         X(consumer_groups) \
         X(schedules) \
         X(mirrors) \
+        X(group_reset) \
+        X(transactions) \
+        X(users) \
+        X(connections) \
         X(sqs) \
         X(openapi) \
         /* end */

@@ -136,6 +136,8 @@ int http_json(struct http_request *q, const char *fields);
 int http_json_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);
 int http_json_string(struct http_request *q, const char *name, const char **value);
+/* Like http_json_string(), but rejects an empty string and a NUL, which would cut the string short. */
+int http_json_text(struct http_request *q, const char *name, const char **value);
 int http_json_bool(struct http_request *q, const char *name, bool *value);
 /* Whether @v is a whole number that is not negative, also one that is written as 5.0 or 5e3. */
 bool json_get_uint(const json_t *v, uint64_t *ret);
@@ -150,6 +152,14 @@ int http_reply_writer(struct http_request *q,
                       const char *content_type,
                       struct writer *w);
 int http_reply_empty(struct http_request *q, unsigned status);
+/* For a job in the pool: replies with 204, unless @r is an error, which it returns. */
+static inline int http_reply_done(struct http_request *q, int r) {
+        return r < 0 ? r : http_reply_empty(q, 204);
+}
+/* A JSON string for a name that a client chose, which need not be UTF-8. */
+static inline json_t *json_lossy_string(const char *value) {
+        return json_string(value) ?: json_string("(not UTF-8)");
+}
 /* Takes @response; NULL means out of memory. For extra headers, static files and upgrades. */
 int http_reply_response(struct http_request *q, unsigned status, struct MHD_Response *response);
 

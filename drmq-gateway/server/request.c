@@ -221,6 +221,15 @@ int http_json_string(struct http_request *q, const char *name, const char **valu
         return 1;
 }
 
+int http_json_text(struct http_request *q, const char *name, const char **value) {
+        const int r = http_json_string(q, name, value);
+
+        if (r > 0 &&
+            (!**value || strlen(*value) != json_string_length(json_object_get(q->json, name))))
+                return http_fail(q, 400, "Field \"%s\" must not be empty or contain a NUL.", name);
+        return r;
+}
+
 int http_json_bool(struct http_request *q, const char *name, bool *value) {
         json_t *v = field(q, name);
 

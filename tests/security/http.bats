@@ -57,6 +57,18 @@ GET /topics/{topic}/stream 403 200
 POST /topics/{topic}/ingest 403 200 {"order":42}
 POST /topics/{topic}/tokens 403 201 {"right":"read"}
 DELETE /tokens/{token_id} 403 204
+GET /users 200 200
+GET /rules 200 200
+GET /tokens 200 200
+POST /users/{user}/tokens 403 201
+POST /users/{user} 403 403
+PATCH /users/{user} 403 403 {"role":"admin"}
+POST /users/{user}/rules/allow 403 403 {"resource":"topic","pattern":"*","rights":["read"]}
+POST /users/{user}/rules/revoke 403 403 {"resource":"topic","pattern":"*","rights":["read"]}
+DELETE /users/{user} 403 403
+GET /connections 403 403
+GET /transactions 200 200
+POST /transactions/abort 403 403 {"id":"t1"}
 PATCH /topics/{topic}/settings 403 204 {"retention_ms":86400000}
 POST /consumer-groups/{group}/topics/{topic}/receive 403 200
 POST /consumer-groups/{group}/topics/{topic}/extend 403 200 {"lease":"LEASE","lease_ms":60000}
@@ -89,6 +101,8 @@ GET /consumer-groups/{consumer_group} 403 200
 POST /consumer-groups/{consumer_group}/leave 403 204 {"consumer_id":"m"}
 POST /consumer-groups/{consumer_group}/topics/{topic}/partitions/{partition}/commit 403 200 {"offset":1}
 GET /consumer-groups/{consumer_group}/topics/{topic}/partitions/{partition}/commit 403 200
+POST /consumer-groups/{consumer_group}/topics/{topic}/reset 403 200 {"to":"beginning"}
+DELETE /consumer-groups/{consumer_group} 403 204
 POST /topics/{topic}/purge 403 200
 DELETE /topics/{topic} 403 204
 EOF
@@ -127,6 +141,7 @@ is_rejected() { # STATUS PATTERN
         while read -r method path without with data; do
                 path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
                 path=${path/'{partition}'/0} path=${path/'{offset}'/0} path=${path/'{schedule}'/s1} n=$((n + 1))
+                path=${path/'{user}'/app}
                 [[ $path != */jobs ]] || path+='?state=ready'
                 [[ $path != /tokens/* ]] || path=/tokens/$(drmqctl tokens list app | tail -n 1 | cut -f1)
                 if [[ $data == *LEASE* ]]; then
@@ -140,7 +155,7 @@ is_rejected() { # STATUS PATTERN
                                 try -u "guess$((n % 10)):wrong" && is_rejected 401 'wrong user name or password' &&
                                 try -u 'nobody:the secret of nobody' &&
                                 if [ "$without" = 403 ]; then
-                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users)'
+                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1)'
                                 else
                                         replies "$without" && [[ ! $body =~ orders|secrets|spies ]]
                                 fi &&

@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The routes that discard a group's progress: a reset, with its preview, and deletion. */
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "cli/where.h"
+
+#include "drmq-gateway/server/areas.h"
+
+/* One partition of a reset. */
+struct move {
+        bool is_read; /* the group has progress there */
+        uint64_t first, end, from, to;
+};
+
+static int read_group(struct http_request *q, const char **ret) {
+        *ret = http_param(q, "consumer_group");
+        return wide_name_is_valid(*ret)
+                       ? 0
+                       : http_fail(q, 400, "The group name is not valid: " WIDE_NAME_RULE ".");
+}
+
+/* Members of an ordered group would commit over the change. @topic may be NULL. */
+static int check_no_ordered_members(struct http_request *q,
+                                    drmq_client *c,
+                                    const char *group,
+                                    const char *topic) {
+        const struct drmq_ordered_member *members;
+        size_t n;
+        const int r = drmq_ordered_members(c, group, &members, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                for (size_t k = 0; k < members[i].n_topics; k++)
+                        if (!topic || streq(topic, members[i].topics[k]))
+                                return http_fail(q,
+                                                 409,
+                                                 "Group %s has members (%s). Stop them first.",
+                                                 group,
+                                                 members[i].member);
+        return MIN(r, 0);
+}
+
+/* Like drmq_groups(), but a group without leases has no rows. */
+static int
+list_queues(drmq_client *c, const char *group, const struct drmq_group_info **ret, size_t *ret_n) {
+        const int r = group_name_is_valid(group)
+                              ? drmq_groups(c, group, /* with_members= */ true, ret, ret_n)
+                              : -ENOENT;
+
+        if (r < 0)
+                *ret_n = 0;
+        return r == -ENOENT ? 0 : r;
+}
+
+/* ---- Reset ---- */
+
+static int find_progress(
+        drmq_client *c, const char *group, const char *topic, struct move *moves, size_t n_moves) {
+        const struct drmq_group_position *positions;
+        const struct drmq_group_info *queues = NULL;
+        size_t n;
+        int r;
+
+        r = list_queues(c, group, &queues, &n);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++)
+                if (streq(queues[i].topic, topic) && queues[i].partition < n_moves) {
+                        moves[queues[i].partition].is_read = true;
+                        moves[queues[i].partition].from = queues[i].first_offset;
+                }
+        r = drmq_group_positions(c, group, &positions, &n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (streq(positions[i].topic, topic) && positions[i].partition < n_moves) {
+                        moves[positions[i].partition].is_read = true;
+                        moves[positions[i].partition].from = positions[i].offset;
+                }
+        return r;
+}
+
+/* Computes what drmq_group_reset() would do now. */
+static int plan(drmq_client *c,
+                const char *group,
+                const char *topic,
+                enum drmq_from where,
+                int64_t value,
+                struct move **ret,
+                size_t *ret_n) {
+        _cleanup_(mem_freep) struct move *moves = NULL;
+        const struct drmq_offset_info *offsets;
+        const struct drmq_topic_info *t;
+        size_t n_moves, n = 0;
+        int r;
+
+        r = drmq_topic_describe(c, topic, &t);
+        if (r < 0)
+                return r;
+        n_moves = t->n_partitions;
+        moves = new0(struct move, n_moves);
+        if (!moves)
+                return -ENOMEM;
+        for (size_t i = 0; i < n_moves; i++) {
+                struct move *m = moves + i;
+
+                m->first = t->partitions[i].first_offset;
+                m->end = t->partitions[i].next_offset;
+                m->to = where == DRMQ_FROM_BEGINNING ? m->first
+                        : where == DRMQ_FROM_OFFSET  ? (uint64_t) value
+                        : where == DRMQ_FROM_LAST    ? m->end - MIN((uint64_t) value, m->end)
+                                                     : m->end;
+                m->to = MAX(m->first, MIN(m->to, m->end));
+        }
+        if (where == DRMQ_FROM_TIME)
+                r = drmq_topic_offsets(c, topic, where, value, &offsets, &n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (offsets[i].partition < n_moves)
+                        moves[offsets[i].partition].to = offsets[i].offset;
+        if (r >= 0)
+                r = find_progress(c, group, topic, moves, n_moves);
+        if (r < 0)
+                return r;
+        *ret = TAKE_PTR(moves);
+        *ret_n = n_moves;
+        return 0;
+}
+
+static int
+reply_with_moves(struct http_request *q, const struct move *moves, size_t n, uint64_t only) {
+        json_auto_t *rows = json_array();
+
+        for (size_t i = 0; i < n; i++)
+                /* clang-format off */
+                if ((only == DRMQ_PARTITION_ANY || only == i) && json_array_append_new(rows, json_pack(
+                                "{sI so sI sI}",
+                                "partition", (json_int_t) i,
+                                "old_offset", moves[i].is_read ? json_integer((json_int_t) moves[i].from) : json_null(),
+                                "new_offset", (json_int_t) moves[i].to,
+                                "end_offset", (json_int_t) moves[i].end)) < 0)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+        /* clang-format on */
+        return http_reply_json(q, 200, json_pack("{sO}", "partitions", rows));
+}
+
+static int read_target(struct http_request *q, enum drmq_from *ret, int64_t *ret_value) {
+        const json_t *to = json_object_get(q->json, "to");
+        uint64_t offset;
+
+        if (json_get_uint(to, &offset) && offset <= INT64_MAX) {
+                *ret = DRMQ_FROM_OFFSET;
+                *ret_value = (int64_t) offset;
+                return 0;
+        }
+        if (!json_is_string(to) || strlen(json_string_value(to)) != json_string_length(to) ||
+            where_parse(json_string_value(to), ret, ret_value) < 0 || *ret_value < 0)
+                return http_fail(q, 400, "\"to\" must be one of: " WHERE_FORMS ".");
+        return 0;
+}
+
+static int reset_group(struct http_request *q, drmq_client *c) {
+        _cleanup_(mem_freep) struct move *moves = NULL;
+        enum drmq_from where = DRMQ_FROM_END;
+        uint64_t partition = DRMQ_PARTITION_ANY;
+        bool is_dry_run = false, is_read = false;
+        const char *group;
+        int64_t value = 0;
+        size_t n = 0;
+        int r;
+
+        if (http_query_allow(q, "") < 0 || read_group(q, &group) < 0 ||
+            http_json(q, "to partition dry_run") < 0 || read_target(q, &where, &value) < 0 ||
+            http_json_uint(q, "partition", 0, INT32_MAX, &partition) < 0 ||
+            http_json_bool(q, "dry_run", &is_dry_run) < 0)
+                return -EINVAL;
+        r = plan(c, group, q->topic, where, value, &moves, &n);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++)
+                is_read |= moves[i].is_read;
+        if (!is_read)
+                return http_fail(q, 404, "Group %s has no progress in topic %s.", group, q->topic);
+        if (partition != DRMQ_PARTITION_ANY && partition >= n)
+                return http_fail(
+                        q, 404, "Topic %s has no partition %" PRIu64 ".", q->topic, partition);
+        if (where == DRMQ_FROM_OFFSET && partition == DRMQ_PARTITION_ANY && n > 1)
+                return http_fail(q,
+                                 400,
+                                 "Topic %s has %zu partitions, so an offset needs a \"partition\".",
+                                 q->topic,
+                                 n);
+
+        r = check_no_ordered_members(q, c, group, q->topic);
+        if (r >= 0 && !is_dry_run)
+                r = drmq_group_reset(c, group, q->topic, (uint32_t) partition, where, value);
+        return r < 0 ? r : reply_with_moves(q, moves, n, partition);
+}
+
+/* ---- Deletion ---- */
+
+static int delete_group(struct http_request *q, drmq_client *c) {
+        const char *topic = http_query(q, "topic"), *group;
+        const struct drmq_group_info *queues = NULL;
+        size_t n = 0;
+        int r;
+
+        if (http_query_allow(q, "topic") < 0 || read_group(q, &group) < 0)
+                return -EINVAL;
+        r = list_queues(c, group, &queues, &n);
+        if (r < 0)
+                return r;
+        /* A member would create the group again at once, and start from the beginning. */
+        for (size_t i = 0; i < n; i++)
+                for (size_t k = 0; k < queues[i].n_members; k++)
+                        if (queues[i].members[k].is_connected &&
+                            (!topic || streq(topic, queues[i].topic)))
+                                return http_fail(q,
+                                                 409,
+                                                 "Group %s has members (%s). Stop them first.",
+                                                 group,
+                                                 queues[i].members[k].name);
+        return check_no_ordered_members(q, c, group, topic)
+                       ?: http_reply_done(q, drmq_group_delete(c, group, topic));
+}
+
+static const struct route routes[] = {
+        { "POST", "/consumer-groups/{consumer_group}/topics/{topic}/reset", .work = reset_group },
+        { "DELETE", "/consumer-groups/{consumer_group}", .work = delete_group },
+        {},
+};
+
+const struct area group_reset_area = { .routes = routes };

@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The routes for users, their quotas and their permission rules. The brokers decide who may use them. */
+
+#include "drmq-gateway/server/areas.h"
+
+#define QUOTA_MAX (UINT64_C(1) << 40)
+
+static const char *const roles[] = { "user", "monitor", "admin" };
+static const char *const resources[] = { "topic", "group", "transactional-id" };
+static const char *const rights[] = { "read", "write", "manage" };
+static const char *const quotas[] = {
+        [DRMQ_QUOTA_PRODUCE] = "produce_bytes_per_second",
+        [DRMQ_QUOTA_CONSUME] = "consume_bytes_per_second",
+        [DRMQ_QUOTA_REQUESTS] = "requests_per_second",
+        [DRMQ_QUOTA_CONNECTIONS] = "connections",
+};
+
+#define NAME_OF(names, i) ((size_t) (i) < ELEMENTSOF(names) ? (names)[i] : "unknown")
+
+/* Returns the index of the string @value in @names, or -ENOENT. */
+static int index_of(const json_t *value, const char *const *names, size_t n) {
+        for (size_t i = 0; json_is_string(value) && i < n; i++)
+                if (json_string_length(value) == strlen(names[i]) &&
+                    streq(json_string_value(value), names[i]))
+                        return (int) i;
+        return -ENOENT;
+}
+
+/* ---- Users ---- */
+
+static json_t *user_to_json(const struct drmq_user_info *u) {
+        /* clang-format off */
+        json_auto_t *json = json_pack("{ss ss sb sI sI}",
+                                      "user", u->name,
+                                      "role", NAME_OF(roles, u->role),
+                                      "has_password", u->has_password,
+                                      "rules", (json_int_t) u->n_rules,
+                                      "tokens", (json_int_t) u->n_tokens);
+        /* clang-format on */
+
+        for (size_t i = 0; i < ELEMENTSOF(quotas); i++)
+                if (json_object_set_new(json,
+                                        quotas[i],
+                                        u->quotas[i] > 0 ? json_integer((json_int_t) u->quotas[i])
+                                                         : json_null()) < 0)
+                        return NULL;
+        return TAKE_PTR(json);
+}
+
+static int list_users(struct http_request *q, drmq_client *c) {
+        json_auto_t *list = json_array();
+        const struct drmq_user_info *users;
+        size_t n = 0;
+        int r;
+
+        r = http_query_allow(q, "") ?: drmq_users_list(c, /* user= */ NULL, &users, &n);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++)
+                if (json_array_append_new(list, user_to_json(users + i)) < 0)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+        return http_reply_json(q, 200, json_pack("{sO}", "users", list));
+}
+
+/* Returns 1 if the request has a role. */
+static int read_role(struct http_request *q, enum drmq_role *role) {
+        const json_t *value = json_object_get(q->json, "role");
+        const int i = index_of(value, roles, ELEMENTSOF(roles));
+
+        if (!value)
+                return 0;
+        if (i < 0)
+                return http_fail(q, 400, "\"role\" must be user, monitor or admin.");
+        *role = (enum drmq_role) i;
+        return 1;
+}
+
+static int add_user(struct http_request *q, drmq_client *c) {
+        enum drmq_role role = DRMQ_ROLE_USER;
+        const char *password = NULL;
+
+        if (http_query_allow(q, "") < 0 || http_json(q, "password role") < 0 ||
+            http_json_text(q, "password", &password) < 0 || read_role(q, &role) < 0)
+                return -EINVAL;
+        return http_reply_done(q, drmq_user_add(c, http_param(q, "user"), password, role));
+}
+
+/* The password changes last, because that ends the user's connections. */
+static int change_user(struct http_request *q, drmq_client *c) {
+        const char *user = http_param(q, "user"), *password = NULL;
+        uint64_t limits[ELEMENTSOF(quotas)] = {};
+        enum drmq_role role = DRMQ_ROLE_USER;
+        int has_role, r = 0;
+
+        if (http_query_allow(q, "") < 0 ||
+            http_json(q,
+                      "password role produce_bytes_per_second consume_bytes_per_second "
+                      "requests_per_second connections") < 0 ||
+            http_json_text(q, "password", &password) < 0)
+                return -EINVAL;
+        if (json_object_size(q->json) == 0)
+                return http_fail(q, 400, "The body must name a password, a role or a quota.");
+        has_role = read_role(q, &role);
+        if (has_role < 0)
+                return has_role;
+        for (size_t i = 0; i < ELEMENTSOF(quotas); i++)
+                if (http_json_uint(q, quotas[i], 1, QUOTA_MAX, limits + i) < 0)
+                        return -EINVAL;
+
+        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(quotas); i++)
+                if (json_object_get(q->json, quotas[i]))
+                        r = drmq_user_set_quota(c, user, (enum drmq_quota) i, limits[i]);
+        if (r >= 0 && has_role)
+                r = drmq_user_set_role(c, user, role);
+        if (r >= 0 && json_object_get(q->json, "password"))
+                r = drmq_user_set_password(c, user, password);
+        return http_reply_done(q, r);
+}
+
+static int remove_user(struct http_request *q, drmq_client *c) {
+        return http_query_allow(q, "")
+                       ?: http_reply_done(q, drmq_user_remove(c, http_param(q, "user")));
+}
+
+/* ---- Rules ---- */
+
+static json_t *rule_to_json(const struct drmq_rule *rule) {
+        json_auto_t *names = json_array();
+
+        for (size_t i = 0; i < ELEMENTSOF(rights); i++)
+                if (rule->rights & 1U << i &&
+                    json_array_append_new(names, json_string(rights[i])) < 0)
+                        return NULL;
+        /* clang-format off */
+        return json_pack("{ss ss so sO}",
+                         "user", rule->user,
+                         "resource", NAME_OF(resources, rule->resource),
+                         "pattern", json_lossy_string(rule->pattern),
+                         "rights", names);
+        /* clang-format on */
+}
+
+static int list_rules(struct http_request *q, drmq_client *c) {
+        json_auto_t *list = json_array();
+        const struct drmq_rule *rules;
+        size_t n = 0;
+        int r;
+
+        r = http_query_allow(q, "user") ?: drmq_acl_list(c, http_query(q, "user"), &rules, &n);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++)
+                if (json_array_append_new(list, rule_to_json(rules + i)) < 0)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+        return http_reply_json(q, 200, json_pack("{sO}", "rules", list));
+}
+
+static int read_rule(struct http_request *q, struct drmq_rule *rule) {
+        const json_t *names;
+        int i;
+
+        if (http_query_allow(q, "") < 0 || http_json(q, "resource pattern rights") < 0 ||
+            http_json_text(q, "pattern", &rule->pattern) < 0)
+                return -EINVAL;
+        if (!rule->pattern)
+                return http_fail(q, 400, "\"pattern\" is required.");
+        i = index_of(json_object_get(q->json, "resource"), resources, ELEMENTSOF(resources));
+        if (i < 0)
+                return http_fail(q, 400, "\"resource\" must be topic, group or transactional-id.");
+        rule->resource = (enum drmq_resource) i;
+
+        names = json_object_get(q->json, "rights");
+        for (size_t k = 0; k == 0 || k < json_array_size(names); k++) {
+                i = index_of(json_array_get(names, k), rights, ELEMENTSOF(rights));
+                if (i < 0)
+                        return http_fail(
+                                q, 400, "\"rights\" must be an array of read, write and manage.");
+                rule->rights |= 1U << i;
+        }
+        return 0;
+}
+
+static int allow(struct http_request *q, drmq_client *c) {
+        struct drmq_rule rule = {};
+
+        return read_rule(q, &rule)
+                       ?: http_reply_done(q, drmq_acl_allow(c, http_param(q, "user"), &rule, 1));
+}
+
+static int revoke_rule(struct http_request *q, drmq_client *c) {
+        struct drmq_rule rule = {};
+
+        return read_rule(q, &rule)
+                       ?: http_reply_done(q, drmq_acl_revoke(c, http_param(q, "user"), &rule, 1));
+}
+
+static const struct route routes[] = {
+        { "GET", "/users", .work = list_users },
+        { "POST", "/users/{user}", .work = add_user },
+        { "PATCH", "/users/{user}", .work = change_user },
+        { "DELETE", "/users/{user}", .work = remove_user },
+        { "GET", "/rules", .work = list_rules },
+        { "POST", "/users/{user}/rules/allow", .work = allow },
+        { "POST", "/users/{user}/rules/revoke", .work = revoke_rule },
+        {},
+};
+
+const struct area users_area = { .routes = routes };

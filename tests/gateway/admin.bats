@@ -1,0 +1,92 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The routes that administer users, groups and transactions. tests/security/http.bats checks who may use them.
+# shellcheck disable=SC2154 # set by the helpers
+
+load gateway
+
+setup_file() { start_drmqd && start_gateway; }
+teardown_file() { stop_gateway && stop_drmqd; }
+
+@test "a user gets a password, rules, quotas and a token, and loses them" {
+        local rule='{"resource":"topic","pattern":"orders*","rights":["read","write"]}' token
+        drmqctl topics create orders
+        http POST /users/anna -d '{"password":"the first secret"}'
+        replies 204
+        http POST /users/anna
+        problem 409
+        http GET /topics/orders -u 'anna:the first secret'
+        problem 403
+
+        http POST /users/anna/rules/allow -d "$rule"
+        http GET /rules
+        replies 200 ".rules == [{user: \"anna\"} + $rule]"
+        http POST /users/anna/tokens -d '{"label":"ci","lifetime_ms":60000}'
+        token=$(jq -r .token "$reply")
+        http GET /topics/orders -H "Authorization: Bearer $token"
+        replies 200
+        http GET /tokens
+        replies 200 '.tokens | length == 1 and (.[0] | .label == "ci" and .topic == null and .expires > .created)'
+        http GET '/connections?user=anna'
+        replies 200 '.total > 0 and all(.connections[]; .user == "anna") and .unavailable_nodes == []'
+
+        http PATCH /users/anna -d '{"password":"the second secret","role":"monitor","connections":50,"requests_per_second":900}'
+        http PATCH /users/anna -d '{"connections":null}'
+        http GET /users -u 'anna:the second secret'
+        replies 200 '.users[0] | .role == "monitor" and .connections == null and .requests_per_second == 900'
+
+        http POST /users/anna/rules/revoke -d "$rule"
+        replies 204
+        [ -z "$(drmqctl acl list)" ]
+        http DELETE /users/anna
+        http GET /topics/orders -H "Authorization: Bearer $token"
+        problem 401
+}
+
+@test "an invalid change of a user changes nothing" {
+        http POST /users/bert
+        for body in '{}' '{"connections":5,"role":"king"}' '{"connections":5,"password":""}' '{"role":"admin","connections":0}' \
+                '{"password":"a\u0000b"}'; do
+                http PATCH /users/bert -d "$body"
+                problem 400
+        done
+        http POST /users/bert/rules/allow -d '{"resource":"topic","pattern":"*","rights":[]}'
+        problem 400 rights
+        http GET /users
+        replies 200 '.users == [{user: "bert", role: "user", has_password: false, rules: 0, tokens: 0, connections: null,
+                produce_bytes_per_second: null, consume_bytes_per_second: null, requests_per_second: null}]'
+}
+
+@test "a reset does what its preview says, for each kind of group" {
+        seq 10 | drmq-send numbers
+        for options in '-g queue' '-g ordered --ordered' '-g single --single'; do
+                read -r _ group _ <<<"$options"
+                for to in '"beginning" 0' '"-3" 7' '4 4' '"1 hour ago" 0' '"end" 10' '99 10'; do
+                        # shellcheck disable=SC2086 # several options
+                        drmq-recv numbers $options -e >/dev/null
+                        http POST "/consumer-groups/$group/topics/numbers/reset" -d "{\"to\":${to% *},\"dry_run\":true}"
+                        replies 200 ".partitions == [{partition: 0, old_offset: 10, new_offset: ${to##* }, end_offset: 10}]"
+                        http POST "/consumer-groups/$group/topics/numbers/reset" -d "{\"to\":${to% *}}"
+                        replies 200 '.partitions[0].old_offset == 10'
+                        # shellcheck disable=SC2086
+                        drmq-recv numbers $options -e | cmp - <(seq $((${to##* } + 1)) 10)
+                done
+                http DELETE "/consumer-groups/$group"
+                replies 204
+                http POST "/consumer-groups/$group/topics/numbers/reset" -d '{"to":"end"}'
+                problem 404 'no progress'
+        done
+}
+
+@test "a group with members is neither reset nor deleted, and an offset needs its partition" {
+        drmqctl topics create wide --partitions 2
+        http POST /consumer-groups/busy/topics/wide/partitions/0/commit -d '{"offset":0}'
+        http POST /consumer-groups/busy/topics/wide/reset -d '{"to":0}'
+        problem 400 'needs a "partition"'
+        http POST /consumer-groups/busy/register -d '{"consumer_id":"m1","topics":["wide"],"session_timeout_ms":600000}'
+        http POST /consumer-groups/busy/topics/wide/reset -d '{"to":"end"}'
+        problem 409 'has members \(m1\)'
+        http DELETE /consumer-groups/busy
+        problem 409 'has members'
+}
