@@ -146,6 +146,7 @@ help:
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
 	@echo 'make check-cluster        racks, replication, balancing and joining, against real nodes'
+	@echo 'make check-mirror         drmq-mirror between DRMQ clusters, and with each release'
 	@echo 'make check-security       TLS, logins and permissions, against real nodes and clients'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
@@ -183,7 +184,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -305,6 +306,7 @@ $(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(
 $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
 $(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
+$(B)/tests/fuzz/replay-mirror-file: $(B)/obj/drmq-mirror/config.o
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
 mirror_parsers := $(patsubst %,obj/drmq-mirror/kafka/%.o,properties records settings wire)
 $(B)/tests/unit/tools/test-mirror-kafka $(addprefix $(B)/tests/fuzz/replay-mirror-,properties response): $(mirror_parsers:%=$(B)/%)
@@ -427,6 +429,10 @@ check-storage: deps-more all
 check-cluster: deps-more deps-kafka all
 	$(call run_tests,$(sort $(wildcard tests/cluster/*.bats)))
 
+.PHONY: check-mirror
+check-mirror: deps-more all release
+	$(call run_tests,$(sort $(wildcard tests/mirror/*.bats)),DRMQ_RELEASES='$(abspath $(RELEASES:%=build/release/%))')
+
 .PHONY: check-security
 check-security: deps-more deps-kafka all build/kafka-node/installed
 	$(call run_tests,$(sort $(wildcard tests/security/*.bats)))
@@ -527,6 +533,7 @@ $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
+$(F)/fuzz-mirror-file: $(F)/obj/drmq-mirror/config.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 $(F)/fuzz-mirror-properties $(F)/fuzz-mirror-response: $(mirror_parsers:%=$(F)/%)
 

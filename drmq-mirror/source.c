@@ -47,7 +47,7 @@ void source_done(struct source *s) {
         loops[loops[0] == s->loop ? 0 : 1] = NULL;
 }
 
-int source_fail(struct source *s, int r, const char *format, ...) {
+int source_set_error(struct source *s, int r, const char *format, ...) {
         va_list ap;
 
         va_start(ap, format);

@@ -154,7 +154,7 @@ void source_init(struct source *s,
                  size_t partition_bytes);
 void source_done(struct source *s);
 /* Sets s->error, and returns @r. */
-int source_fail(struct source *s, int r, const char *format, ...) _printf_(3, 4);
+int source_set_error(struct source *s, int r, const char *format, ...) _printf_(3, 4);
 
 /* Returns NULL if there is no such topic, or if it is gone. */
 struct source_topic *source_topic_find(const struct source *s, const char *name);

@@ -31,7 +31,7 @@ static void move_on(struct kafka_source *k, struct connection *c, size_t *n_move
         }
 }
 
-int client_wait(struct kafka_source *k, struct connection *c, usec_t deadline_usec) {
+int kafka_client_wait(struct kafka_source *k, struct connection *c, usec_t deadline_usec) {
         while (c->is_busy) {
                 const int r = source_wait(deadline_usec);
 
@@ -40,27 +40,27 @@ int client_wait(struct kafka_source *k, struct connection *c, usec_t deadline_us
                         /* An earlier failure says more than the attempt that was cut short. */
                         if (r == -ETIMEDOUT && k->source.error[0])
                                 return r;
-                        return source_fail(&k->source,
-                                           r,
-                                           "Kafka broker %s:%u: %s",
-                                           c->address->host,
-                                           c->address->port,
-                                           r == -ETIMEDOUT ? "it has not responded in time"
-                                                           : strerrordesc_np(-r));
+                        return source_set_error(&k->source,
+                                                r,
+                                                "Kafka broker %s:%u: %s",
+                                                c->address->host,
+                                                c->address->port,
+                                                r == -ETIMEDOUT ? "it has not responded in time"
+                                                                : strerrordesc_np(-r));
                 }
         }
         k->source.is_drmq = k->dialer.is_drmq;
-        return c->result < 0 ? source_fail(&k->source, c->result, "%s", c->text) : 0;
+        return c->result < 0 ? source_set_error(&k->source, c->result, "%s", c->text) : 0;
 }
 
-int client_call(struct kafka_source *k,
-                enum wire_request request,
-                const struct wire_message *body,
-                usec_t deadline_usec) {
+int kafka_client_call(struct kafka_source *k,
+                      enum wire_request request,
+                      const struct wire_message *body,
+                      usec_t deadline_usec) {
         int r;
 
         connection_call(&k->control, request, body, /* delay_usec= */ 0);
-        r = client_wait(k, &k->control, deadline_usec);
+        r = kafka_client_wait(k, &k->control, deadline_usec);
         if (r < 0)
                 move_on(k, &k->control, &k->n_control_moves);
         return r;
@@ -115,7 +115,7 @@ static void client_free(struct source *s) {
                 address_done(&b->address);
                 mem_free(b);
         }
-        groups_done(k);
+        kafka_groups_done(k);
         source_done(s);
         io_loop_free(k->dialer.loop);
         tls_context_free(k->dialer.tls);
@@ -200,7 +200,7 @@ int kafka_source_new(const char *brokers, const char *properties, struct source 
                     sizeof(struct kafka_partition));
         list_init(&k->brokers);
         map_init(&k->topics_by_id, metadata_compare_id);
-        groups_init(k);
+        kafka_groups_init(k);
         connection_init(&k->control, &k->dialer, /* address= */ NULL);
         connection_init(&k->locator, &k->dialer, /* address= */ NULL);
         k->locator.on_done = on_located;

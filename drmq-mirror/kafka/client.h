@@ -100,12 +100,12 @@ static inline struct kafka_topic *kafka_topic_of(struct source_topic *t) {
 /* ---- client.c ---- */
 
 /* Waits for the end of a call. Returns its result, with the reason in source.error. */
-int client_wait(struct kafka_source *k, struct connection *c, usec_t deadline_usec);
+int kafka_client_wait(struct kafka_source *k, struct connection *c, usec_t deadline_usec);
 /* Calls any broker on k->control, and moves to the next one after a failure. */
-int client_call(struct kafka_source *k,
-                enum wire_request request,
-                const struct wire_message *body,
-                usec_t deadline_usec);
+int kafka_client_call(struct kafka_source *k,
+                      enum wire_request request,
+                      const struct wire_message *body,
+                      usec_t deadline_usec);
 /* Repeats @attempt while it returns -ENOTCONN, until source.timeout_usec has passed. */
 int client_retry(struct kafka_source *k,
                  int (*attempt)(struct kafka_source *k, usec_t deadline_usec, void *userdata),
@@ -159,6 +159,6 @@ void fetch_wake(struct source *s);
 
 /* ---- groups.c ---- */
 
-void groups_init(struct kafka_source *k);
-void groups_done(struct kafka_source *k);
+void kafka_groups_init(struct kafka_source *k);
+void kafka_groups_done(struct kafka_source *k);
 int groups_list(struct source *s, source_group_offset_t on_offset, void *userdata);

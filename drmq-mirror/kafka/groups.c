@@ -25,7 +25,7 @@ static int group_compare(const void *key, const struct map_node *n) {
         return strcmp(key, CONTAINER_OF(n, struct group, by_name)->name);
 }
 
-void groups_init(struct kafka_source *k) {
+void kafka_groups_init(struct kafka_source *k) {
         map_init(&k->groups, group_compare);
 }
 
@@ -34,7 +34,7 @@ static void group_free(struct kafka_source *k, struct group *g) {
         mem_free(g);
 }
 
-void groups_done(struct kafka_source *k) {
+void kafka_groups_done(struct kafka_source *k) {
         MAP_FOREACH(&k->groups, n)
                 group_free(k, CONTAINER_OF(n, struct group, by_name));
 }
@@ -48,7 +48,7 @@ static int remember(struct kafka_broker *b, const struct wire_group *w) {
                 g = k->groups.n_nodes < GROUPS_MAX ? mem_alloc0(sizeof(*g) + strlen(w->name) + 1)
                                                    : NULL;
                 if (!g)
-                        return source_fail(&k->source, -ENOMEM, "Kafka has too many groups");
+                        return source_set_error(&k->source, -ENOMEM, "Kafka has too many groups");
                 memcpy(g->name, w->name, strlen(w->name));
                 (void) map_insert(&k->groups, g->name, &g->by_name, /* ret_existing= */ NULL);
         }
@@ -63,7 +63,7 @@ static int call(struct kafka_broker *b,
                 const struct wire_message *body,
                 usec_t deadline) {
         connection_call(b->lanes + LANE_CONTROL, request, body, /* delay_usec= */ 0);
-        return client_wait(b->source, b->lanes + LANE_CONTROL, deadline);
+        return kafka_client_wait(b->source, b->lanes + LANE_CONTROL, deadline);
 }
 
 static int list_broker(struct kafka_broker *b, usec_t deadline) {
@@ -76,11 +76,11 @@ static int list_broker(struct kafka_broker *b, usec_t deadline) {
                 return r;
         m = b->lanes[LANE_CONTROL].response;
         if (m->error != KAFKA_NONE)
-                return source_fail(s,
-                                   -ENOTCONN,
-                                   "Kafka broker %d cannot list its groups (error %d)",
-                                   b->id,
-                                   m->error);
+                return source_set_error(s,
+                                        -ENOTCONN,
+                                        "Kafka broker %d cannot list its groups (error %d)",
+                                        b->id,
+                                        m->error);
         for (size_t i = 0; r >= 0 && i < m->n_groups; i++)
                 if (s->selects_group(m->groups[i].name, s->userdata))
                         r = remember(b, m->groups + i);
@@ -97,7 +97,7 @@ fetch_offsets(struct kafka_source *k, struct group *g, usec_t deadline, struct w
         int r;
 
         if (!g->coordinator) {
-                r = client_call(k, WIRE_FIND_COORDINATOR, &request, deadline);
+                r = kafka_client_call(k, WIRE_FIND_COORDINATOR, &request, deadline);
                 if (r < 0)
                         return r;
                 m = k->control.response;
@@ -130,18 +130,18 @@ read_group(struct kafka_source *k, struct group *g, usec_t deadline, const struc
 
         r = fetch_offsets(k, g, deadline, &w);
         if (r >= 0 && w.error == KAFKA_GROUP_AUTHORIZATION_FAILED && g->is_listed)
-                r = source_fail(
+                r = source_set_error(
                         &k->source,
                         -EACCES,
                         "Kafka denies access to group %s; grant Describe on it, or leave it out of --groups",
                         g->name);
         else if (r >= 0 && w.error != KAFKA_NONE && w.error != KAFKA_GROUP_ID_NOT_FOUND &&
                  w.error != KAFKA_GROUP_AUTHORIZATION_FAILED)
-                r = source_fail(&k->source,
-                                -ENOTCONN,
-                                "Kafka does not report the offsets of group %s (error %d)",
-                                g->name,
-                                w.error);
+                r = source_set_error(&k->source,
+                                     -ENOTCONN,
+                                     "Kafka does not report the offsets of group %s (error %d)",
+                                     g->name,
+                                     w.error);
         if (r < 0) {
                 g->coordinator = NULL;
                 return r;

@@ -163,10 +163,10 @@ static int describe(struct kafka_source *k, struct wire_topic *topics, size_t n,
         const struct wire_message *m;
         int r;
 
-        r = client_call(k,
-                        WIRE_DESCRIBE_CONFIGS,
-                        &(struct wire_message){ .topics = topics, .n_topics = n },
-                        deadline);
+        r = kafka_client_call(k,
+                              WIRE_DESCRIBE_CONFIGS,
+                              &(struct wire_message){ .topics = topics, .n_topics = n },
+                              deadline);
         if (r < 0)
                 return r;
         m = k->control.response;
@@ -180,7 +180,7 @@ static int describe(struct kafka_source *k, struct wire_topic *topics, size_t n,
                 if (!t || w->error != KAFKA_NONE)
                         continue;
                 if (settings_map(&t->topic, w->configs, w->n_configs) < 0)
-                        return source_fail(&k->source, -ENOMEM, "Out of memory");
+                        return source_set_error(&k->source, -ENOMEM, "Out of memory");
                 metadata_set_problem(t, NULL);
                 t->describe_usec = now_monotonic_usec() + k->source.topics.n_nodes * DESCRIBE_USEC;
         }
@@ -213,12 +213,12 @@ static int try_refresh(struct kafka_source *k, usec_t deadline, _unused_ void *u
         const struct wire_message *m;
         int r;
 
-        r = client_call(k, WIRE_METADATA, &(struct wire_message){}, deadline);
+        r = kafka_client_call(k, WIRE_METADATA, &(struct wire_message){}, deadline);
         if (r < 0)
                 return r;
         m = k->control.response;
         if (m->n_brokers == 0)
-                return source_fail(s, -ENOTCONN, "Kafka lists no brokers yet");
+                return source_set_error(s, -ENOTCONN, "Kafka lists no brokers yet");
 
         (void) snprintf(s->cluster_id, sizeof(s->cluster_id), "%s", m->name);
         for (const struct wire_topic *w = m->topics; r >= 0 && w < m->topics + m->n_topics; w++)
@@ -229,7 +229,7 @@ static int try_refresh(struct kafka_source *k, usec_t deadline, _unused_ void *u
                 source_topics_sweep(s);
         index_topics(k);
         if (r < 0 || !metadata_apply(k, m))
-                return source_fail(s, -ENOMEM, "Out of memory");
+                return source_set_error(s, -ENOMEM, "Out of memory");
         fetch_wake(s);
         r = describe_due(k, deadline);
         connection_release(&k->control);

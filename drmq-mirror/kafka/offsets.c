@@ -114,9 +114,10 @@ static int ask_leaders(struct kafka_source *k, usec_t deadline) {
                         if (!offsets_ask(b, LANE_CONTROL))
                                 b->asked[LANE_CONTROL] = BOUND_NONE;
                 LIST_FOREACH(&k->brokers, b, struct kafka_broker, link) {
-                        const int r = b->asked[LANE_CONTROL]
-                                              ? client_wait(k, b->lanes + LANE_CONTROL, deadline)
-                                              : 1;
+                        const int r =
+                                b->asked[LANE_CONTROL]
+                                        ? kafka_client_wait(k, b->lanes + LANE_CONTROL, deadline)
+                                        : 1;
 
                         if (r == 0)
                                 has_advanced |= offsets_take(b, LANE_CONTROL);
@@ -145,14 +146,14 @@ static int try_refresh(struct kafka_source *k, usec_t deadline, _unused_ void *u
                                 (struct kafka_partition *) t->partitions[i];
 
                         if (is_due(p, LANE_CONTROL) && !p->leader)
-                                return source_fail(
+                                return source_set_error(
                                         &k->source,
                                         -ENOTCONN,
                                         "Partition %u of topic %s has no leader in Kafka",
                                         i,
                                         t->name);
                         if (is_due(p, LANE_CONTROL))
-                                return source_fail(
+                                return source_set_error(
                                         &k->source,
                                         -ENOTCONN,
                                         "Kafka broker %d does not report the offsets of partition %u of topic %s (error %d)",

@@ -36,7 +36,7 @@ import_image drmq-test-base "$work/base.tar" /
 
 file=deploy/container/Containerfile
 if [ -n "${DRMQ_PREBUILT:-}" ]; then
-        install -s -D -t "$work/out/usr/local/bin" "$DRMQ_BUILD"/bin/{drmqd,drmqctl,drmq-send,drmq-recv,drmq-snapshot,drmq-bench,drmq-gateway}
+        install -s -D -t "$work/out/usr/local/bin" "$DRMQ_BUILD"/bin/{drmqd,drmqctl,drmq-send,drmq-recv,drmq-snapshot,drmq-bench,drmq-gateway,drmq-mirror}
         cp -r "$DRMQ_BUILD/share" "$work/out/usr/local/"
         import_image drmq-test-programs "$work/out" /out
         sed '/ AS build$/,/^$/c FROM drmq-test-programs AS build' "$file" >"$work/Containerfile"

@@ -1,0 +1,32 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# fish completion of drmq-mirror; lib/cli/completion/common.fish comes before it.
+
+complete -c drmq-mirror -f
+complete -c drmq-mirror -l from -x -d 'the source'
+complete -c drmq-mirror -l topics -x -d 'the topics to copy'
+complete -c drmq-mirror -l groups -x -d 'the groups whose offsets are copied'
+complete -c drmq-mirror -s e -l exit -d 'exit when the target has caught up'
+complete -c drmq-mirror -l promote -d 'catch up, and then open the topics for writes'
+complete -c drmq-mirror -l check -d 'compare both sides, and change nothing'
+complete -c drmq-mirror -l adopt -d 'continue target topics that are not mirrors'
+complete -c drmq-mirror -l accept-gaps -d 'go on if the source has deleted uncopied messages'
+complete -c drmq-mirror -s F -l properties -r -F -d 'the TLS and SASL properties for a Kafka source'
+complete -c drmq-mirror -l from-ca -r -F -d 'like --ca, for a DRMQ source'
+complete -c drmq-mirror -l from-cert -r -F -d 'like --cert, for a DRMQ source'
+complete -c drmq-mirror -l from-cert-key -r -F -d 'like --cert-key, for a DRMQ source'
+complete -c drmq-mirror -l from-user -x -d 'like --user, for a DRMQ source'
+complete -c drmq-mirror -l from-password-file -r -F -d 'like --password-file, for a DRMQ source'
+complete -c drmq-mirror -l from-token-file -r -F -d 'like --token-file, for a DRMQ source'
+complete -c drmq-mirror -s c -l config -r -F -d 'read options from FILE'
+complete -c drmq-mirror -l progress -d 'show progress'
+complete -c drmq-mirror -s b -l brokers -x -a '(__drmq_brokers)' -d 'the addresses of the target'
+complete -c drmq-mirror -l ca -r -F -d 'verify TLS brokers with these CAs'
+complete -c drmq-mirror -l cert -r -F -d 'present this client certificate'
+complete -c drmq-mirror -l cert-key -r -F -d 'the private key of --cert'
+complete -c drmq-mirror -l user -x -d 'log in as this user'
+complete -c drmq-mirror -l password-file -r -F -d 'read the password of --user from FILE'
+complete -c drmq-mirror -l token-file -r -F -d 'log in with the token in FILE'
+complete -c drmq-mirror -l timeout -x -d 'give up after TIME without progress (default 30s)'
+complete -c drmq-mirror -s h -l help -d 'show this help'
+complete -c drmq-mirror -l version -d 'show the version'

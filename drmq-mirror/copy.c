@@ -1,0 +1,416 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * Appends fetched batches to the target. Each shard of the target has a lane: a queue of requests, of which the
+ * first is in flight while the last one fills. A full lane pauses only its own partitions.
+ */
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/format.h"
+#include "base/logging.h"
+#include "drmq-mirror/mirror.h"
+
+#define CHUNK_BYTES ((size_t) 4 << 20)
+/* A lane is full at its maximum, or at its minimum if all lanes together have reached theirs. The fetches in
+ * flight come on top of that. */
+#define LANE_BYTES_MIN ((size_t) 256 << 10)
+#define LANE_BYTES_MAX (3 * CHUNK_BYTES)
+#define LANES_BYTES_MAX ((size_t) 32 << 20)
+/* An append that takes longer is reported, and sent again. */
+#define APPEND_USEC (5 * USEC_PER_SEC)
+#define RETRY_USEC (200 * USEC_PER_MSEC)
+#define BATCH_BYTES_LIMIT (REQUEST_BYTES_MAX - 256u)
+
+struct chunk {
+        struct list link;
+        bool is_start;
+        struct slice body;
+        struct mirror_slice *rows;
+        struct pair **pairs;
+        size_t n, n_rows_allocated, n_pairs_allocated;
+};
+
+struct lane {
+        struct list link;
+        struct engine *mirror;
+        uint64_t shard;
+        struct list pairs, chunks;
+        size_t n_bytes;
+        bool is_paused;
+        struct call call;
+        struct io_timer retry;
+        bool is_retrying; /* the first chunk has been sent, and must not change */
+        char problem[CALL_TEXT_MAX];
+};
+
+static void chunk_free(struct chunk *c) {
+        list_remove(&c->link);
+        slice_done(&c->body);
+        mem_free(c->rows);
+        mem_free((void *) c->pairs);
+        mem_free(c);
+}
+
+static void lane_update(struct lane *l) {
+        struct engine *m = l->mirror;
+        const bool is_full = l->n_bytes >=
+                             (m->queued_bytes >= LANES_BYTES_MAX ? LANE_BYTES_MIN : LANE_BYTES_MAX);
+
+        mirror_kick(m);
+        if (is_full == l->is_paused)
+                return;
+        l->is_paused = is_full;
+        m->n_paused = is_full ? m->n_paused + 1 : m->n_paused - 1;
+        LIST_FOREACH(&l->pairs, p, struct pair, in_lane)
+                mirror_want(m, p->source, !is_full && !p->is_rewinding);
+}
+
+static struct chunk *lane_room(struct lane *l, bool is_start, size_t n_bytes) {
+        struct chunk *c = list_last(&l->chunks, struct chunk, link);
+        const bool is_sent =
+                c && c->link.prev == &l->chunks && (call_is_pending(&l->call) || l->is_retrying);
+
+        if (!c || is_sent || c->is_start != is_start || c->n == MIRROR_ROWS_MAX ||
+            c->body.size + n_bytes > c->body.buf->capacity) {
+                c = new0(struct chunk, 1);
+                if (!c)
+                        return NULL;
+                list_append(&l->chunks, &c->link);
+                c->is_start = is_start;
+                c->body.buf = buf_new(is_start ? 0 : MAX(n_bytes, CHUNK_BYTES));
+        }
+        if (c->body.buf && grow(c->rows, c->n_rows_allocated, c->n + 1) &&
+            grow(c->pairs, c->n_pairs_allocated, c->n + 1))
+                return c;
+        if (c->n == 0)
+                chunk_free(c);
+        return NULL;
+}
+
+/* Queues @batch, or without one a gap up to @offset, or with @is_start a new first offset. */
+static bool
+enqueue(struct pair *p, const struct source_batch *batch, int64_t offset, bool is_start) {
+        static const struct source_batch none;
+        const struct source_batch *b = batch ?: &none;
+        struct chunk *c = lane_room(p->lane, is_start, b->view.size);
+
+        if (!c) {
+                pair_halt(p, PAIR_UNVERIFIED);
+                return false;
+        }
+        c->pairs[c->n] = p;
+        c->rows[c->n++] = (struct mirror_slice){
+                .partition_id = le64_of(native_of(p->target)->id),
+                .expected_offset = le64_of((uint64_t) p->source->offset),
+                .base_offset = le64_of((uint64_t) offset),
+                .not_before_ms = le64_of((uint64_t) b->not_before_ms),
+                .expires_at_ms = le64_of((uint64_t) b->expires_at_ms),
+                .batch_bytes = le32_of((uint32_t) b->view.size),
+                .epoch = le32_of(p->topic->epoch),
+                .priority = b->priority,
+        };
+        if (batch)
+                memcpy(c->body.buf->data + c->body.size, b->view.data, b->view.size);
+        c->body.data = c->body.buf->data;
+        c->body.size += b->view.size;
+
+        p->n_queued++;
+        p->source->offset = MAX(p->source->offset, batch ? batch_next_offset(&b->view) : offset);
+        p->lane->n_bytes += b->view.size + sizeof(struct mirror_slice);
+        p->lane->mirror->queued_bytes += b->view.size + sizeof(struct mirror_slice);
+        return true;
+}
+
+static void stop_too_large(struct pair *p, int64_t offset, size_t n_bytes) {
+        char size[FORMAT_MAX];
+
+        topic_stop(p->topic,
+                   "the batch at offset %" PRId64 " of partition %" PRIu32
+                   " has %s, which is more than the target "
+                   "accepts. Raise limits.batch_size there (up to 16M), and restart drmq-mirror",
+                   offset,
+                   p->source->number,
+                   format_bytes(size, n_bytes));
+}
+
+void copy_on_fetch(struct pair *p, const struct source_fetch *f) {
+        struct lane *l = p->lane;
+
+        if (p->is_rewinding)
+                return;
+        if (f->error == -ERANGE || f->error == -ESTALE || f->error == -ENOMEM) {
+                pair_halt(p, PAIR_UNVERIFIED); /* M1 */
+                return;
+        }
+        if (f->error < 0) {
+                topic_stop(p->topic,
+                           "partition %" PRIu32 " of the source cannot be read at offset %" PRId64
+                           ": %s. Correct that, and restart drmq-mirror",
+                           p->source->number,
+                           f->from,
+                           f->text);
+                return;
+        }
+        for (const struct source_batch *b = f->batches; b < f->batches + f->n_batches; b++) {
+                if (batch_next_offset(&b->view) <= p->source->offset)
+                        continue;
+                if (b->view.size > BATCH_BYTES_LIMIT) {
+                        stop_too_large(p, b->view.base_offset, b->view.size);
+                        return;
+                }
+                if (!enqueue(p, b, b->view.base_offset, /* is_start= */ false))
+                        return;
+                p->is_blank = false;
+        }
+        if (f->next > p->source->offset)
+                (void) enqueue(p, /* batch= */ NULL, f->next, /* is_start= */ false);
+        if (f->next > f->from)
+                lane_update(l);
+}
+
+static void take_result(struct pair *p,
+                        const struct mirror_slice *row,
+                        const uint8_t *batch,
+                        const struct mirror_result *result) {
+        const int64_t base_offset = (int64_t) le64_get(row->base_offset);
+        const int64_t end = (int64_t) le64_get(result->end_offset);
+        const uint32_t error = le32_get(result->error);
+        struct engine *m = p->topic->mirror;
+
+        if (error == DRMQ_ERROR_NONE && !batch)
+                p->target->start_offset = MAX(p->target->start_offset, base_offset);
+        else if (error == DRMQ_ERROR_NONE) {
+                m->n_offsets += (uint64_t) end - le64_get(row->expected_offset);
+                m->n_bytes += le32_get(row->batch_bytes);
+                if (le32_get(row->batch_bytes) > 0)
+                        m->n_messages += be32_get(((const struct batch_header *) batch)->n_records);
+        }
+        if (error == DRMQ_ERROR_NONE || error == DRMQ_ERROR_WRONG_OFFSET)
+                p->copied = end;
+        if (error == DRMQ_ERROR_NONE || p->state != PAIR_COPYING)
+                return;
+
+        if (error == DRMQ_ERROR_WRONG_OFFSET) {
+                /* An earlier attempt or another mirror was first (M2). */
+                p->is_rewinding = true;
+                p->source->is_wanted = false;
+        } else if (error == DRMQ_ERROR_TOO_LARGE)
+                stop_too_large(p, base_offset, le32_get(row->batch_bytes));
+        else if (error == DRMQ_ERROR_CORRUPT_BATCH || error == DRMQ_ERROR_UNKNOWN_CODEC)
+                topic_stop(p->topic,
+                           "the target rejects the batch at offset %" PRId64
+                           " of partition %" PRIu32 ": %s",
+                           base_offset,
+                           p->source->number,
+                           drmq_error_text(error));
+        else {
+                /* The topic was promoted, stopped or deleted. The main loop finds out which. */
+                log_debug(
+                        "An append to topic %s failed: %s", p->topic->name, drmq_error_text(error));
+                m->needs_refresh = true;
+                pair_halt(p, PAIR_UNVERIFIED);
+        }
+}
+
+/* @results is NULL if the request has failed as a whole. */
+static void lane_complete(struct lane *l, const struct mirror_result *results) {
+        struct chunk *c = list_first(&l->chunks, struct chunk, link);
+        const size_t n_bytes = c->body.size + c->n * sizeof(c->rows[0]);
+        const uint8_t *batch = c->body.data;
+
+        for (size_t i = 0; i < c->n; batch += le32_get(c->rows[i++].batch_bytes)) {
+                struct pair *p = c->pairs[i];
+
+                p->n_queued--;
+                if (results && le64_get(c->rows[i].partition_id) == native_of(p->target)->id)
+                        take_result(p, c->rows + i, c->is_start ? NULL : batch, results + i);
+                else if (p->state == PAIR_COPYING)
+                        pair_halt(p, PAIR_UNVERIFIED);
+                if (p->n_queued == 0 && p->is_rewinding) {
+                        p->is_rewinding = false;
+                        p->source->offset = p->copied;
+                        p->trim = p->target->start_offset;
+                        mirror_want(l->mirror, p->source, !l->is_paused);
+                }
+        }
+        chunk_free(c);
+        l->is_retrying = false;
+        l->n_bytes -= n_bytes;
+        l->mirror->queued_bytes -= n_bytes;
+        lane_update(l);
+}
+
+static void lane_retry(struct lane *l) {
+        l->is_retrying = true;
+        (void) io_timer_set(
+                io_loop_io(l->mirror->target->loop), &l->retry, now_monotonic_usec() + RETRY_USEC);
+}
+
+static void on_appended(
+        struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
+        struct lane *l = userdata;
+        const struct chunk *chunk = list_first(&l->chunks, struct chunk, link);
+
+        (void) response;
+        if (r >= 0 && c->table.size != chunk->n * sizeof(struct mirror_result)) {
+                r = -EPROTO;
+                text = "invalid response from the node";
+        }
+        if (r < 0 && !streq(l->problem, text))
+                log_warning("Cannot append to shard %" PRIu64
+                            " of the target, and keeps trying: %s",
+                            l->shard,
+                            text);
+        else if (r >= 0 && l->problem[0])
+                log_info("Shard %" PRIu64 " of the target accepts messages again", l->shard);
+        (void) snprintf(l->problem, sizeof(l->problem), "%s", r < 0 ? text : "");
+
+        if (r >= 0)
+                lane_complete(l, (const struct mirror_result *) c->table.data);
+        else if (c->code == DRMQ_ERROR_NONE)
+                lane_retry(l);
+        else {
+                /* One topic may be the cause, so its rows must not block the lane. */
+                l->mirror->needs_refresh = true;
+                lane_complete(l, /* results= */ NULL);
+        }
+}
+
+static void lane_send(struct lane *l) {
+        Drmq__Proto__MirrorAppendRequest q = DRMQ__PROTO__MIRROR_APPEND_REQUEST__INIT;
+        const struct chunk *c = list_first(&l->chunks, struct chunk, link);
+
+        if (!c || call_is_pending(&l->call))
+                return;
+        q.is_start = c->is_start;
+        l->call.sent_body = c->body;
+        if (call_start_with(&l->call,
+                            native_roster(l->mirror->target),
+                            l->shard,
+                            FRAME_MIRROR_APPEND,
+                            &q,
+                            (struct slice){ .data = (const uint8_t *) c->rows,
+                                            .size = c->n * sizeof(c->rows[0]) },
+                            &drmq__proto__mirror_append_response__descriptor,
+                            now_monotonic_usec() + APPEND_USEC) < 0)
+                lane_retry(l);
+}
+
+static void on_retry(struct io_timer *t, void *userdata) {
+        (void) t;
+        lane_send(userdata);
+}
+
+void copy_dispatch(struct engine *m) {
+        LIST_FOREACH(&m->lanes, l, struct lane, link)
+                if (!l->is_retrying)
+                        lane_send(l);
+}
+
+static struct lane *lane_get(struct engine *m, uint64_t shard) {
+        struct lane *added;
+
+        LIST_FOREACH(&m->lanes, l, struct lane, link)
+                if (l->shard == shard)
+                        return l;
+        added = new0(struct lane, 1);
+        if (!added)
+                return NULL;
+        added->mirror = m;
+        added->shard = shard;
+        added->retry = (struct io_timer){ .on_timer = on_retry, .userdata = added };
+        list_init(&added->pairs);
+        list_init(&added->chunks);
+        call_init(&added->call, on_appended, added);
+        list_append(&m->lanes, &added->link);
+        return added;
+}
+
+bool copy_is_overtaken(struct pair *p) {
+        const struct mirrored *t = p->topic;
+        const int64_t start = p->source->start_offset;
+
+        /* With cleanup=acked, every group has finished the messages that are gone. */
+        if (start <= p->copied || t->source->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED)
+                return false;
+        if (p->is_blank && !t->is_created)
+                log_notice("Partition %" PRIu32 " of topic %s begins at offset %" PRId64
+                           " in the source",
+                           p->source->number,
+                           t->name,
+                           start);
+        if (p->is_blank)
+                return false;
+        if (t->mirror->accepts_gaps) {
+                log_warning("Topic %s skips offsets %" PRId64 " to %" PRId64
+                            " of partition %" PRIu32 ", which the source has deleted",
+                            t->name,
+                            p->copied,
+                            start - 1,
+                            p->source->number);
+                return false;
+        }
+        topic_stop(
+                p->topic,
+                "the source's retention or a purge deleted offsets %" PRId64 " to %" PRId64
+                " of partition %" PRIu32
+                " before they were copied. To go on without them, run drmq-mirror with --accept-gaps",
+                p->copied,
+                start - 1,
+                p->source->number);
+        return true;
+}
+
+static void trim_to(struct pair *p, int64_t offset) {
+        if (offset > p->trim && enqueue(p, /* batch= */ NULL, offset, /* is_start= */ true)) {
+                p->trim = offset;
+                lane_update(p->lane);
+        }
+}
+
+void copy_trim(struct pair *p) {
+        /* A start beyond the copied messages is for copy_is_overtaken() to judge. */
+        if (p->state == PAIR_COPYING && !p->is_rewinding &&
+            p->source->start_offset <= p->source->offset)
+                trim_to(p, p->source->start_offset);
+}
+
+void copy_start(struct pair *p) {
+        struct engine *m = p->topic->mirror;
+
+        if (copy_is_overtaken(p))
+                return;
+        p->lane = lane_get(m, native_of(p->target)->shard);
+        if (!p->lane) {
+                pair_halt(p, PAIR_UNVERIFIED);
+                return;
+        }
+        list_append(&p->lane->pairs, &p->in_lane);
+        p->state = PAIR_COPYING;
+        p->source->offset = p->copied;
+        p->trim = p->target->start_offset;
+        mirror_want(m, p->source, !p->lane->is_paused);
+        trim_to(p, p->source->start_offset);
+}
+
+void copy_cancel(struct pair *p) {
+        list_remove(&p->in_lane);
+        p->is_rewinding = false;
+}
+
+const char *copy_problem(const struct pair *p) {
+        return p->lane && p->lane->problem[0] && pair_lag(p) > 0 ? p->lane->problem : NULL;
+}
+
+void copy_done(struct engine *m) {
+        for (struct lane *l; (l = list_pop(&m->lanes, struct lane, link));) {
+                call_done(&l->call);
+                io_timer_cancel(io_loop_io(m->target->loop), &l->retry);
+                LIST_FOREACH(&l->chunks, c, struct chunk, link)
+                        chunk_free(c);
+                mem_free(l);
+        }
+}

@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * The committed offsets and lease groups of each partition. They are collected as packed MirrorPartition messages,
+ * because the concatenation of such messages is one message with all their groups.
+ */
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "drmq-mirror/mirror.h"
+#include "state/dead-letter.h"
+
+#define RESULT(name) DRMQ__PROTO__MIRROR_SYNC_RESULT__MIRROR_SYNC_##name
+#define SYNC_BYTES_MAX ((size_t) 2 << 20)
+
+static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *groups) {
+        struct pair *pair = p->userdata;
+        Drmq__Proto__MirrorPartition selected = *groups;
+        size_t n = 0;
+
+        if (!pair || pair->state == PAIR_IDLE)
+                return 0;
+        for (size_t i = 0; i < groups->n_group; i++) {
+                Drmq__Proto__MirrorGroup *g = groups->group[i];
+
+                /* The redrive group records which dead letters are left. */
+                if (streq(g->name, REDRIVE_GROUP) ||
+                    patterns_match(&pair->topic->mirror->groups_wanted, g->name)) {
+                        groups->group[i] = groups->group[n];
+                        groups->group[n++] = g;
+                }
+        }
+        if (n == 0 && groups->n_cancelled == 0 && groups->n_moved == 0)
+                return 0;
+        selected.n_group = n;
+        return message_pack(&selected, p == pair->source ? &pair->groups : &pair->target_groups);
+}
+
+static int on_offset(const char *name,
+                     struct source_partition *p,
+                     int64_t offset,
+                     const char *metadata,
+                     void *userdata) {
+        Drmq__Proto__MirrorPartition one = DRMQ__PROTO__MIRROR_PARTITION__INIT;
+        Drmq__Proto__MirrorGroup group = DRMQ__PROTO__MIRROR_GROUP__INIT, *pointer = &group;
+
+        (void) userdata;
+        group.name = (char *) name;
+        group.offset = (uint64_t) offset;
+        group.metadata = (char *) (metadata ?: "");
+        one.group = &pointer;
+        one.n_group = 1;
+        return offset < 0 ? 0 : collect(p, &one);
+}
+
+static void forget(struct engine *m, bool is_source) {
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p)
+        byte_writer_done(is_source ? &p->groups : &p->target_groups);
+}
+
+int groups_read(struct engine *m) {
+        forget(m, /* is_source= */ true);
+        if (m->is_native)
+                return native_list_groups(m->source, collect);
+        return m->groups_wanted.n > 0 ? m->source->ops->list_groups(m->source, on_offset, NULL) : 0;
+}
+
+static int unpack(const struct byte_writer *w, Drmq__Proto__MirrorPartition **ret) {
+        return message_unpack(&drmq__proto__mirror_partition__descriptor,
+                              (struct slice){ .data = w->data, .size = w->size },
+                              (void **) ret);
+}
+
+/* ---- Copying ---- */
+
+static void set_problem(struct mirrored *t, const char *group, const char *why) {
+        if (!t->group_problem)
+                t->group_problem = mem_asprintf(
+                        "the offsets of group %.249s cannot be copied: %s", group, why);
+}
+
+/* RESULT(BEHIND) needs no handling: the topic lags, or the group has committed past the source's end. */
+static void
+take_result(struct mirrored *t, const char *group, Drmq__Proto__MirrorSyncResult result) {
+        if (result == RESULT(FENCED))
+                t->is_behind = true;
+        else if (result == RESULT(OTHER_MODE))
+                set_problem(t,
+                            group,
+                            "the target has another kind of group with that name; delete it there");
+        else if (result == RESULT(INVALID))
+                set_problem(t,
+                            group,
+                            "DRMQ cannot store its name or metadata; leave it out of --groups");
+        else if (result == RESULT(FULL))
+                set_problem(t, group, "the target has reached limits.positions");
+}
+
+static int send_sync(struct source *s,
+                     struct native_partition **all,
+                     Drmq__Proto__MirrorPartition **rows,
+                     size_t n) {
+        _cleanup_(message_freep) Drmq__Proto__MirrorSyncResponse *response = NULL;
+        Drmq__Proto__MirrorSyncRequest q = DRMQ__PROTO__MIRROR_SYNC_REQUEST__INIT;
+        size_t at = 0;
+        int r;
+
+        q.partition = rows;
+        q.n_partition = n;
+        r = native_call(s,
+                        all[0]->shard,
+                        FRAME_MIRROR_SYNC,
+                        &q,
+                        &drmq__proto__mirror_sync_response__descriptor,
+                        &response);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                for (size_t k = 0; k < rows[i]->n_group && at < response->n_result; k++)
+                        take_result(((struct pair *) all[i]->base.userdata)->topic,
+                                    rows[i]->group[k]->name,
+                                    response->result[at++]);
+        return r;
+}
+
+static int sync_shard(struct source *s, struct native_partition **all, size_t n, void *userdata) {
+        _cleanup_(mem_freep) Drmq__Proto__MirrorPartition **rows =
+                new0(Drmq__Proto__MirrorPartition *, n);
+        size_t first = 0, n_groups = 0, n_bytes = 0;
+        int r = rows ? 0 : -ENOMEM;
+
+        (void) userdata;
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                const struct pair *p = all[i]->base.userdata;
+
+                r = unpack(&p->groups, rows + i);
+                if (r < 0)
+                        break;
+                rows[i]->partition_id = all[i]->id;
+                rows[i]->epoch = p->topic->epoch;
+                n_groups += rows[i]->n_group;
+                n_bytes += p->groups.size;
+                if (i > first && (n_groups > MIRROR_ROWS_MAX || n_bytes > SYNC_BYTES_MAX)) {
+                        r = send_sync(s, all + first, rows + first, i - first);
+                        first = i;
+                        n_groups = rows[i]->n_group;
+                        n_bytes = p->groups.size;
+                }
+        }
+        if (r >= 0)
+                r = send_sync(s, all + first, rows + first, n - first);
+        for (size_t i = 0; rows && i < n; i++)
+                message_free(rows[i]);
+        return r;
+}
+
+static bool has_groups(struct source_partition *target) {
+        const struct pair *p = target->userdata;
+
+        /* The offsets of an unverified partition may refer to other messages. */
+        return p && p->target == target && p->state == PAIR_COPYING && p->groups.size > 0;
+}
+
+int groups_sync(struct engine *m) {
+        int r;
+
+        r = groups_read(m);
+        if (r < 0)
+                return r;
+        TOPICS_FOREACH(m, t) {
+                t->group_problem = mem_free(t->group_problem);
+                t->is_behind = false;
+                PAIRS_FOREACH(t, p)
+                t->is_behind = t->is_behind || p->state != PAIR_COPYING;
+        }
+        r = native_visit(m->target, has_groups, sync_shard, /* userdata= */ NULL);
+        forget(m, /* is_source= */ true);
+        return r;
+}
+
+/* ---- Comparing ---- */
+
+static uint64_t compare_group(const struct pair *p,
+                              const Drmq__Proto__MirrorGroup *g,
+                              const Drmq__Proto__MirrorPartition *target,
+                              bool is_final) {
+        const uint64_t wanted = MIN(g->offset, (uint64_t) p->source->high_watermark);
+        const Drmq__Proto__MirrorGroup *copy = NULL;
+
+        for (size_t i = 0; i < target->n_group; i++)
+                if (streq(target->group[i]->name, g->name))
+                        copy = target->group[i];
+        if (is_final && !copy)
+                log_error("Group %s differs: it is at offset %" PRIu64 " of %s/%" PRIu32
+                          " in the source, and missing on the target",
+                          g->name,
+                          g->offset,
+                          p->topic->name,
+                          p->source->number);
+        else if (is_final && copy->offset < wanted)
+                log_error("Group %s differs: it is at offset %" PRIu64 " of %s/%" PRIu32
+                          " in the source, and at %" PRIu64 " on the target",
+                          g->name,
+                          g->offset,
+                          p->topic->name,
+                          p->source->number,
+                          copy->offset);
+        else if (is_final && copy->offset > MAX(g->offset, (uint64_t) p->source->start_offset))
+                log_notice("Group %s has moved on from offset %" PRIu64 " of %s/%" PRIu32
+                           " to %" PRIu64 " on the target",
+                           g->name,
+                           g->offset,
+                           p->topic->name,
+                           p->source->number,
+                           copy->offset);
+        return !copy || copy->offset < wanted;
+}
+
+int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n) {
+        int r;
+
+        *ret_n = 0;
+        forget(m, /* is_source= */ false);
+        r = native_list_groups(m->target, collect);
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p) {
+                _cleanup_(message_freep) Drmq__Proto__MirrorPartition *source = NULL,
+                                                                      *target = NULL;
+
+                r = r ?: unpack(&p->groups, &source) ?: unpack(&p->target_groups, &target);
+                for (size_t i = 0; r >= 0 && i < source->n_group; i++)
+                        *ret_n += compare_group(p, source->group[i], target, is_final);
+        }
+        return r;
+}

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The engine of drmq-mirror. It keeps no state outside the two clusters.
+ *
+ *     follow.c   the main loop: runs the other steps once a second, and reports to the target
+ *     topics.c   creates, adopts, alters and stops topics on the target
+ *     compare.c  compares a partition on both sides
+ *     copy.c     appends fetched batches to the target
+ *     groups.c   copies and compares the offsets of groups
+ *     check.c    --check
+ *
+ *  M1  A partition is copied only after its last message on the target has been found in the source. That is
+ *      checked again whenever the source may have been truncated.
+ *  M2  Each append names the offset at which the partition must end, so a retry or a second mirror adds nothing.
+ *  M3  Callbacks start no requests. They call mirror_kick(), whose timer does that once the events at hand are done.
+ */
+
+#include "cli/progress.h"
+#include "drmq-mirror/config.h"
+#include "drmq-mirror/native.h"
+
+#define MIRROR_TEXT_MAX 1000u
+
+enum pair_state {
+        PAIR_IDLE,       /* its topic is not being copied */
+        PAIR_UNVERIFIED, /* waits for its appends to end */
+        PAIR_PROBING,    /* its offsets are being read */
+        PAIR_COMPARING,
+        PAIR_VERIFIED, /* waits for its topic to enter the state "mirroring" */
+        PAIR_COPYING,
+};
+
+/* A partition of the source and its copy. It is the userdata of both. */
+struct pair {
+        struct mirrored *topic;
+        struct source_partition *source, *target;
+        enum pair_state state;
+        int64_t copied; /* the target's end, as far as it is acknowledged */
+        int64_t goal;   /* the source's end when this process first saw it */
+        int64_t mark;   /* the source's end at topic->mark_usec */
+
+        /* copy.c */
+        struct lane *lane;
+        struct list in_lane;
+        size_t n_queued;   /* rows that are not acknowledged */
+        int64_t trim;      /* the last first offset that was queued */
+        bool is_blank;     /* the target has never had a message */
+        bool is_rewinding; /* an append was rejected; resume at .copied when no row is left */
+
+        /* compare.c */
+        struct comparison *comparison;
+        struct list in_queue;
+        bool wants_all; /* compare all messages, not only the last one */
+
+        /* groups.c */
+        struct byte_writer groups, target_groups; /* each is a packed MirrorPartition */
+};
+
+enum topic_phase {
+        TOPIC_NEW, /* not set up on the target yet */
+        TOPIC_ACTIVE,
+        TOPIC_STOPPED,
+        TOPIC_PROMOTED,
+};
+
+struct mirrored {
+        struct map_node by_name;
+        struct engine *mirror;
+        struct source_topic *source, *target; /* NULL: the topic does not exist there */
+        enum topic_phase phase;
+        char *error;         /* TOPIC_STOPPED */
+        char *group_problem; /* why an offset cannot be copied */
+        bool is_behind;      /* the last groups_sync() had to skip some partitions */
+        bool needs_adoption, needs_stop, is_created, is_problem_logged, is_group_problem_logged;
+        uint32_t settings_crc; /* of the source's settings that were applied last */
+        usec_t mark_usec, caught_up_usec;
+
+        /* The target's record of the mirror. */
+        Drmq__Proto__MirrorState state;
+        uint32_t epoch;
+        uint64_t check;      /* unless 0, a promotion waits for reports with this number */
+        uint64_t seen_check; /* .check when the round began */
+        bool is_same_cluster, is_same_topic;
+        bool has_mirror; /* a drmq-mirror has reported on it lately, and has not exited */
+        char *origin;    /* the source's label */
+
+        char name[];
+};
+
+struct engine {
+        /* From the command line. */
+        const char *label, *brokers;
+        struct patterns topics_wanted, groups_wanted;
+        usec_t timeout_usec;
+        bool is_native, is_check, exits_at_end, promotes, adopts, accepts_gaps;
+
+        struct source *source, *target;
+        struct map topics;
+        struct io_timer kick; /* M3 */
+        bool needs_wake;
+        bool is_due;        /* the main loop has work to do now */
+        bool needs_refresh; /* of the topics */
+        uint64_t batch_bytes_max;
+        struct progress progress;
+        uint64_t n_messages, n_bytes; /* copied or compared */
+        uint64_t n_offsets;           /* the same, including gaps */
+        uint64_t n_left;              /* offsets, for the progress display */
+        uint64_t n_differences;
+
+        /* copy.c */
+        struct list lanes;
+        size_t queued_bytes;
+        unsigned n_paused;
+
+        /* compare.c */
+        struct list compare_queue;
+        unsigned n_comparing, n_long;
+        size_t n_keys;
+        uint64_t n_compared; /* offsets of either side */
+};
+
+#define TOPICS_FOREACH(m, t)                                                                       \
+        for (struct mirrored *t = topic_of_node(map_first(&(m)->topics)); t;                       \
+             t = topic_of_node(map_next(&t->by_name)))
+#define PAIRS_FOREACH(t, p)                                                                        \
+        for (struct pair *p = topic_pair(t, 0); p; p = topic_pair(t, p->source->number + 1))
+
+static inline struct mirrored *topic_of_node(struct map_node *n) {
+        return n ? CONTAINER_OF(n, struct mirrored, by_name) : NULL;
+}
+
+/* Returns NULL after the last partition that exists on both sides. */
+static inline struct pair *topic_pair(const struct mirrored *t, uint32_t i) {
+        return t->source && i < t->source->n_partitions ? t->source->partitions[i]->userdata : NULL;
+}
+
+/* Functions that return an int may block. They return 0, or a negative errno with the reason in the .error of the
+ * source or the target; mirror_error() describes it. */
+
+/* mirror.c */
+void mirror_init(struct engine *m);
+void mirror_attach(struct engine *m, struct source *s);
+void mirror_done(struct engine *m);
+void mirror_kick(struct engine *m);
+void mirror_draw(struct engine *m, bool is_final);
+/* Describes the last failure, and forgets it. The text is valid until the next call. */
+const char *mirror_error(struct engine *m, int r);
+void mirror_want(struct engine *m, struct source_partition *p, bool is_wanted);
+/* Logs the names without a wildcard that the source lacks, and returns their number. */
+size_t mirror_log_missing(const struct engine *m, int level);
+/* Stops fetching and comparing, and sets the state. */
+void pair_halt(struct pair *p, enum pair_state state);
+/* The number of the source's offsets that the target lacks. */
+uint64_t pair_lag(const struct pair *p);
+
+/* topics.c */
+/* Lists the topics of both sides, and matches them by name. */
+int topics_refresh(struct engine *m);
+/* Creates and alters topics on the target, and starts or stops copying each. */
+int topics_reconcile(struct engine *m);
+/* Stores the states of stopped and verified topics on the target. */
+int topics_publish(struct engine *m);
+void topics_take_states(struct engine *m, const Drmq__Proto__MirrorsResponse *response);
+/* Pairs the partitions that exist on both sides. */
+int topic_link(struct mirrored *t);
+/* Whether the source has a topic of that name that can be read. Logs why not, once. */
+bool topic_is_readable(struct mirrored *t);
+/* With --check, these two count a difference. The second adds the remedy for a target that is not a copy. */
+void topic_stop(struct mirrored *t, const char *format, ...) _printf_(2, 3);
+void topic_diverged(struct mirrored *t, const char *format, ...) _printf_(2, 3);
+
+/* compare.c */
+/* Needs the offsets of both sides, of which the source's were read later. The pair becomes PAIR_VERIFIED, or its
+ * topic stops. */
+void compare_start(struct pair *p);
+void compare_cancel(struct pair *p);
+void compare_on_fetch(struct pair *p, bool is_source, const struct source_fetch *f);
+/* Starts the comparisons that wait for their turn. */
+void compare_dispatch(struct engine *m);
+
+/* copy.c */
+void copy_start(struct pair *p);
+/* Deletes the messages on the target that the source has deleted. */
+void copy_trim(struct pair *p);
+void copy_cancel(struct pair *p);
+void copy_on_fetch(struct pair *p, const struct source_fetch *f);
+/* Whether the source has deleted messages that the target lacks, and the topic has stopped for that. */
+bool copy_is_overtaken(struct pair *p);
+/* Sends what is queued. */
+void copy_dispatch(struct engine *m);
+/* Why the target does not accept the partition's messages, or NULL. */
+const char *copy_problem(const struct pair *p);
+void copy_done(struct engine *m);
+
+/* groups.c */
+/* Reads the source's groups into pair.groups. */
+int groups_read(struct engine *m);
+int groups_sync(struct engine *m);
+/* Counts the offsets from groups_read() that the target has not reached. Logs them if @is_final. */
+int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n);
+
+/* follow.c and check.c. They log their errors, and return an exit status. */
+int follow_run(struct engine *m);
+int check_run(struct engine *m);

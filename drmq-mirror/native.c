@@ -1,0 +1,585 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmq-mirror/native.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "api/api.h"
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "state/mirrors.h"
+
+#define FETCH_PARTITIONS_MAX 65536u
+#define RETRY_USEC (100 * USEC_PER_MSEC)
+
+struct native_shard {
+        struct list link;
+        struct native *native;
+        uint64_t number;
+        struct list partitions; /* those that were served last are at the end */
+        struct call fetch;
+        struct slice wants;
+        struct io_timer retry;
+        /* The connection of the last response. */
+        const struct session *session;
+        uint64_t n_connections;
+};
+
+struct native {
+        struct source base;
+        drmq_client *client;
+        struct list shards;
+        struct map partitions;
+        struct source_batch *batches;
+        size_t n_batches_allocated;
+        bool has_mirror_read;
+};
+
+static struct native *native_from(const struct source *s) {
+        return CONTAINER_OF((struct source *) s, struct native, base);
+}
+
+struct roster *native_roster(const struct source *s) {
+        return native_from(s)->client->roster;
+}
+
+static int partition_compare(const void *key, const struct map_node *n) {
+        return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct native_partition, by_id)->id);
+}
+
+static struct native_partition *partition_find(const struct source *s, uint64_t id) {
+        struct map_node *n = map_find(&native_from(s)->partitions, &id);
+
+        return n ? CONTAINER_OF(n, struct native_partition, by_id) : NULL;
+}
+
+static int no_memory(struct source *s) {
+        return source_set_error(s, -ENOMEM, "out of memory");
+}
+
+/* ---- Blocking requests ---- */
+
+struct outcome {
+        struct source *source;
+        void *response;
+        int result;
+};
+
+static void on_response(
+        struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct outcome *o = userdata;
+
+        (void) c;
+        if (r < 0)
+                /* -ECANCELED would mean a signal, but here it means that the node is stopping. */
+                o->result =
+                        source_set_error(o->source, r == -ECANCELED ? -ENOTCONN : r, "%s", text);
+        else if (message_pack(response, &w) < 0 ||
+                 message_unpack(response->descriptor,
+                                (struct slice){ .data = w.data, .size = w.size },
+                                &o->response) < 0)
+                o->result = no_memory(o->source);
+}
+
+int native_call(struct source *s,
+                uint64_t shard,
+                enum frame_type type,
+                const void *request,
+                const ProtobufCMessageDescriptor *descriptor,
+                void *ret_response) {
+        const usec_t deadline_usec = usec_add(now_monotonic_usec(), s->timeout_usec);
+        struct outcome o = { .source = s };
+        struct call c;
+        int r;
+
+        call_init(&c, on_response, &o);
+        r = call_start(&c, native_roster(s), shard, type, request, descriptor, deadline_usec);
+        while (r >= 0 && call_is_pending(&c))
+                r = source_wait(USEC_INFINITY);
+        call_done(&c);
+        if (ret_response)
+                *(void **) ret_response = TAKE_PTR(o.response);
+        message_free(o.response);
+        return r < 0 ? source_set_error(s, r, "%s", strerror(-r)) : o.result;
+}
+
+int native_visit(
+        struct source *s,
+        bool (*selects)(struct source_partition *p),
+        int (*visit)(struct source *s, struct native_partition **all, size_t n, void *userdata),
+        void *userdata) {
+        /* Fetches reorder the lists while @visit blocks, so it gets a copy. */
+        _cleanup_(mem_freep) struct native_partition **all =
+                new (struct native_partition *, native_from(s)->partitions.n_nodes + 1);
+        int r = 0;
+
+        if (!all)
+                return no_memory(s);
+        LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link) {
+                size_t n = 0;
+
+                LIST_FOREACH(&shard->partitions, p, struct native_partition, link)
+                        if (!p->base.topic->is_gone && !p->base.topic->problem &&
+                            (!selects || selects(&p->base)))
+                                all[n++] = p;
+                for (size_t i = 0; i < n; i += MIRROR_ROWS_MAX)
+                        r = visit(s, all + i, MIN(n - i, (size_t) MIRROR_ROWS_MAX), userdata) ?: r;
+                if (r == -ENOTCONN || r == -ECANCELED)
+                        break;
+        }
+        return r;
+}
+
+/* ---- Messages ---- */
+
+static void deliver(struct native_partition *p, struct source *s, struct source_fetch *f) {
+        f->from = p->asked_offset;
+        p->asked_offset = -1;
+        if (p->is_stale)
+                *f = (struct source_fetch){
+                        .error = -ESTALE,
+                        .text = "the connection has changed",
+                        .from = f->from,
+                };
+        p->is_stale = false;
+        if (f->from >= 0 && !p->base.topic->is_gone)
+                s->on_fetch(&p->base, f, s->userdata);
+}
+
+/* Takes the partition's batches from the front of the response's table and body. */
+static int take_batches(struct native *n,
+                        const struct native_partition *p,
+                        struct byte_reader *table,
+                        struct byte_reader *body,
+                        struct source_fetch *f) {
+        for (struct byte_reader rest = *table;; *table = rest) {
+                const struct fetch_slice *row =
+                        (const void *) byte_reader_take(&rest, sizeof(*row));
+                const uint8_t *data;
+                struct batch_view v;
+
+                if (!row || le64_get(row->partition_id) != p->id)
+                        return 0;
+                data = byte_reader_take(body, le32_get(row->batch_bytes));
+                if (!data || batch_view_init(data, le32_get(row->batch_bytes), &v) != 0 ||
+                    (uint64_t) v.base_offset != le64_get(row->base_offset) || batch_verify(&v) < 0)
+                        return -EBADMSG;
+                f->next = MAX(f->next, batch_next_offset(&v));
+                if (v.n_records == 0 || (batch_is_control(&v) && batch_is_transactional(&v)))
+                        continue;
+                if (!grow(n->batches, n->n_batches_allocated, f->n_batches + 1))
+                        return -ENOMEM;
+                f->batches = n->batches;
+                n->batches[f->n_batches++] = (struct source_batch){
+                        .view = v,
+                        .append_time_ms = (int64_t) le64_get(row->append_time_ms),
+                        .not_before_ms = (int64_t) le64_get(row->not_before_ms),
+                        .expires_at_ms = (int64_t) le64_get(row->expires_at_ms),
+                        .priority = row->priority,
+                };
+        }
+}
+
+/* Returns false if the next fetch should wait a moment. */
+static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchResponse *m) {
+        struct source *s = &shard->native->base;
+        struct byte_reader table, body;
+        bool is_clean = true;
+
+        byte_reader_init(&table, shard->fetch.table.data, shard->fetch.table.size);
+        byte_reader_init(&body, shard->fetch.body.data, shard->fetch.body.size);
+        for (size_t i = 0; i < m->n_partition; i++) {
+                const Drmq__Proto__FetchPartition *row = m->partition[i];
+                struct native_partition *p = partition_find(s, row->partition_id);
+                const uint32_t code = row->error ? row->error->code : DRMQ_ERROR_NONE;
+                struct source_fetch f = { .text = "a batch is corrupt" };
+
+                if (!p || p->shard != shard->number)
+                        return false;
+                /* A deleted partition is left to refresh_topics(). */
+                if (drmq_error_is_retriable(code) || code == DRMQ_ERROR_UNKNOWN_PARTITION) {
+                        if (roster_error_is_leadership(code))
+                                roster_on_refused(native_roster(s),
+                                                  shard->number,
+                                                  shard->session,
+                                                  row->error);
+                        is_clean = false;
+                        continue;
+                }
+                p->base.start_offset = (int64_t) row->first_offset;
+                p->base.end_offset = (int64_t) row->high_watermark;
+                p->base.high_watermark = (int64_t) MAX(row->end_offset, row->high_watermark);
+                f.next = p->asked_offset;
+                f.error = drmq_error_to_errno(code)
+                                  ?: take_batches(shard->native, p, &table, &body, &f);
+                if (code != DRMQ_ERROR_NONE)
+                        f.text = row->error->text;
+                if (f.next > p->asked_offset) {
+                        list_remove(&p->link);
+                        list_append(&shard->partitions, &p->link);
+                }
+                deliver(p, s, &f);
+        }
+        return is_clean;
+}
+
+static void shard_retry(struct native_shard *shard) {
+        (void) io_timer_set(
+                shard->native->client->io, &shard->retry, now_monotonic_usec() + RETRY_USEC);
+}
+
+static void shard_fetch(struct native_shard *shard) {
+        Drmq__Proto__FetchRequest q = DRMQ__PROTO__FETCH_REQUEST__INIT;
+        const struct source *s = &shard->native->base;
+        struct fetch_want *wants;
+        size_t n = 0;
+
+        if (call_is_pending(&shard->fetch))
+                return;
+        LIST_FOREACH(&shard->partitions, p, struct native_partition, link)
+                n += p->base.is_wanted;
+        if (n == 0)
+                return;
+        slice_done(&shard->wants);
+        shard->wants.buf = buf_new(n * sizeof(*wants));
+        if (!shard->wants.buf) {
+                shard_retry(shard);
+                return;
+        }
+
+        wants = (struct fetch_want *) shard->wants.buf->data;
+        n = 0;
+        LIST_FOREACH(&shard->partitions, p, struct native_partition, link) {
+                p->asked_offset =
+                        p->base.is_wanted && n < FETCH_PARTITIONS_MAX ? p->base.offset : -1;
+                if (p->asked_offset >= 0)
+                        wants[n++] = (struct fetch_want){
+                                .partition_id = le64_of(p->id),
+                                .offset = le64_of((uint64_t) p->asked_offset),
+                                .max_bytes = le32_of(SOURCE_PARTITION_BYTES),
+                        };
+        }
+        shard->wants.data = shard->wants.buf->data;
+        shard->wants.size = n * sizeof(*wants);
+        q.wait_ms = s->wait_ms;
+        q.max_bytes = SOURCE_FETCH_BYTES;
+        q.from_leader = q.with_envelopes = true;
+        if (call_start_with(&shard->fetch,
+                            native_roster(s),
+                            shard->number,
+                            FRAME_FETCH,
+                            &q,
+                            shard->wants,
+                            &drmq__proto__fetch_response__descriptor,
+                            USEC_INFINITY) < 0)
+                shard_retry(shard);
+}
+
+static void on_retry(struct io_timer *t, void *userdata) {
+        (void) t;
+        shard_fetch(userdata);
+}
+
+static void on_fetched(
+        struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
+        struct native_shard *shard = userdata;
+
+        if (r < 0) {
+                /* A denied partition fails the whole request. refresh_topics() finds out which one it is. */
+                log_debug("Cannot fetch from shard %" PRIu64 ": %s", shard->number, text);
+                shard_retry(shard);
+                return;
+        }
+        /* While the connection was down, the cluster may have been restored from a backup. */
+        if (shard->session && (shard->session != c->session ||
+                               shard->n_connections != session_n_connections(c->session)))
+                LIST_FOREACH(&shard->partitions, p, struct native_partition, link)
+                        p->is_stale = true;
+        shard->session = c->session;
+        shard->n_connections = session_n_connections(c->session);
+
+        if (take_response(shard, (const Drmq__Proto__FetchResponse *) response))
+                shard_fetch(shard);
+        else
+                shard_retry(shard);
+}
+
+static void wake(struct source *s) {
+        LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link)
+                shard_fetch(shard);
+}
+
+/* ---- Topics ---- */
+
+static struct native_shard *shard_get(struct native *n, uint64_t number) {
+        struct native_shard *added;
+
+        LIST_FOREACH(&n->shards, shard, struct native_shard, link)
+                if (shard->number == number)
+                        return shard;
+        added = new0(struct native_shard, 1);
+        if (!added)
+                return NULL;
+        added->native = n;
+        added->number = number;
+        added->retry = (struct io_timer){ .on_timer = on_retry, .userdata = added };
+        list_init(&added->partitions);
+        call_init(&added->fetch, on_fetched, added);
+        list_append(&n->shards, &added->link);
+        return added;
+}
+
+static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
+        struct source_topic *t;
+        char id[SOURCE_ID_MAX];
+
+        (void) snprintf(id, sizeof(id), "%" PRIu64, m->partition[0]->id);
+        if (source_topic_update(s, m->name, id, (uint32_t) m->n_partition, &t) < 0)
+                return -ENOMEM;
+        for (size_t i = 0; i < m->n_partition; i++) {
+                struct native_partition *p = native_of(t->partitions[i]), *earlier;
+                struct native_shard *shard = shard_get(native_from(s), m->partition[i]->shard);
+
+                if (!shard)
+                        return -ENOMEM;
+                if (p->id != 0)
+                        continue;
+                p->id = m->partition[i]->id;
+                p->shard = shard->number;
+                p->asked_offset = -1;
+                /* The topic was hidden for a while. */
+                earlier = partition_find(s, p->id);
+                if (earlier) {
+                        map_remove(&native_from(s)->partitions, &earlier->by_id);
+                        list_remove(&earlier->link);
+                }
+                (void) map_insert(&native_from(s)->partitions, &p->id, &p->by_id, NULL);
+                list_append(&shard->partitions, &p->link);
+        }
+
+        memset(t->settings, 0, sizeof(t->settings));
+        for (size_t i = 0; i < m->n_setting; i++)
+                if (m->setting[i]->tag < DRMQ_SETTINGS_MAX)
+                        t->settings[m->setting[i]->tag] = m->setting[i]->value;
+        mem_free(t->configs);
+        t->configs =
+                mem_strndup(m->configs.len > 0 ? (char *) m->configs.data : "", m->configs.len);
+        mem_free(t->problem);
+        t->problem = m->is_unreadable ? mem_strdup("the user lacks the right to read it") : NULL;
+        return t->configs && (t->problem || !m->is_unreadable) ? 0 : -ENOMEM;
+}
+
+static int refresh_topics(struct source *s) {
+        _cleanup_(message_freep) Drmq__Proto__MetadataResponse *m = NULL;
+        Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        int r;
+
+        q.all = q.current = q.configs = true;
+        r = native_call(
+                s, ROSTER_ANY, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor, &m);
+        if (r < 0)
+                return r;
+        if (!m->is_current)
+                return source_set_error(s, -EAGAIN, "the cluster has no leader for its metadata");
+
+        (void) snprintf(s->cluster_id,
+                        sizeof(s->cluster_id),
+                        "%s",
+                        roster_cluster_id(native_roster(s)) ?: "");
+        native_from(s)->has_mirror_read = m->feature_level >= FEATURE_LEVEL_MIRRORS;
+        for (size_t i = 0; i < m->n_topic; i++)
+                if (m->topic[i]->n_partition > 0 &&
+                    s->selects_topic(m->topic[i]->name, s->userdata) &&
+                    take_topic(s, m->topic[i]) < 0)
+                        return no_memory(s);
+        source_topics_sweep(s);
+        return 0;
+}
+
+/* ---- Offsets ---- */
+
+/* Requests three offsets for each partition, in a way that every release understands. */
+static int read_offsets(struct source *s, struct native_partition **all, size_t n, void *userdata) {
+        _cleanup_(mem_freep) Drmq__Proto__OffsetQuery *queries =
+                new (Drmq__Proto__OffsetQuery, 3 * n);
+        _cleanup_(mem_freep) Drmq__Proto__OffsetQuery **pointers =
+                new (Drmq__Proto__OffsetQuery *, 3 * n);
+        _cleanup_(message_freep) Drmq__Proto__OffsetsResponse *m = NULL;
+        Drmq__Proto__OffsetsRequest q = DRMQ__PROTO__OFFSETS_REQUEST__INIT;
+        int r;
+
+        (void) userdata;
+        if (!queries || !pointers)
+                return no_memory(s);
+        for (q.query = pointers; q.n_query < 3 * n; q.n_query++) {
+                Drmq__Proto__OffsetQuery *query = pointers[q.n_query] = queries + q.n_query;
+
+                drmq__proto__offset_query__init(query);
+                query->partition_id = all[q.n_query / 3]->id;
+                query->kind = q.n_query % 3 == 0 ? DRMQ__PROTO__OFFSET_KIND__OFFSET_BEGINNING
+                                                 : DRMQ__PROTO__OFFSET_KIND__OFFSET_END;
+                query->uncommitted = q.n_query % 3 == 2;
+        }
+        r = native_call(s,
+                        all[0]->shard,
+                        FRAME_OFFSETS,
+                        &q,
+                        &drmq__proto__offsets_response__descriptor,
+                        &m);
+        if (r < 0)
+                return r;
+        if (m->n_answer != q.n_query)
+                return source_set_error(s, -EPROTO, "invalid response from the node");
+
+        for (size_t i = 0; i < n; i++) {
+                Drmq__Proto__OffsetAnswer **a = m->answer + 3 * i;
+                struct source_partition *p = &all[i]->base;
+
+                if (a[2]->error && a[2]->error->code != DRMQ_ERROR_NONE) {
+                        r = source_set_error(s,
+                                             -EAGAIN,
+                                             "%s/%" PRIu32 ": %s",
+                                             p->topic->name,
+                                             p->number,
+                                             a[2]->error->text);
+                        continue;
+                }
+                p->start_offset = (int64_t) a[0]->offset;
+                p->end_offset = (int64_t) a[1]->offset;
+                p->high_watermark = (int64_t) a[2]->offset;
+                all[i]->last_append_ms = a[2]->append_time_ms;
+        }
+        return r;
+}
+
+static int refresh_offsets(struct source *s) {
+        return native_visit(s, /* selects= */ NULL, read_offsets, /* userdata= */ NULL);
+}
+
+/* ---- Groups ---- */
+
+static int
+report_groups(struct source *s, native_groups_t on_groups, Drmq__Proto__MirrorPartition *m) {
+        struct native_partition *p = partition_find(s, m->partition_id);
+
+        return p && !p->base.topic->is_gone && on_groups(&p->base, m) < 0 ? no_memory(s) : 0;
+}
+
+static int read_groups(struct source *s, struct native_partition **all, size_t n, void *userdata) {
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, n);
+        Drmq__Proto__MirrorReadRequest q = DRMQ__PROTO__MIRROR_READ_REQUEST__INIT;
+        int r = 0;
+
+        if (!ids)
+                return no_memory(s);
+        for (size_t i = 0; i < n; i++)
+                ids[i] = all[i]->id;
+        for (size_t at = 0; r >= 0 && at < n;) {
+                _cleanup_(message_freep) Drmq__Proto__MirrorReadResponse *m = NULL;
+
+                q.partition_id = ids + at;
+                q.n_partition_id = n - at;
+                r = native_call(s,
+                                all[0]->shard,
+                                FRAME_MIRROR_READ,
+                                &q,
+                                &drmq__proto__mirror_read_response__descriptor,
+                                &m);
+                if (r >= 0 && m->n_partition == 0)
+                        return source_set_error(s, -EPROTO, "invalid response from the node");
+                for (size_t i = 0; r >= 0 && i < m->n_partition; i++, at++)
+                        r = report_groups(s, *(native_groups_t *) userdata, m->partition[i]);
+        }
+        return r;
+}
+
+/* Lists the lease groups or the committed offsets of a released cluster, which reports only one offset for each. */
+static int
+list_released(struct source *s, uint64_t shard, bool positions, native_groups_t on_groups) {
+        Drmq__Proto__GroupsRequest q = DRMQ__PROTO__GROUPS_REQUEST__INIT;
+        Drmq__Proto__MirrorPartition one = DRMQ__PROTO__MIRROR_PARTITION__INIT;
+        Drmq__Proto__MirrorGroup group = DRMQ__PROTO__MIRROR_GROUP__INIT, *pointer = &group;
+        char from_group[TOPIC_NAME_MAX + 1] = "";
+        int r;
+
+        q.shard = shard;
+        q.positions = positions;
+        q.from_group = from_group;
+        group.has_leases = !positions;
+        one.group = &pointer;
+        do {
+                _cleanup_(message_freep) Drmq__Proto__GroupsResponse *m = NULL;
+
+                r = native_call(
+                        s, shard, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor, &m);
+                for (size_t i = 0; r >= 0 && i < (positions ? m->n_position : m->n_group); i++) {
+                        one.n_group = 1;
+                        one.partition_id = positions ? m->position[i]->partition_id
+                                                     : m->group[i]->partition_id;
+                        group.name = positions ? m->position[i]->group : m->group[i]->group;
+                        group.offset =
+                                positions ? m->position[i]->offset : m->group[i]->first_offset;
+                        r = report_groups(s, on_groups, &one);
+                }
+                if (r < 0)
+                        return r;
+                q.from_group_id = m->next_group_id;
+                q.from_partition_id = m->next_partition_id;
+                (void) snprintf(from_group, sizeof(from_group), "%s", m->next_group);
+        } while (q.from_group_id != 0 || q.from_partition_id != 0);
+        return 0;
+}
+
+int native_list_groups(struct source *s, native_groups_t on_groups) {
+        int r = 0;
+
+        if (native_from(s)->has_mirror_read)
+                return native_visit(s, /* selects= */ NULL, read_groups, (void *) &on_groups);
+        LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link) {
+                r = r ?: list_released(s, shard->number, /* positions= */ false, on_groups);
+                r = r ?: list_released(s, shard->number, /* positions= */ true, on_groups);
+        }
+        return r;
+}
+
+static void native_free(struct source *s) {
+        struct native *n = native_from(s);
+
+        for (struct native_shard *shard;
+             (shard = list_pop(&n->shards, struct native_shard, link));) {
+                call_done(&shard->fetch);
+                io_timer_cancel(n->client->io, &shard->retry);
+                slice_done(&shard->wants);
+                mem_free(shard);
+        }
+        source_done(s);
+        drmq_client_free(n->client);
+        mem_free(n->batches);
+        mem_free(n);
+}
+
+int native_source_new(drmq_client *client, struct source **ret) {
+        static const struct source_ops ops = {
+                .refresh_topics = refresh_topics,
+                .refresh_offsets = refresh_offsets,
+                .wake = wake,
+                .free = native_free,
+        };
+        struct native *n = new0(struct native, 1);
+
+        if (!n) {
+                drmq_client_free(client);
+                return log_oom();
+        }
+        source_init(&n->base,
+                    &ops,
+                    client->shared->loop,
+                    sizeof(struct source_topic),
+                    sizeof(struct native_partition));
+        n->client = client;
+        list_init(&n->shards);
+        map_init(&n->partitions, partition_compare);
+        *ret = &n->base;
+        return 0;
+}

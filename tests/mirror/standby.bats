@@ -1,0 +1,117 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The commands of docs/standby.md, and a standby's logins, disk and versions.
+
+load ../lib/drmq
+load ../lib/mirror
+load ../lib/tls
+load ../lib/access
+
+setup_file() {
+        tls_setup
+        start_sides "${tls_options[@]}"
+}
+teardown_file() { stop_sides; }
+setup() { cd "$BATS_TEST_TMPDIR"; }
+teardown() {
+        stop_followers
+        [ ! -e "$(drmqd_dir old)/pid" ] || stop_drmqd old
+}
+
+# step N: runs the Nth shell block of the guide.
+step() {
+        awk -v n="$1" '/^```/ { on = $0 == "```sh" && ++i == n; next } on' "$BATS_TEST_DIRNAME/../../docs/standby.md" >step.sh
+        [ -s step.sh ]
+        timeout 60 bash -e step.sh
+}
+next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
+
+@test "docs/standby.md: set up, fail over and fail back" {
+        a drmq-send jobs 1 2
+        step 1
+        [ "$(next_job a)" = 1 ]
+        step 2
+        b drmq-send jobs 3
+        [ "$(next_job b)" = 2 ]
+        step 3
+        run ! a drmq-send jobs rejected
+        b drmq-send jobs 4
+        step 4
+        a drmq-send jobs 5
+        run ! b drmq-send jobs rejected
+        [ "$(next_job a)" = 3 ]
+        [ "$(a drmq-recv jobs -e | xargs)" = '1 2 3 4 5' ]
+}
+
+@test "a forced promotion fences a running mirror" {
+        a drmq-send "$topic" 1
+        follow
+        patience=30 wait_until is_copied
+        kill -STOP "$follower"
+        a drmq-send "$topic" 2
+        b drmqctl mirrors promote "$topic" --force
+        kill -CONT "$follower"
+        patience=30 wait_until grep -q 'was promoted' log
+        [ "$(b drmq-recv "$topic" -e)" = 1 ]
+}
+
+@test "each side has its own login, and needs only the documented rights" {
+        local from target
+        from=tls://$(tls_address "$(drmqd_dir a)/log")
+        target=$(cat "$(drmqd_dir b)/address")
+        a drmq-send "$topic" secret
+        a drmqctl groups commit reader "$topic" 1
+        DRMQ_BROKERS=$A add_user out
+        DRMQ_BROKERS=$B add_user in
+        a drmqctl acl allow out read --topic "$topic" --group reader
+        local options=(--from-ca "$tls/ca.pem" --from-user out --user in --password-file "$(password_file in)" -e)
+
+        A=$from B=$target mirror "${options[@]}" --from-password-file "$(password_file in)"
+        expect 6
+        options+=(--from-password-file "$(password_file out)")
+        A=$from B=$target mirror "${options[@]}"
+        expect 7
+        says 'cannot be created on the target'
+        b drmqctl acl allow in read,write,manage --topic "$topic"
+        b drmqctl acl allow in read --group reader
+        A=$from B=$target mirror "${options[@]}"
+        expect 0
+        mirror --check
+        expect 0
+}
+
+@test "the mirror waits while the target's disk is full" {
+        a drmq-send "$topic" 1
+        follow
+        patience=30 wait_until is_copied
+        stop_drmqd b
+        start_drmqd_as b --set log.reserve=1T
+        a drmq-send "$topic" 2
+        patience=40 wait_until grep -qiE 'Cannot append.*(disk|space)' log
+        stop_drmqd b
+        start_drmqd_as b
+        patience=30 wait_until is_copied
+}
+
+@test "a released broker can be the source, and is refused as the target" {
+        local release old=unix:$BATS_FILE_TMPDIR/old/socket
+
+        for release in ${DRMQ_RELEASES:?is set by make check-mirror}; do
+                topic=${release##*/}
+                rm -rf "$(drmqd_dir old)"
+                PATH=$release/build/bin:$PATH start_drmqd_as old
+                A=$old a drmq-send "$topic" 1 2 3
+                A=$old a drmq-recv "$topic" -g workers -n 1 --take 1
+                A=$old a drmq-recv "$topic" --single -g reader -n 2
+                A=$old mirror -e
+                expect 0
+                A=$old is_copied
+                [ "$(b drmq-recv "$topic" -g workers -n 1)" = 2 ]
+                [ "$(b drmq-recv "$topic" --single -g reader -e)" = 3 ]
+                B=$old topic=jobs mirror -e
+                expect 1
+                says 'cannot hold mirrored topics'
+                stop_drmqd old
+        done
+}
