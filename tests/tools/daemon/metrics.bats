@@ -97,7 +97,9 @@ raw() {
         drmqctl users add limited --admin --password-file "$BATS_TEST_TMPDIR/password"
         drmqctl quota set limited --produce 10M/s --connections 10
         DRMQ_USER=limited DRMQ_PASSWORD_FILE=$BATS_TEST_TMPDIR/password drmq-send "$topic" hello
+        perl "$BATS_TEST_DIRNAME/../../lib/mock-mirror.pl" "$(drmqd_dir)/socket" mirrored create exit=0
         drmqctl metrics | metric_families >"$BATS_TEST_TMPDIR/says"
+        drmqctl topics delete mirrored --yes
         # A node alone has no links, and nobody who lags: cluster-three.bats looks at their labels.
         metric_families_of_page | sed -E 's/^(drmq_(member|link)[a-z_]* [a-z]+):.*/\1/' >"$BATS_TEST_TMPDIR/page"
         [ "$(wc -l <"$BATS_TEST_TMPDIR/page")" -gt 50 ]
