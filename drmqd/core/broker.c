@@ -19,6 +19,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cold/cache.h"
 #include "drmqd/core/cold/sample.h"
+#include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/conn/admission.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/cluster/mesh.h"
@@ -89,6 +90,9 @@ void broker_config_init(struct broker_config *c) {
                 .delayed_max = DELAYED_MAX_DEFAULT,
                 .transactions = TRANSACTION_LIMITS_DEFAULT,
                 .failed_max = FAILED_MAX_DEFAULT,
+                .tiering = { .object_bytes = TIERING_OBJECT_BYTES_DEFAULT,
+                             .upload_usec = TIERING_UPLOAD_USEC_DEFAULT,
+                             .grace_usec = TIERING_GRACE_USEC_DEFAULT },
                 .dedup_ids = KEYS_MAX,
                 .dedup_age_usec = KEY_AGE_MS_MAX * USEC_PER_MSEC,
                 .snapshots_max = SNAPSHOTS_MAX_DEFAULT,
@@ -316,6 +320,8 @@ static void on_settle(struct broker *b) {
                 enforcer_settle(b->shards[i]->enforcer);
         for (size_t i = 0; i < b->n_shards; i++)
                 settings_sync_settle(b->shards[i]->settings);
+        for (size_t i = 0; i < b->n_shards; i++)
+                tiering_settle(b->shards[i]->tiering);
         transaction_service_settle(b->transactions);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
@@ -550,6 +556,8 @@ static int broker_open_shard(struct broker *b,
         }
 
         r = coordinator_new(b, s, &s->coordinator);
+        if (r >= 0)
+                r = tiering_new(b, s, &s->tiering);
         if (r >= 0 && number != SHARD_METADATA)
                 r = settings_sync_new(b, s, &s->settings);
         if (r >= 0 && number != SHARD_METADATA)
@@ -557,6 +565,7 @@ static int broker_open_shard(struct broker *b,
         if (r >= 0 && number != SHARD_METADATA)
                 r = scheduler_new(b, s, &s->scheduler);
         if (r < 0) {
+                s->tiering = tiering_free(s->tiering);
                 s->settings = settings_sync_free(s->settings);
                 s->enforcer = enforcer_free(s->enforcer);
                 s->coordinator = coordinator_free(s->coordinator);
@@ -601,6 +610,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         ship_forget(b->ships, s);
         mender_forget(b->mender, number);
         scrubber_forget(b->scrubber, s);
+        s->tiering = tiering_free(s->tiering);
         s->scheduler = scheduler_free(s->scheduler);
         s->enforcer = enforcer_free(s->enforcer);
         s->settings = settings_sync_free(s->settings);
@@ -664,6 +674,7 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
                 r = peering_open(b, config, reterr_what);
         if (r < 0)
                 return r;
+        (void) tiering_clear_staging(b->io, config->data_dir); /* or the next upload does */
         r = cluster_open(b, config, reterr_what);
         if (r < 0) {
                 if (!*reterr_what)
@@ -908,6 +919,8 @@ struct broker *broker_free(struct broker *b) {
                 b->shards[i]->settings = settings_sync_free(b->shards[i]->settings);
         for (size_t i = 0; i < b->n_shards; i++)
                 b->shards[i]->scheduler = scheduler_free(b->shards[i]->scheduler);
+        for (size_t i = 0; i < b->n_shards; i++)
+                b->shards[i]->tiering = tiering_free(b->shards[i]->tiering);
         b->zones = zone_cache_free(b->zones);
         b->ships = ships_free(b->ships);
         b->mender = mender_free(b->mender);

@@ -277,12 +277,17 @@ void cold_operation_done(struct cold_operation *op) {
                 op->objects[i] = mem_free(op->objects[i]);
 }
 
-static bool may_follow(const struct cold_object *before, const struct cold_object *o) {
-        const struct cold_extent *last = before->extents + before->info.n_extents - 1;
+static bool are_disjoint(const struct cold_object *a, const struct cold_object *b) {
+        for (uint32_t i = 0, k = 0; i < a->info.n_extents && k < b->info.n_extents;) {
+                const struct cold_extent *x = a->extents + i, *y = b->extents + k;
 
-        return before->name.id != o->name.id &&
-               (CMP(last->partition_id, o->extents[0].partition_id)
-                        ?: CMP(last->next_offset, o->extents[0].first_offset)) <= 0;
+                if (x->partition_id == y->partition_id && x->first_offset < y->next_offset &&
+                    y->first_offset < x->next_offset)
+                        return false;
+                i += x->partition_id <= y->partition_id;
+                k += y->partition_id <= x->partition_id;
+        }
+        return a->name.id != b->name.id;
 }
 
 static int replace_decode(struct byte_reader *b, struct cold_operation *op) {
@@ -302,7 +307,7 @@ static int replace_decode(struct byte_reader *b, struct cold_operation *op) {
                 if (r < 0)
                         return r;
                 for (size_t k = 0; k < i; k++)
-                        if (!may_follow(op->objects[k], op->objects[i]))
+                        if (!are_disjoint(op->objects[k], op->objects[i]))
                                 return -EBADMSG;
         }
         return byte_reader_result(b);

@@ -137,7 +137,7 @@ struct cold_garbage *cold_garbage(const struct state *s, uint64_t id) {
 }
 
 uint64_t cold_catalog_size(const struct state *s) {
-        return s->cold.n_extents + s->cold.garbage.n_nodes;
+        return MAX(s->cold.n_extents, (uint64_t) s->cold.garbage.n_nodes);
 }
 
 /* ---- Changes to partitions ---- */

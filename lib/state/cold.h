@@ -30,7 +30,7 @@
 
 #define FEATURE_LEVEL_COLD 8u
 
-/* The catalog is part of every checkpoint. Garbage counts as one extent per object. */
+/* The catalog is part of every checkpoint. The same limit applies to the objects that are garbage. */
 #define COLD_EXTENTS_MAX 250000u
 /* The limit for both lists of one COLD_OP_REPLACE. */
 #define COLD_REPLACE_MAX 32u
@@ -170,7 +170,7 @@ void cold_write_add(struct byte_writer *w, const struct cold_object *o);
 /* Advances the cold offset over a range without live messages, if it has reached @from. */
 void cold_write_skip(struct byte_writer *w, uint64_t partition_id, uint64_t from, uint64_t to);
 void cold_write_evict(struct byte_writer *w, uint64_t partition_id, uint64_t offset);
-/* Replaces objects, if all of them are listed. The extents of @objects ascend from one to the next. */
+/* Replaces objects, if all of them are listed. The extents of @objects do not overlap. */
 void cold_write_replace(struct byte_writer *w,
                         const uint64_t *ids,
                         size_t n_ids,

@@ -7,7 +7,7 @@
  *
  *     upload       copy messages from the store into an object, read it back, and list it
  *     evict        let the replicas drop what is older than local_retention, or all if space is short
- *     drop         make objects without live messages garbage
+ *     survey       make objects without live messages garbage, and find those to rewrite
  *     rewrite      replace objects to erase purged messages, to free dead space or to merge extents
  *     checkpoint   upload a checkpoint for restores, and delete the superseded ones
  *     delete       delete garbage that is due
@@ -26,6 +26,9 @@
 
 #include "drmqd/core/node/core.h"
 
+#define TIERING_OBJECT_BYTES_DEFAULT (UINT64_C(256) << 20)
+#define TIERING_UPLOAD_USEC_DEFAULT (10 * USEC_PER_MINUTE)
+#define TIERING_GRACE_USEC_DEFAULT USEC_PER_DAY
 #define TIERING_ERROR_MAX 400u
 
 struct tiering;
@@ -53,6 +56,9 @@ struct tiering_status {
 /* @b, @s: borrowed; they outlive it. Return: 0; -ENOMEM. */
 int tiering_new(struct broker *b, struct shard *s, struct tiering **ret);
 struct tiering *tiering_free(struct tiering *t);
+
+/* Removes what an upload has left on disk. Blocks. */
+int tiering_clear_staging(struct io *io, const char *data_dir);
 
 /* Call it after every event. It takes constant time, and only sets a timer. */
 void tiering_settle(struct tiering *t);

@@ -97,11 +97,34 @@ static enum step read_at(struct trim *t,
 
 /* ---- By age ---- */
 
+/* Retention must not depend on the bucket, so evicted messages go by whole extents. */
+static void trim_evicted(struct trim_task *task,
+                         const struct partition *p,
+                         int64_t cutoff_ms,
+                         struct byte_writer *w) {
+        const struct cold_extent *e =
+                cold_find(p, p->first_offset, PACK_KEY_APPEND_TIME, (uint64_t) cutoff_ms);
+        const uint64_t offset = MIN(e ? e->first_offset : UINT64_MAX, p->cold.local_offset);
+
+        if (offset > p->first_offset)
+                (void) write_trim(w, p, offset, /* n_bytes= */ 0);
+        if (e && offset < p->cold.local_offset)
+                task->notes->oldest_ms = e->last_time_ms;
+}
+
+/* All evicted messages have been deleted by then. */
+static int skip_evicted(_unused_ void *userdata,
+                        _unused_ const struct store_query *q,
+                        _unused_ struct store_result *result) {
+        return 0;
+}
+
 static enum step
 step_age(struct trim *t, struct trim_task *task, const struct partition *p, struct byte_writer *w) {
         struct trim_notes *notes = task->notes;
         const int64_t cutoff_ms =
                 task->cutoff_ms + (BUG(RETAIN_HALF) ? (int64_t) task->age_ms / 2 : 0);
+        int r;
 
         if (task->age_ms == 0 || notes->oldest_ms >= cutoff_ms || task->now_ms < notes->search_ms)
                 return STEP_SIZE;
@@ -112,11 +135,15 @@ step_age(struct trim *t, struct trim_task *task, const struct partition *p, stru
                 (void) write_trim(w, p, p->next_offset, p->n_bytes);
                 return STEP_DONE;
         }
+        if (p->cold.local_offset > p->first_offset) {
+                trim_evicted(task, p, cutoff_ms, w);
+                return STEP_SIZE;
+        }
         t->read = log_read_free(t->read);
-        return read_then(
-                t,
-                shard_log_find_time(t->shard->log, p->id, cutoff_ms, p->next_offset, &t->read),
-                STEP_AGE_FOUND);
+        r = shard_log_find_time(t->shard->log, p->id, cutoff_ms, p->next_offset, &t->read);
+        if (r >= 0)
+                (void) log_read_fill(t->read, skip_evicted, NULL);
+        return read_then(t, r, STEP_AGE_FOUND);
 }
 
 static enum step step_age_found(struct trim *t, struct trim_task *task, const struct partition *p) {
@@ -188,6 +215,21 @@ static void trim_compacted(const struct trim *t, const struct partition *p, stru
                 (void) write_trim(w, p, offset, offset == h->offset ? h->n_bytes : 0);
 }
 
+/* Evicted messages are measured by the catalog, so they go by whole extents. */
+static void
+trim_evicted_bytes(const struct trim *t, const struct partition *p, struct byte_writer *w) {
+        struct size_mark mark = t->mark;
+
+        for (size_t i = cold_extent_index(p, p->first_offset);
+             i < p->cold.n_extents && mark.n_bytes + p->cold.extents[i]->n_bytes <= t->target_bytes;
+             i++)
+                mark = (struct size_mark){ p->cold.extents[i]->next_offset,
+                                           mark.n_bytes + p->cold.extents[i]->n_bytes };
+        /* The first extent may be partly deleted, so the sum is only an upper bound. */
+        if (mark.offset > p->first_offset)
+                (void) write_trim(w, p, mark.offset, /* n_bytes= */ 0);
+}
+
 /* Keeps at least retention_bytes. The size marks are usually close enough; otherwise, the batches after
  * the last suitable mark are read and measured. */
 static enum step step_size(struct trim *t, const struct partition *p, struct byte_writer *w) {
@@ -213,6 +255,11 @@ static enum step step_size(struct trim *t, const struct partition *p, struct byt
         }
         if (excess_bytes(p) <= pp->policy.values[POLICY_RETENTION_BYTES] / 16)
                 return STEP_ACKED;
+
+        if (p->cold.local_offset > p->first_offset) {
+                trim_evicted_bytes(t, p, w);
+                return STEP_ACKED;
+        }
 
         dead = partition_dead_from(p, p->first_offset);
         end = MIN(pp->n_marks > 0 ? pp->marks[0].offset : p->next_offset,

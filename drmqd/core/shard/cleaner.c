@@ -368,6 +368,13 @@ void cleaner_flush(struct cleaner *c) {
         cleaner_check(c);
 }
 
+void cleaner_flush_to(struct cleaner *c, uint64_t index, bool is_urgent) {
+        c->flush_index = MAX(c->flush_index, index);
+        if (is_urgent)
+                c->urgent_index = MAX(c->urgent_index, index);
+        cleaner_check(c);
+}
+
 void cleaner_submit(struct cleaner *c, struct cleaner_task *t) {
         list_append(&c->tasks, &t->link);
         cleaner_wake(c, 0);

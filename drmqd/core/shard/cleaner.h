@@ -100,6 +100,8 @@ bool cleaner_finds_padding(const struct cleaner *c, uint64_t min_bytes);
 void cleaner_log_entry(struct cleaner *c);
 /* Moves all applied entries to the store soon, whether or not they are deleted. */
 void cleaner_flush(struct cleaner *c);
+/* Like cleaner_flush(), for the entries up to @index. @is_urgent: even if a lagging member still needs them. */
+void cleaner_flush_to(struct cleaner *c, uint64_t index, bool is_urgent);
 /* Queues a task, which must not be queued already. Tasks alternate with the cleaner's own. A task that
  * writes packs needs a store that has a manifest. */
 void cleaner_submit(struct cleaner *c, struct cleaner_task *t);

@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Replaces objects with copies of their live messages. It reads what is still local from the store, which
+ * also repairs an object that has gone missing before its messages were evicted. */
+#include "drmqd/core/cold/chores.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+
+/* For the windows of all sources together. */
+#define WINDOW_BYTES ((size_t) 8 << 20)
+/* An object that cannot be read is left alone for so long, so that the others get their turn. */
+#define RETRY_TICKS 60u
+#define SEEDS_PER_TICK 4u
+
+/* A live extent of a source. */
+struct piece {
+        const struct cold_extent *extent;
+        uint32_t place; /* among the extents of its partition */
+        uint32_t run;   /* how many gaps lie between it and the first piece of its partition */
+        uint32_t source;
+};
+
+bool rewrite_is_local(const struct tiering *t, const struct cold_extent *e) {
+        const struct partition *p = state_partition(t->shard->state, e->partition_id);
+
+        return !e->has_lost && MAX(e->first_offset, p->first_offset) >= p->cold.local_offset &&
+               e->next_offset <= store_next_offset(shard_log_store(t->shard->log), p->id);
+}
+
+static int piece_compare(const void *a, const void *b) {
+        const struct piece *x = a, *y = b;
+
+        return CMP(x->run, y->run)
+                       ?: CMP(x->extent->partition_id, y->extent->partition_id)
+                       ?: CMP(x->place, y->place);
+}
+
+/* An extent must not span that of another object. So pieces of a partition that are not neighbors go to
+ * different runs, and each run to objects of its own. Returns the number of extents that result. */
+static size_t sort_pieces(struct piece *pieces, size_t n) {
+        size_t n_extents = n > 0;
+
+        qsort(pieces, n, sizeof(*pieces), piece_compare);
+        for (size_t i = 1; i < n; i++) {
+                const bool is_same =
+                        pieces[i].extent->partition_id == pieces[i - 1].extent->partition_id;
+                const bool is_next = is_same && pieces[i].place == pieces[i - 1].place + 1;
+
+                pieces[i].run = is_same ? pieces[i - 1].run + !is_next : 0;
+                n_extents += !is_next;
+        }
+        qsort(pieces, n, sizeof(*pieces), piece_compare);
+        return n_extents;
+}
+
+static struct copy_range range_of(struct tiering *t, const struct piece *piece, bool is_first) {
+        const struct cold_extent *e = piece->extent;
+        const struct partition *p = state_partition(t->shard->state, e->partition_id);
+        const bool is_local = rewrite_is_local(t, e);
+
+        return (struct copy_range){
+                .partition_id = e->partition_id,
+                .from = MAX(e->first_offset, p->first_offset),
+                .to = e->next_offset,
+                .source = is_local ? NULL : t->sources + piece->source,
+                .first_offset = e->first_offset,
+                .first_row = e->first_row,
+                .n_rows = e->n_rows,
+                .may_lose = !is_local && e->object->is_lost,
+                .begins_pack = !is_first && piece->run != piece[-1].run,
+        };
+}
+
+/* Fills in t->copy. Return: 1; 0 a merge would not reduce the number of extents; -ENOMEM. */
+static int plan(struct tiering *t, struct cold_object *const *objects, size_t n, bool is_merge) {
+        _cleanup_(mem_freep) struct piece *pieces = NULL;
+        const struct state *s = t->shard->state;
+        size_t n_before = 0, n_after, n_pieces = 0;
+        uint64_t n_bytes = 0;
+
+        for (size_t i = 0; i < n; i++)
+                n_before += objects[i]->info.n_extents;
+        pieces = new (struct piece, n_before + 1);
+        if (!pieces)
+                return -ENOMEM;
+        for (uint32_t i = 0; i < n; i++)
+                for (uint32_t k = 0; k < objects[i]->info.n_extents; k++) {
+                        const struct cold_extent *e = objects[i]->extents + k;
+
+                        if (!cold_extent_is_live(s, e))
+                                continue;
+                        n_bytes += e->n_bytes + (uint64_t) e->n_rows * PACK_ROW_BYTES;
+                        pieces[n_pieces++] = (struct piece){
+                                .extent = e,
+                                .place = (uint32_t) cold_extent_index(
+                                        state_partition(s, e->partition_id), e->first_offset),
+                                .source = i,
+                        };
+                }
+
+        /* The end of each object may cut an extent in two. */
+        n_after = sort_pieces(pieces, n_pieces) + n_bytes / tiering_object_bytes(t);
+        if (is_merge && (n_after > n_before - n_before / 4 - 1 ||
+                         n_bytes / tiering_object_bytes(t) > COLD_REPLACE_MAX / 2))
+                return 0;
+
+        t->copy.ranges = new (struct copy_range, n_pieces + 1);
+        if (!t->copy.ranges)
+                return -ENOMEM;
+        for (size_t i = 0; i < n_pieces; i++)
+                t->copy.ranges[i] = range_of(t, pieces + i, i == 0);
+        t->copy.n_ranges = n_pieces;
+        t->copy.max_index = UINT64_MAX;
+        t->copy.max_extents = COPY_EXTENTS_MAX;
+        for (t->n_sources = 0; t->n_sources < n; t->n_sources++)
+                remote_init(t->sources + t->n_sources,
+                            t->broker->io->bucket,
+                            t->shard->number,
+                            objects[t->n_sources],
+                            WINDOW_BYTES / n,
+                            &t->error);
+        return 1;
+}
+
+static void on_replaced(struct tiering *t, int r) {
+        for (size_t i = 0; i < t->n_outputs; i++)
+                if (!transfer_is_listed(t, t->outputs[i]->name.id) && r >= 0)
+                        r = -ESTALE;
+        if (r >= 0) {
+                t->notes.rewrite_id = 0;
+                t->notes.wanted_index = t->shard->state->index;
+        }
+        tiering_end(t, r);
+}
+
+/* The failure stays in the status, but does not delay the rewrites of other objects. */
+static void give_up(struct tiering *t, const char *key, const char *problem) {
+        for (size_t i = 0; i < t->n_sources; i++) {
+                struct cold_object *o = cold_object(t->shard->state, t->sources[i].pack.info.id);
+
+                if (o && (!key || streq(key, t->sources[i].key))) {
+                        o->retry_usec =
+                                usec_add(tiering_now(t), RETRY_TICKS * tiering_config(t).tick_usec);
+                        t->notes.unreadable_id = o->name.id;
+                }
+        }
+        tiering_report(t,
+                       t->notes.unreadable_text,
+                       "cannot rewrite object %s: %s",
+                       key ?: t->sources[0].key,
+                       problem);
+        t->notes.rewrite_id = 0;
+        sweep_soon(t);
+        tiering_end(t, 0);
+}
+
+static void on_transferred(struct tiering *t, int r) {
+        struct copy *c = &t->copy;
+        uint64_t ids[COPY_SOURCES_MAX];
+
+        if (r == -EILSEQ || (r == IO_BUCKET_FAILED && bucket_error_is_missing(&t->error))) {
+                give_up(t,
+                        c->ranges[c->at].source->key,
+                        r == -EILSEQ ? "it is corrupt" : t->error.text);
+                return;
+        }
+        if (r < 0) {
+                sweep_soon(t);
+                tiering_end(t, r);
+                return;
+        }
+        for (size_t i = 0; i < c->at; i++)
+                if (c->ranges[i].is_stuck) {
+                        give_up(t, NULL, "the local copy of its messages is unreadable");
+                        return;
+                }
+
+        if (t->object)
+                t->outputs[t->n_outputs++] = TAKE_PTR(t->object);
+        if (c->at < c->n_ranges && t->n_outputs == COLD_REPLACE_MAX)
+                give_up(t, NULL, "the disk has too little room for its copy");
+        else if (c->at < c->n_ranges) {
+                c->ranges[c->at].from = c->ranges[c->at].reached;
+                transfer_object(t, on_transferred);
+        } else {
+                for (size_t i = 0; i < t->n_sources; i++)
+                        ids[i] = t->sources[i].pack.info.id;
+                cold_write_replace(
+                        &t->ops, ids, t->n_sources, t->outputs, t->n_outputs, tiering_due_ms(t));
+                tiering_log(t, on_replaced);
+        }
+}
+
+/* Merging begins at three quarters of the catalog's limit. It tries each object once for each change. */
+static bool should_merge(struct tiering *t) {
+        const struct cold *cold = &t->shard->state->cold;
+
+        if (t->notes.merge_changes != cold->n_changes || t->notes.failures[CHORE_REWRITE].n > 0)
+                t->notes.merge_floor = 0;
+        t->notes.merge_changes = cold->n_changes;
+        return cold->n_extents >= tiering_config(t).catalog_max / 4 * 3 &&
+               t->notes.merge_floor < UINT64_MAX;
+}
+
+bool rewrite_begin(struct tiering *t) {
+        struct cold_object *objects[COPY_SOURCES_MAX] = {
+                cold_object(t->shard->state, t->notes.rewrite_id),
+        };
+        int r = 0;
+
+        tiering_flushed(t, CHORE_REWRITE); /* the survey waits for the rewrites that it asks for */
+        if (!cold_object(t->shard->state, t->notes.unreadable_id))
+                t->notes.unreadable_text[0] = '\0';
+        if (!objects[0])
+                t->notes.rewrite_id = 0;
+        if ((!objects[0] && !should_merge(t)) || !tiering_take_stager(t))
+                return false;
+
+        if (objects[0])
+                r = plan(t, objects, 1, /* is_merge= */ false);
+        for (unsigned i = 0; r == 0 && i < SEEDS_PER_TICK; i++) {
+                const size_t n = merge_choose(t, objects);
+
+                r = n > 0 ? plan(t, objects, n, /* is_merge= */ true) : 0;
+        }
+        if (r > 0)
+                transfer_object(t, on_transferred);
+        else if (r < 0)
+                tiering_end(t, r);
+        return r != 0;
+}

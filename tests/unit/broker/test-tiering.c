@@ -1,0 +1,456 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The writing side of cold data, on one node with a simulated bucket. */
+#include "base/alloc.h"
+#include "drmqd/core/cold/tiering.h"
+#include "drmqd/core/node/route.h"
+#include "log/cold-marker.h"
+#include "proto/message.h"
+#include "tests/lib/broker-fixture.h"
+#include "tests/lib/test.h"
+#include "tests/sim/bucket.h"
+
+#define VALUE_BYTES 2000u
+#define HOUR_MS UINT64_C(3600000)
+
+struct node {
+        struct broker_fixture f;
+        struct broker_client c;
+        struct sim_bucket *bucket;
+};
+
+static struct shard *shard_of(struct node *n) {
+        return broker_find_shard(n->f.broker, 1);
+}
+
+static const struct partition *partition_of(struct node *n, uint64_t id) {
+        return state_partition(shard_of(n)->state, id);
+}
+
+static struct tiering_status status_of(struct node *n) {
+        struct tiering_status status;
+
+        tiering_status(shard_of(n)->tiering, &status);
+        return status;
+}
+
+static void run(struct node *n, unsigned seconds) {
+        broker_fixture_run(&n->f, seconds * USEC_PER_SEC);
+}
+
+static void check_unlisted(void *userdata, const char *key) {
+        uint64_t term, id;
+
+        if (cold_object_name_parse(strrchr(key, '/') + 1, &term, &id))
+                ASSERT_NULL(cold_object(shard_of(userdata)->state, id));
+}
+
+static void prepare(struct node *n) {
+        *n = (struct node){ .bucket = sim_bucket_new(1, NULL, NULL) };
+        broker_fixture_init(&n->f, 1);
+        n->f.config.clean_within_usec = 20 * USEC_PER_SEC;
+        n->f.config.scrub_interval_usec = 0;
+        n->f.config.tiering.object_bytes = 64 << 10;
+        n->f.config.tiering.tick_usec = 100 * USEC_PER_MSEC;
+        sim_bucket_on_delete(n->bucket, check_unlisted, n);
+}
+
+static void set_owner(struct node *n, uint8_t difference) {
+        struct cold_marker marker = { .n_ids = 1 };
+        struct io_bucket_error error;
+
+        memcpy(marker.ids[0], datadir_identity(n->f.broker->datadir)->cluster_id, 16);
+        marker.ids[0][0] ^= difference;
+        ASSERT_OK(cold_marker_save(sim_bucket_io(n->bucket), &marker, &error));
+}
+
+static void start(struct node *n) {
+        broker_fixture_start(&n->f);
+        n->f.broker->io->bucket = sim_bucket_io(n->bucket);
+        set_owner(n, 0);
+        broker_client_connect(&n->c, &n->f);
+}
+
+static void begin(struct node *n) {
+        prepare(n);
+        start(n);
+}
+
+static void cut_power(struct node *n) {
+        broker_client_end(&n->c);
+        broker_fixture_end(&n->f, /* power_cut= */ true);
+        start(n);
+}
+
+static void end(struct node *n) {
+        ASSERT_EQ(n->f.n_fatal, 0);
+        broker_client_end(&n->c);
+        broker_fixture_done(&n->f);
+        sim_bucket_free(n->bucket);
+}
+
+static void call(struct node *n, uint16_t type, const void *request) {
+        _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
+                &n->c, broker_client_send(&n->c, type, request, NULL, 0, NULL, 0));
+
+        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
+}
+
+static void set(struct node *n, const char *name, enum policy_setting tag, uint64_t value) {
+        Drmq__Proto__TopicAlterRequest q = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        Drmq__Proto__TopicSetting setting = DRMQ__PROTO__TOPIC_SETTING__INIT, *settings = &setting;
+
+        setting.tag = tag;
+        setting.value = value;
+        q.name = (char *) name;
+        q.n_setting = 1;
+        q.setting = &settings;
+        call(n, FRAME_TOPIC_ALTER, &q);
+}
+
+static uint64_t tiered(struct node *n, const char *name, uint32_t n_partitions, uint64_t local_ms) {
+        const uint64_t id = broker_client_topic(&n->c, name, n_partitions);
+
+        set(n, name, POLICY_LOCAL_RETENTION_MS, local_ms);
+        return id;
+}
+
+static enum drmq_error try_produce(struct node *n, uint64_t id, char letter) {
+        char value[VALUE_BYTES];
+        struct builder b;
+        struct slice batch;
+
+        memset(value, letter, sizeof(value));
+        builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
+        ASSERT_OK(builder_append(&b, NULL, 0, value, sizeof(value), NULL, 0, 1));
+        ASSERT_OK(builder_seal(&b, &SEAL_INIT, &batch));
+        builder_done(&b);
+        return broker_client_try(&n->c, id, batch, NULL);
+}
+
+static void produce(struct node *n, uint64_t id, char letter, unsigned count) {
+        while (count-- > 0)
+                ASSERT_EQ(try_produce(n, id, letter), DRMQ_ERROR_NONE);
+}
+
+/* Counts real messages, so a range that is served as removed is noticed. */
+static uint64_t count_messages(struct node *n, uint64_t id) {
+        uint64_t offset = partition_of(n, id)->first_offset, count = 0;
+
+        for (unsigned n_empty = 0; offset < partition_of(n, id)->next_offset;) {
+                _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
+                        &n->c, broker_client_send_fetch(&n->c, id, offset, 5000, 1));
+                struct batch_view v;
+
+                if (r->frame.body.size == 0) {
+                        ASSERT_LT(n_empty++, 100);
+                        continue;
+                }
+                ASSERT_OK(batch_view_init(r->frame.body.data, r->frame.body.size, &v));
+                offset = (uint64_t) batch_next_offset(&v);
+                count += (uint64_t) v.n_records;
+        }
+        return count;
+}
+
+static struct tiering_status try_flush(struct node *n) {
+        tiering_flush(shard_of(n)->tiering);
+        for (unsigned i = 0; status_of(n).is_flushing; i++) {
+                ASSERT_LT(i, 3000);
+                broker_fixture_run(&n->f, 100 * USEC_PER_MSEC);
+        }
+        return status_of(n);
+}
+
+static void flush(struct node *n) {
+        const struct tiering_status status = try_flush(n);
+
+        ASSERT_STREQ(status.error, "");
+        ASSERT_EQ(status.pending_bytes, 0);
+}
+
+static size_t count_keys(struct node *n, const char *part) {
+        size_t count = 0;
+
+        for (size_t i = 0; sim_bucket_key(n->bucket, i); i++)
+                count += strstr(sim_bucket_key(n->bucket, i), part) != NULL;
+        return count;
+}
+
+static bool bucket_has(struct node *n, char letter) {
+        char needle[64];
+
+        memset(needle, letter, sizeof(needle));
+        for (size_t i = 0, size; sim_bucket_key(n->bucket, i); i++) {
+                const uint8_t *p = sim_bucket_peek(n->bucket, sim_bucket_key(n->bucket, i), &size);
+
+                if (memmem(p, size, needle, sizeof(needle)))
+                        return true;
+        }
+        return false;
+}
+
+static void assert_evicted(struct node *n, uint64_t id, uint64_t count) {
+        ASSERT_EQ(store_evicted_offset(shard_log_store(shard_of(n)->log), id),
+                  partition_of(n, id)->next_offset);
+        ASSERT_EQ(count_messages(n, id), count);
+}
+
+TEST(a_flush_moves_tiered_topics_into_shared_objects) {
+        struct node n;
+        uint64_t id, plain;
+
+        begin(&n);
+        plain = broker_client_topic(&n.c, "plain", 1);
+        id = tiered(&n, "t", 20, HOUR_MS);
+        for (unsigned i = 0; i < 100; i++)
+                produce(&n, id + i % 20, 'T', 1);
+        produce(&n, plain, 'L', 5);
+        flush(&n);
+        ASSERT_EQ(count_keys(&n, ".pack"), 4);
+        ASSERT_EQ(status_of(&n).local_bytes, 0);
+        ASSERT_FALSE(bucket_has(&n, 'L'));
+        ASSERT_GE(count_keys(&n, "/0/checkpoint-"), 1);
+        ASSERT_GE(count_keys(&n, "/1/checkpoint-"), 1);
+        ASSERT_LE(count_keys(&n, "/1/checkpoint-"), 2);
+
+        run(&n, 10);
+        cut_power(&n);
+        for (unsigned i = 0; i < 20; i++)
+                assert_evicted(&n, id + i, 5);
+
+        /* Without tiering, the cold data stays readable and nothing more is uploaded. */
+        set(&n, "t", POLICY_LOCAL_RETENTION_MS, 0);
+        produce(&n, id, 'N', 3);
+        flush(&n);
+        ASSERT_FALSE(bucket_has(&n, 'N'));
+        ASSERT_EQ(count_messages(&n, id), 8);
+        end(&n);
+}
+
+TEST(messages_are_uploaded_evicted_and_deleted_by_age) {
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.tiering.upload_usec = 5 * USEC_PER_SEC;
+        n.f.config.tiering.grace_usec = 60 * USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 1, 30000);
+        set(&n, "t", POLICY_RETENTION_MS, 100000);
+        produce(&n, id, 'A', 10);
+        run(&n, 20);
+        ASSERT_EQ(partition_of(&n, id)->cold.cold_offset, 10);
+        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 0);
+        run(&n, 30);
+        assert_evicted(&n, id, 10);
+
+        produce(&n, id, 'B', 10);
+        run(&n, 65);
+        ASSERT_EQ(partition_of(&n, id)->first_offset, 10);
+        ASSERT_EQ(count_messages(&n, id), 10);
+        ASSERT_EQ(status_of(&n).n_garbage, 1);
+        ASSERT_TRUE(bucket_has(&n, 'A'));
+        run(&n, 60);
+        ASSERT_FALSE(bucket_has(&n, 'A'));
+        run(&n, 60);
+        ASSERT_EQ(count_keys(&n, ".pack"), 0);
+        end(&n);
+}
+
+TEST(retention_by_size_counts_cold_data) {
+        struct node n;
+        uint64_t id;
+
+        begin(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'T', 200);
+        flush(&n);
+        set(&n, "t", POLICY_RETENTION_BYTES, 50 * VALUE_BYTES);
+        run(&n, 10);
+        ASSERT_GE(count_messages(&n, id), 48);
+        ASSERT_LE(count_messages(&n, id), 85);
+        ASSERT_GT(status_of(&n).n_garbage, 0);
+        end(&n);
+}
+
+TEST(an_outage_or_another_owner_delays_uploads_and_is_reported) {
+        struct tiering_status status;
+        struct node n;
+        uint64_t id;
+
+        begin(&n);
+        id = tiered(&n, "t", 1, 1);
+        run(&n, 2);
+        sim_bucket_set_outage(n.bucket, IO_BUCKET_UNREACHABLE);
+        produce(&n, id, 'T', 50);
+        run(&n, 60);
+        status = try_flush(&n);
+        ASSERT_NOT_NULL(strstr(status.error, "cannot upload messages"));
+        ASSERT_GE(status.lag_ms, 60000);
+        ASSERT_EQ(count_messages(&n, id), 50);
+
+        sim_bucket_set_outage(n.bucket, IO_BUCKET_OK);
+        set_owner(&n, 1);
+        run(&n, 20);
+        ASSERT_EQ(count_keys(&n, ".pack"), 0);
+
+        set_owner(&n, 0);
+        run(&n, 20);
+        status = status_of(&n);
+        ASSERT_STREQ(status.error, "");
+        ASSERT_EQ(status.lag_ms, 0);
+        assert_evicted(&n, id, 50);
+        end(&n);
+}
+
+TEST(a_purge_and_a_deletion_erase_objects_without_grace) {
+        Drmq__Proto__PurgeRequest q = DRMQ__PROTO__PURGE_REQUEST__INIT;
+        uint64_t id, deleted, offset = 10;
+        struct node n;
+
+        begin(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        deleted = tiered(&n, "deleted", 1, HOUR_MS);
+        produce(&n, id, 'P', 10);
+        produce(&n, id, 'K', 10);
+        produce(&n, deleted, 'D', 40);
+        flush(&n);
+
+        q.n_partition_id = q.n_offset = 1;
+        q.partition_id = &id;
+        q.offset = &offset;
+        call(&n, FRAME_PURGE, &q);
+        run(&n, 20);
+        ASSERT_FALSE(bucket_has(&n, 'P'));
+        ASSERT_EQ(count_messages(&n, deleted), 40);
+
+        sim_bucket_set_outage(n.bucket, IO_BUCKET_TIMEOUT);
+        ASSERT_EQ(broker_client_delete(&n.c, "deleted"), DRMQ_ERROR_NONE);
+        run(&n, 30);
+        ASSERT_TRUE(status_of(&n).is_overdue);
+        sim_bucket_set_outage(n.bucket, IO_BUCKET_OK);
+        run(&n, 20);
+        ASSERT_FALSE(bucket_has(&n, 'D'));
+        ASSERT_FALSE(status_of(&n).is_erasing);
+        assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(an_object_that_vanishes_before_eviction_is_uploaded_again) {
+        struct io_bucket_error error;
+        char key[COLD_KEY_MAX];
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.tiering.upload_usec = USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 1, 30000);
+        produce(&n, id, 'T', 10);
+        run(&n, 15);
+        sim_bucket_on_delete(n.bucket, NULL, NULL);
+        cold_object_key(key, &partition_of(&n, id)->cold.extents[0]->object->name, 1);
+        ASSERT_OK(io_bucket_delete(sim_bucket_io(n.bucket), key, &error));
+        run(&n, 40);
+        assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(faults_and_power_cuts_lose_nothing_and_leave_no_orphans) {
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.tiering.upload_usec = n.f.config.tiering.grace_usec = USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 3, 1);
+        for (unsigned i = 0; i < 30; i++) {
+                sim_bucket_set_faults(n.bucket,
+                                      &(struct sim_bucket_faults){ .fail = 50000,
+                                                                   .truncate = 50000,
+                                                                   .lose = 200000,
+                                                                   .defer = 200000 });
+                produce(&n, id + i % 3, 'T', 10);
+                broker_fixture_run(&n.f, i * 197 * USEC_PER_MSEC);
+                sim_bucket_set_faults(n.bucket, &(struct sim_bucket_faults){ 0 });
+                if (i % 2 == 0)
+                        cut_power(&n);
+        }
+        while (sim_bucket_land(n.bucket))
+                ;
+        flush(&n);
+        run(&n, 15);
+        ASSERT_EQ(count_keys(&n, ".pack"), status_of(&n).n_objects);
+        for (unsigned i = 0; i < 3; i++)
+                assert_evicted(&n, id + i, 100);
+        end(&n);
+}
+
+TEST(extents_are_merged_near_the_limit_and_the_limit_is_reported) {
+        unsigned n_rounds = 0;
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.tiering.catalog_max = 40;
+        n.f.config.tiering.grace_usec = USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 10, HOUR_MS);
+        do {
+                ASSERT_LT(n_rounds++, 200);
+                for (unsigned i = 0; i < 10; i++)
+                        produce(&n, id + i, 'T', 1);
+                run(&n, 3);
+        } while (!try_flush(&n).error[0]);
+
+        ASSERT_NOT_NULL(strstr(status_of(&n).error, "catalog is full"));
+        ASSERT_GT(n_rounds, 12); /* 4 without merging */
+        ASSERT_LE(status_of(&n).catalog_size, 40);
+        for (unsigned i = 0; i < 10; i++)
+                ASSERT_EQ(count_messages(&n, id + i), n_rounds);
+        end(&n);
+}
+
+/* Fills the node during an outage, and then sends several times as much through it. */
+static void pass_through(struct node *n) {
+        const uint64_t id = tiered(n, "t", 1, HOUR_MS);
+        uint64_t count = 0, n_held;
+
+        run(n, 2);
+        sim_bucket_set_outage(n->bucket, IO_BUCKET_UNREACHABLE);
+        for (; try_produce(n, id, 'T') == DRMQ_ERROR_NONE; count++) {
+                ASSERT_LT(count, 20000);
+                broker_fixture_run(&n->f, 10 * USEC_PER_MSEC);
+        }
+        n_held = count;
+        sim_bucket_set_outage(n->bucket, IO_BUCKET_OK);
+        for (unsigned n_rejected = 0; count < 3 * n_held;)
+                if (try_produce(n, id, 'T') == DRMQ_ERROR_NONE)
+                        count++;
+                else {
+                        ASSERT_LT(n_rejected++, 300);
+                        run(n, 1);
+                }
+        ASSERT_EQ(count_messages(n, id), count);
+        end(n);
+}
+
+TEST(the_limit_of_the_log_evicts_early_and_deletes_nothing) {
+        struct node n;
+
+        prepare(&n);
+        n.f.config.log_max_bytes = 4 * SEGMENT_BYTES_MIN;
+        start(&n);
+        pass_through(&n);
+}
+
+TEST(a_full_disk_recovers_by_evicting) {
+        struct node n;
+
+        prepare(&n);
+        n.f.config.reserve_bytes = 2 << 20;
+        n.f.config.checkpoint_bytes = SEGMENT_BYTES_MIN;
+        sim_disk_set_capacity(n.f.disk, 12 << 20);
+        start(&n);
+        pass_through(&n);
+}
