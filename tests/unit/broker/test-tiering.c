@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The writing side of cold data, on one node with a simulated bucket. */
-#include "base/alloc.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/route.h"
 #include "log/cold-marker.h"
@@ -353,6 +352,33 @@ TEST(an_object_that_vanishes_before_eviction_is_uploaded_again) {
         ASSERT_OK(io_bucket_delete(sim_bucket_io(n.bucket), key, &error));
         run(&n, 40);
         assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(a_corrupt_batch_is_never_uploaded_as_removed) {
+        struct pack_cursor cursor = { 0 };
+        struct pack_row row;
+        struct node n;
+        uint64_t id;
+
+        begin(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'T', 10);
+        run(&n, 2);
+        cleaner_flush(shard_of(&n)->cleaner);
+        run(&n, 10);
+        cursor.io = sim_disk_io(n.f.disk);
+        cursor.pack = shard_log_store(shard_of(&n)->log)->packs[0];
+        ASSERT_OK(pack_cursor_row(&cursor, 4, &row));
+        ASSERT_OK(sim_disk_flip_bit(n.f.disk, cursor.pack->data_path, row.pos + 500, 0));
+        pack_cursor_done(&cursor);
+
+        flush(&n);
+        ASSERT_EQ(partition_of(&n, id)->cold.n_extents, 2);
+        ASSERT_EQ(partition_of(&n, id)->cold.extents[0]->next_offset, 4);
+        ASSERT_EQ(partition_of(&n, id)->cold.extents[1]->first_offset, 4);
+        ASSERT_EQ(partition_of(&n, id)->cold.extents[1]->n_rows, 6);
+        ASSERT_TRUE(partition_of(&n, id)->cold.extents[1]->has_lost);
         end(&n);
 }
 

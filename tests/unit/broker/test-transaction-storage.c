@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compaction, retention, searches and a full disk in partitions that have transactions. */
+#include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/compactor.h"
+#include "log/cold-marker.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
+#include "tests/sim/bucket.h"
 
 #define SETTLE_USEC (15 * USEC_PER_SEC)
 #define TEXT_BYTES 128u
@@ -259,6 +262,38 @@ TEST(a_commit_that_overtakes_its_only_batch_can_be_retried) {
         ASSERT_STREQ(contents(&n), "a|");
         ASSERT_EQ(commit_error(&n), DRMQ_ERROR_TRANSACTION_BUSY);
         ASSERT_EQ(commit_error(&n), DRMQ_ERROR_TRANSACTION_STATE);
+        end(&n);
+}
+
+TEST(uploads_stop_at_an_open_transaction_and_aborted_messages_stay_hidden) {
+        _cleanup_(sim_bucket_freep) struct sim_bucket *bucket = sim_bucket_new(1, NULL, NULL);
+        struct cold_marker marker = { .n_ids = 1 };
+        struct io_bucket_error error;
+        struct node n;
+
+        begin(&n);
+        n.f.broker->io->bucket = sim_bucket_io(bucket);
+        memcpy(marker.ids[0], datadir_identity(n.f.broker->datadir)->cluster_id, 16);
+        ASSERT_OK(cold_marker_save(sim_bucket_io(bucket), &marker, &error));
+        set(&n, POLICY_LOCAL_RETENTION_MS, RETENTION_FOREVER);
+        send_ended(&n, "ab", OP(COMMIT));
+        send_ended(&n, "cd", OP(ABORT));
+        send_open(&n, "e");
+        send_plain(&n, "f");
+        tiering_flush(shard_of(&n)->tiering);
+        broker_fixture_run(&n.f, SETTLE_USEC);
+        ASSERT_EQ(partition_of(&n)->cold.cold_offset, 6);
+
+        request(&n, OP(ABORT));
+        broker_fixture_run(&n.f, USEC_PER_SEC);
+        tiering_flush(shard_of(&n)->tiering);
+        broker_fixture_run(&n.f, SETTLE_USEC);
+        restart(&n, /* power_cut= */ true);
+        n.f.broker->io->bucket = sim_bucket_io(bucket);
+        ASSERT_EQ(store_evicted_offset(shard_log_store(shard_of(&n)->log), n.id), 9);
+        broker_reply_free(
+                broker_client_wait(&n.c, broker_client_send_fetch(&n.c, n.id, 0, 5000, 1)));
+        ASSERT_STREQ(contents(&n), "ab|..|.f|");
         end(&n);
 }
 
