@@ -5,7 +5,7 @@
 _drmqctl() {
         local cur prev args
 
-        _drmq_begin "--retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --reason --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --transactional-id --expires --label --read --write --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
+        _drmq_begin "--retention --local-retention --retention-bytes --cleanup --tombstone-retention --min-compaction-lag --max-compaction-lag --max-message-bytes --timestamps --timestamp-before --timestamp-after --before --partitions --at --shard --from --to --replicas --data-dir --with --partition --delay --reason --rate --concurrency --per-key --lease --tries --backoff --breaker --interval -n --count -b --brokers --ca --cert --cert-key --user --password-file --token-file --topic --group --transactional-id --expires --label --read --write --produce --consume --requests --connections --cron --zone --every --key --value --header --priority --timeout"
 
         case $prev in
         --breaker)
@@ -18,7 +18,7 @@ _drmqctl() {
         --before)
                 return
                 ;;
-        --retention)
+        --retention | --local-retention)
                 _drmq_offer forever default
                 return
                 ;;
@@ -77,7 +77,7 @@ _drmqctl() {
         if [[ $cur == -* ]]; then
                 _drmq_offer --json --table --partitions= --if-not-exists --with= \
                         --min-compaction-lag= --max-compaction-lag= --max-message-bytes= --timestamps= --timestamp-before= --timestamp-after= \
-                        --retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
+                        --retention= --local-retention= --retention-bytes= --cleanup= --tombstone-retention= --before= --yes --at= --shard= --from= --groups --to= \
                         --replicas= --rack-aware --data-dir= --accept-loss --force --wait --auto --progress --partition= --delay= --reason= --rate= --state= --limit= --cursor= --interval= -n --count= -b --brokers= \
                         --user= --password-file= --token-file= --admin --monitor --no-password --topic= --group= --transactional-id= --expires= --label= --read= --write= \
                         --concurrency= --per-key= --lease= --tries= --backoff= --breaker= \
@@ -89,10 +89,13 @@ _drmqctl() {
 
         case ${args[*]} in
         '' | help)
-                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub top shell topics offsets groups jobs dlq schedules mirrors transactions whoami users acl tokens quota connections log config help
+                _drmq_offer status leader nodes shards transfer-leader balance node watch metrics dedup clean scrub cold top shell topics offsets groups jobs dlq schedules mirrors transactions whoami users acl tokens quota connections log config help
                 ;;
         balance)
                 _drmq_offer pause resume
+                ;;
+        cold)
+                _drmq_offer status flush takeover accept-loss
                 ;;
         scrub)
                 _drmq_offer start status

@@ -22,6 +22,7 @@ _arguments -C -s -S \
         '--timestamps=[topics create, alter\: create (default) or append time]:type:(create append default)' \
         '--timestamp-before=[topics create, alter\: reject timestamps older than TIME]:time:(default)' \
         '--timestamp-after=[topics create, alter\: reject timestamps over TIME ahead]:time:(default)' \
+        '--local-retention=[topics create, alter\: move older messages to the bucket]:time:(forever default)' \
         '--tombstone-retention=[topics create, alter\: keep tombstones for TIME (default 1d)]:time:(default)' \
         '--before=[topics purge\: only messages before this offset or time]:where: ' \
         '--yes[do not ask for confirmation]' \
@@ -50,7 +51,7 @@ _arguments -C -s -S \
         '--rack-aware[topics create\: put each replica in another rack]' \
         '--data-dir=[node recover\: data directory of a surviving node]:dir:_files -/' \
         '--accept-loss[node recover\: perform the recovery; data that only other nodes had is lost]' \
-        '--wait[clean, scrub start\: wait until the work is finished]' \
+        '--wait[clean, scrub start, cold flush\: wait until it is finished]' \
         '--progress[clean, scrub start, log verify, salvage\: show progress]' \
         '(-b --brokers)'{-b+,--brokers=}'[broker addresses\: host\:port,unix\:/path,...]:list:_drmq_brokers' \
         '--ca=[verify TLS brokers with these CAs]:file:_files' \
@@ -106,6 +107,7 @@ first)
                 'dedup:show how many de-duplication ids each shard remembers, and for how long'
                 'clean:free the disk space of deleted messages now, on all nodes'
                 'scrub:start, status'
+                'cold:status, flush, takeover, accept-loss'
                 'top:show rates, leaders, lag and leases live'
                 'shell:send, receive and acknowledge messages interactively or from a script on stdin'
                 'topics:list, create, describe, alter, purge, delete'
@@ -150,6 +152,17 @@ rest)
                         verbs=(
                                 'pause:stop starting moves and replacing dead nodes'
                                 'resume:end a pause'
+                        )
+                        _describe verb verbs
+                fi
+                ;;
+        cold)
+                if ((CURRENT == 2)); then
+                        verbs=(
+                                'status:show local and cold bytes, the upload lag and errors'
+                                'flush:upload messages to the bucket now, and remove their local copies'
+                                'takeover:let a restored cluster write to the bucket of the original'
+                                'accept-loss:give up the messages in missing or corrupt objects'
                         )
                         _describe verb verbs
                 fi

@@ -15,6 +15,7 @@
 #include "drmqctl/jobs.h"
 #include "drmqctl/mirrors.h"
 #include "drmqctl/quotas.h"
+#include "drmqctl/cold.h"
 #include "drmqctl/dedup.h"
 #include "drmqctl/schedules.h"
 #include "drmqctl/transactions.h"
@@ -48,6 +49,7 @@ enum {
         ARG_INTERVAL,
         ARG_RETENTION,
         ARG_RETENTION_BYTES,
+        ARG_LOCAL_RETENTION,
         ARG_CLEANUP,
         ARG_TOMBSTONE_RETENTION,
         ARG_MIN_COMPACTION_LAG,
@@ -90,6 +92,11 @@ static const struct option_spec options[] = {
           "retention-bytes",
           "SIZE",
           "topics create, alter: trim each partition to SIZE",
+          true },
+        { ARG_LOCAL_RETENTION,
+          "local-retention",
+          "TIME",
+          "topics create, alter: move older messages to the bucket",
           true },
         { ARG_CLEANUP,
           "cleanup",
@@ -229,7 +236,11 @@ static const struct option_spec options[] = {
           "node recover: perform the recovery; data that only other nodes "
           "had is lost",
           true },
-        { ARG_WAIT, "wait", NULL, "clean, scrub start: wait until the work is finished", true },
+        { ARG_WAIT,
+          "wait",
+          NULL,
+          "clean, scrub start, cold flush: wait until it is finished",
+          true },
         { ARG_PROGRESS,
           "progress",
           NULL,
@@ -316,7 +327,7 @@ static const struct option_spec options[] = {
 #define SETTING_OPTIONS                                                                            \
         ARG_RETENTION, ARG_RETENTION_BYTES, ARG_CLEANUP, ARG_TOMBSTONE_RETENTION,                  \
                 ARG_MIN_COMPACTION_LAG, ARG_MAX_COMPACTION_LAG, ARG_MAX_MESSAGE_BYTES,             \
-                ARG_TIMESTAMPS, ARG_TIMESTAMP_BEFORE, ARG_TIMESTAMP_AFTER
+                ARG_TIMESTAMPS, ARG_TIMESTAMP_BEFORE, ARG_TIMESTAMP_AFTER, ARG_LOCAL_RETENTION
 static const int create_options[] = { ARG_PARTITIONS, ARG_IF_NOT_EXISTS, ARG_WITH, SETTING_OPTIONS,
                                       ARG_REPLICAS,   ARG_RACK_AWARE,    0 };
 static const int alter_options[] = { ARG_PARTITIONS, SETTING_OPTIONS, 0 };
@@ -340,6 +351,7 @@ static const int schedule_options[] = { ARG_SCHEDULE_CRON,     ARG_SCHEDULE_ZONE
                                         ARG_SCHEDULE_VALUE,    ARG_SCHEDULE_HEADER,
                                         ARG_SCHEDULE_PRIORITY, ARG_PARTITION,
                                         ARG_IF_NOT_EXISTS,     0 };
+static const int wait_options[] = { ARG_WAIT, 0 };
 static const int yes_options[] = { ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
@@ -564,6 +576,40 @@ static const struct verb verbs[] = {
           "show the scrubber of each node, and what is corrupt",
           scrub_status,
           .example = "scrub status --table" },
+        { "cold status",
+          "",
+          0,
+          0,
+          NULL,
+          "show local and cold bytes, the upload lag and errors",
+          cold_show_status,
+          .example = "cold status --table" },
+        { "cold flush",
+          "",
+          0,
+          0,
+          wait_options,
+          "upload messages to the bucket now, and remove their local copies",
+          cold_run_flush,
+          .example = "cold flush --wait" },
+        { "cold takeover",
+          "CLUSTER",
+          1,
+          1,
+          yes_options,
+          "let a restored cluster write to the bucket of the original",
+          cold_run_takeover,
+          .example = "cold takeover 5a0c77e1d2b94f60a1c3e5f708192a3b",
+          .details = "CLUSTER is the id of the original, which cold status reports." },
+        { "cold accept-loss",
+          "KEY...",
+          1,
+          VERB_ANY,
+          yes_options,
+          "give up the messages in missing or corrupt objects",
+          cold_run_accept_loss,
+          .example =
+                  "cold accept-loss CLUSTER/1/NAME.pack" },
         { "top",
           "",
           0,
@@ -1157,6 +1203,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_RETENTION_BYTES:
                 return topic_settings_parse(
                         &arg_view.settings, o, DRMQ_SETTING_RETENTION_BYTES, value);
+        case ARG_LOCAL_RETENTION:
+                return topic_settings_parse(
+                        &arg_view.settings, o, DRMQ_SETTING_LOCAL_RETENTION_MS, value);
         case ARG_CLEANUP:
                 return topic_settings_parse(&arg_view.settings, o, DRMQ_SETTING_CLEANUP, value);
         case ARG_TOMBSTONE_RETENTION:

@@ -20,11 +20,13 @@ static const struct {
         { DRMQ_SETTING_MAX_MESSAGE_BYTES, "max-message-bytes" },
         { DRMQ_SETTING_TIMESTAMP_BEFORE_MS, "timestamp-before" },
         { DRMQ_SETTING_TIMESTAMP_AFTER_MS, "timestamp-after" },
+        { DRMQ_SETTING_LOCAL_RETENTION_MS, "local-retention" },
 };
 
 static int
 parse_age(const struct options *o, enum drmq_setting key, const char *value, uint64_t *ret) {
-        const bool is_retention = key == DRMQ_SETTING_RETENTION_MS;
+        const bool is_retention =
+                key == DRMQ_SETTING_RETENTION_MS || key == DRMQ_SETTING_LOCAL_RETENTION_MS;
         usec_t usec;
 
         if (word_is(value, "forever") && is_retention) {

@@ -34,6 +34,7 @@ const char *topic_settings_conflict(const struct topic_settings *s, bool is_new)
         { NULL, "max_compaction_lag_ms", OUTPUT_NUMBER },                                          \
         { NULL, "max_message_bytes", OUTPUT_NUMBER },                                              \
         { NULL, "timestamp_before_ms", OUTPUT_NUMBER },                                            \
-        { NULL, "timestamp_after_ms", OUTPUT_NUMBER }
+        { NULL, "timestamp_after_ms", OUTPUT_NUMBER },                                             \
+        { NULL, "local_retention_ms", OUTPUT_NUMBER }
 /* clang-format on */
 void topic_settings_output(struct output *o, const uint64_t settings[static DRMQ_SETTINGS_MAX]);

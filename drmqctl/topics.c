@@ -245,11 +245,12 @@ static int tally_status(const struct tally *t, const char *done) {
         return EXIT_PARTLY;
 }
 
-/* @with: the topic that it was to be put together with. */
-static void cannot_create(const drmq_client *c, const char *name, const char *with, int r) {
+static void cannot_create(const struct view *v, const char *name, int r) {
+        const char *with = v->with;
+
         if (r == -EEXIST)
                 log_error("Cannot create %s: it exists already", name);
-        else if (r == -EINVAL)
+        else if (r == -EINVAL && v->settings.n == 0)
                 log_error(
                         "Cannot create %s: the node rejected the name or the number of partitions",
                         name);
@@ -263,9 +264,9 @@ static void cannot_create(const drmq_client *c, const char *name, const char *wi
                           name);
         else if (r == -ENOENT && with)
                 log_error("Cannot create %s: the --with topic %s does not exist", name, with);
-        else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT || r == -ENODEV ||
-                 r == -EPERM) /* of the whole request */
-                (void) connect_error(c, r, "Cannot create %s", name);
+        else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT || r == -ENODEV || r == -EPERM ||
+                 r == -EINVAL) /* of the whole request */
+                (void) connect_error(v->client, r, "Cannot create %s", name);
         else
                 (void) log_error_errno(r, "Cannot create %s: %m", name);
 }
@@ -326,7 +327,7 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
         for (size_t i = 0; i < n; i++) {
                 tally_add(t, results[i]);
                 if (results[i] < 0)
-                        cannot_create(v->client, names[i], v->with, results[i]);
+                        cannot_create(v, names[i], results[i]);
         }
         return 0;
 }

@@ -366,3 +366,25 @@ groups:
             A transaction has been open for more than five minutes, and holds back the readers of its partitions.
           description: >-
             Run "drmqctl transactions list". If its producer is gone, run "drmqctl transactions abort".
+
+      - alert: DrmqColdStorageFailing
+        expr: drmq_cold_failing{job="drmq"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#cold-storage-is-unavailable
+          summary: >-
+            {{ $labels.instance }} cannot upload, read or delete cold data.
+          description: >-
+            Run "drmqctl cold status" for the reason. Meanwhile, messages stay on the local disks and cold reads wait.
+
+      - alert: DrmqColdUploadLag
+        expr: max by (cluster) (drmq_cold_upload_lag_seconds{job="drmq"}) > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#cold-storage-is-unavailable
+          summary: >-
+            Messages have waited for more than an hour to be uploaded to the bucket.
+          description: >-
+            Run "drmqctl cold status". The local disks fill up, and a restore from the bucket would lack these messages.

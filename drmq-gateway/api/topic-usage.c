@@ -23,6 +23,7 @@ static const char *const setting_names[] = {
         [DRMQ_SETTING_TIMESTAMPS] = "timestamps",
         [DRMQ_SETTING_TIMESTAMP_BEFORE_MS] = "timestamp_before_ms",
         [DRMQ_SETTING_TIMESTAMP_AFTER_MS] = "timestamp_after_ms",
+        [DRMQ_SETTING_LOCAL_RETENTION_MS] = "local_retention_ms",
 };
 
 static json_t *setting_json(enum drmq_setting key, uint64_t value) {
@@ -138,7 +139,11 @@ parse_setting(struct http_request *q, enum drmq_setting key, const json_t *json,
                                            "\"timestamps\" must be \"create\" or \"append\".");
         }
         if (key != DRMQ_SETTING_CLEANUP)
-                return http_json_uint(q, setting_names[key], 1, INT64_MAX - 1, ret);
+                return http_json_uint(q,
+                                      setting_names[key],
+                                      1,
+                                      INT64_MAX - (key != DRMQ_SETTING_LOCAL_RETENTION_MS),
+                                      ret);
         for (; *ret < ELEMENTSOF(cleanups); ++*ret)
                 if (streq(word, cleanups[*ret]))
                         return 0;

@@ -13,6 +13,7 @@
         X(topics) \
         X(cluster) \
         X(balance) \
+        X(cold) \
         X(metrics) \
         X(topic_usage) \
         X(group_status) \

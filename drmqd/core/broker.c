@@ -18,6 +18,7 @@
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cold/cache.h"
+#include "drmqd/core/cold/control.h"
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/conn/admission.h"
@@ -818,6 +819,7 @@ int broker_new(struct io *io,
         list_init(&b->openings);
         list_init(&b->rejects);
         list_init(&b->job_calls);
+        list_init(&b->cold_calls);
         list_init(&b->topic_changes);
         list_init(&b->waiting_topic_changes);
         list_init(&b->decisions);
@@ -927,6 +929,7 @@ struct broker *broker_free(struct broker *b) {
         b->range_reads = range_reads_free(b->range_reads);
         b->scrubber = scrubber_free(b->scrubber);
         transaction_service_stop(b->transactions);
+        cold_calls_free(b);
         b->peers = peers_free(b->peers);
         fetch_free_all(b);
         offsets_free_all(b);

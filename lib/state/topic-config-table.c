@@ -46,7 +46,7 @@ const struct config_def config_defs[] = {
         { "remote.copy.lag.ms", KAFKA_CONFIG_LONG, "0", .min = -1 },
         { "remote.log.copy.disable", KAFKA_CONFIG_BOOLEAN, .fallback = "false" },
         { "remote.log.delete.on.disable", KAFKA_CONFIG_BOOLEAN, .fallback = "false" },
-        { "remote.storage.enable", KAFKA_CONFIG_BOOLEAN, "false", .only = "false" },
+        { "remote.storage.enable", KAFKA_CONFIG_BOOLEAN, .fallback = "false" },
         { "retention.bytes", KAFKA_CONFIG_LONG, "-1", .min = INT64_MIN },
         { "retention.ms", KAFKA_CONFIG_LONG, .min = -1 },
         { "segment.bytes", KAFKA_CONFIG_INT, "1073741824", .min = 14 },
@@ -231,6 +231,8 @@ void config_derive_policy(const char *configs, struct policy *ret) {
                 v[tag] = config_setting(configs, tag);
         if (!streq(config_get(configs, "remote.storage.enable", buffer) ?: "", "true"))
                 v[POLICY_LOCAL_RETENTION_MS] = 0;
+        else if (v[POLICY_LOCAL_RETENTION_MS] == 0)
+                v[POLICY_LOCAL_RETENTION_MS] = RETENTION_FOREVER;
         v[POLICY_TIMESTAMPS] =
                 streq(config_get(configs, "message.timestamp.type", buffer) ?: "", "LogAppendTime")
                         ? TIMESTAMPS_APPEND

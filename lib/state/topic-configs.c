@@ -99,6 +99,8 @@ void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_settin
         for (enum policy_setting i = 0; i < _POLICY_SETTING_MAX; i++)
                 if (i == tag || (policy_setting_is_cleanup(i) && policy_setting_is_cleanup(tag)))
                         (void) config_text_change(text, policy_config_name(i));
+        if (tag == POLICY_LOCAL_RETENTION_MS)
+                (void) config_text_change(text, "remote.storage.enable");
 }
 
 /* ---- Operations ---- */
@@ -109,6 +111,7 @@ static const char *configs_of(const struct topic *t) {
 
 void topic_draft_init(struct topic_draft *d, const struct topic *t) {
         d->policy = t ? t->policy.policy : (struct policy){};
+        d->was_tiered = t && t->policy.was_tiered;
         (void) snprintf(d->configs, sizeof(d->configs), "%s", configs_of(t));
 }
 

@@ -22,6 +22,7 @@
 /* The settings of a topic and its configs, while they are being changed. */
 struct topic_draft {
         struct policy policy;
+        bool was_tiered; /* as in struct topic_policy */
         char configs[CONFIG_ALL_MAX + 1];
 };
 

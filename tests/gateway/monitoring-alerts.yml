@@ -583,3 +583,39 @@ tests:
                 A transaction has been open for more than five minutes, and holds back the readers of its partitions.
               description: >-
                 Run "drmqctl transactions list". If its producer is gone, run "drmqctl transactions abort".
+
+  - name: DrmqColdStorageFailing
+    interval: 1m
+    input_series:
+      - {series: 'drmq_cold_failing{job="drmq",cluster="bad",instance="bad:9092"}', values: 1x10}
+      - {series: 'drmq_cold_failing{job="drmq",cluster="good",instance="good:9092"}', values: 1x2 0x8}
+    alert_rule_test:
+      - {alertname: DrmqColdStorageFailing, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqColdStorageFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#cold-storage-is-unavailable
+              summary: >-
+                bad:9092 cannot upload, read or delete cold data.
+              description: >-
+                Run "drmqctl cold status" for the reason. Meanwhile, messages stay on the local disks and cold reads wait.
+
+  - name: DrmqColdUploadLag
+    interval: 1m
+    input_series:
+      - {series: 'drmq_cold_upload_lag_seconds{job="drmq",cluster="bad",instance="bad:9092"}', values: 3700+60x10}
+      - {series: 'drmq_cold_upload_lag_seconds{job="drmq",cluster="good",instance="good:9092"}', values: 600x10}
+    alert_rule_test:
+      - {alertname: DrmqColdUploadLag, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqColdUploadLag
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#cold-storage-is-unavailable
+              summary: >-
+                Messages have waited for more than an hour to be uploaded to the bucket.
+              description: >-
+                Run "drmqctl cold status". The local disks fill up, and a restore from the bucket would lack these messages.

@@ -40,6 +40,8 @@ DELETE /session 204 204
 GET /cluster/status 200 200
 GET /admin/assignment-plan 200 200
 GET /admin/balance 200 200
+GET /admin/cold 403 403
+POST /admin/cold/flush 403 403
 GET /admin/topic-usage 200 200
 GET /metrics 200 200
 GET /live 101 101

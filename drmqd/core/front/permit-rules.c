@@ -528,6 +528,12 @@ void check_scrub(struct check *k, const void *message) {
                 deny_operation(k, "start the cluster's scrubber");
 }
 
+void check_cold(struct check *k, const void *message) {
+        if (((const Drmq__Proto__ColdRequest *) message)->action !=
+            DRMQ__PROTO__COLD_ACTION__COLD_STATUS)
+                deny_operation(k, "manage the cluster's cold storage");
+}
+
 static bool is_caller(const struct check *k, const char *user) {
         return k->grants.user && streq(k->grants.user->name, user);
 }
@@ -714,6 +720,18 @@ void describe_scrub(const struct broker *b, const void *message, char *dest, siz
         (void) b;
         if (((const Drmq__Proto__ScrubRequest *) message)->start)
                 (void) snprintf(dest, n, "start the scrubber");
+}
+
+void describe_cold(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__ColdRequest *q = message;
+
+        (void) b;
+        if (q->action == DRMQ__PROTO__COLD_ACTION__COLD_FLUSH)
+                (void) snprintf(dest, n, "flush cold data");
+        else if (q->action == DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER)
+                (void) snprintf(dest, n, "take over the bucket of cluster \"%.32s\"", q->name);
+        else if (q->action == DRMQ__PROTO__COLD_ACTION__COLD_ACCEPT_LOSS)
+                (void) snprintf(dest, n, "declare object \"%.96s\" lost", q->name);
 }
 
 void describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n) {

@@ -61,6 +61,7 @@ void check_mirror_read(struct check *k, const void *message);
 void check_mirror_sync(struct check *k, const void *message);
 void check_clean(struct check *k, const void *message);
 void check_scrub(struct check *k, const void *message);
+void check_cold(struct check *k, const void *message);
 void check_access_list(struct check *k, const void *message);
 void check_access_change(struct check *k, const void *message);
 
@@ -78,6 +79,7 @@ void describe_schedule_change(const struct broker *b, const void *message, char 
 void describe_mirror_change(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_clean(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_scrub(const struct broker *b, const void *message, char *dest, size_t n);
+void describe_cold(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_backup_create(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_backup_read(const struct broker *b, const void *message, char *dest, size_t n);
 void describe_backup_delete(const struct broker *b, const void *message, char *dest, size_t n);

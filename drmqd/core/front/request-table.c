@@ -7,6 +7,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/load-report.h"
 #include "drmqd/core/cluster/users.h"
+#include "drmqd/core/cold/control.h"
 #include "drmqd/core/front/login.h"
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/repair/mend.h"
@@ -241,6 +242,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "scrub", .client = handle_scrub, .stages = SERVED_STARTING | SERVED_STOPPING,
                 .what = "use the cluster's scrubber", .role = ROLE_MONITOR, .is_change = true,
                 .descriptor = MESSAGE(scrub), .check = check_scrub, .describe = describe_scrub },
+        [FRAME_COLD] = {
+                .name = "cold", .client = handle_cold, .is_forwarded = true,
+                .what = "use the cluster's cold storage", .role = ROLE_MONITOR, .is_change = true,
+                .descriptor = MESSAGE(cold), .check = check_cold, .describe = describe_cold },
 
         /* Administration */
         [FRAME_SNAPSHOT_CREATE] = {

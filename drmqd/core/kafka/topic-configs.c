@@ -9,6 +9,7 @@
 #include "drmqd/core/service/topic-policy.h"
 
 #define NUMBER_BYTES sizeof("-9223372036854775808")
+#define REMOTE_ENABLE "remote.storage.enable"
 
 const char *kafka_config_number(struct kafka_call *call, int64_t value) {
         char text[NUMBER_BYTES];
@@ -45,6 +46,8 @@ setting_text(const struct policy *p, enum policy_setting tag, char buffer[static
                 return v[POLICY_RETENTION_MS] > 0 || v[POLICY_RETENTION_BYTES] > 0
                                ? "compact,delete"
                                : "compact";
+        if (tag == POLICY_LOCAL_RETENTION_MS && v[tag] == RETENTION_FOREVER)
+                return NULL; /* the default: as long as retention.ms */
         if (v[tag] == RETENTION_FOREVER &&
             (tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS))
                 return "-1";
@@ -58,6 +61,8 @@ static const char *current_value(const struct topic_policy *tp,
                                  char buffer[static CONFIG_TEXT_MAX + 1]) {
         if (config_get(tp->configs, name, buffer))
                 return buffer;
+        if (streq(name, REMOTE_ENABLE))
+                return tp->policy.values[POLICY_LOCAL_RETENTION_MS] > 0 ? "true" : NULL;
         /* config_derive_policy() gives these cleanup policies a retention that nobody has set. */
         if (streq(name, "retention.ms") &&
             tp->policy.values[POLICY_RETENTION_MS] == RETENTION_FOREVER &&
@@ -210,6 +215,26 @@ static void apply_config(struct kafka_call *call,
                                 problem);
 }
 
+static bool is_enabled(const char *configs, const char *name) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+
+        return streq(config_get(configs, name, buffer) ?: "", "true");
+}
+
+/* These configs have no effect in Kafka either, unless remote storage is enabled. */
+static const char *check_remote_storage(const char *configs) {
+        char buffer[CONFIG_TEXT_MAX + 1];
+
+        if (!is_enabled(configs, REMOTE_ENABLE))
+                return NULL;
+        if ((config_get(configs, "local.retention.bytes", buffer) ?: "-")[0] != '-')
+                return "local.retention.bytes is not supported; use local.retention.ms";
+        return is_enabled(configs, "remote.log.copy.disable")
+                       ? "remote.log.copy.disable is not supported; set " REMOTE_ENABLE
+                         " to false, which keeps the uploaded messages readable"
+                       : NULL;
+}
+
 static Drmq__Proto__TopicSetting *add_setting(struct kafka_call *call,
                                               struct kafka_topic_change *change) {
         Drmq__Proto__TopicSetting *s = kafka_new(call, Drmq__Proto__TopicSetting, 1);
@@ -295,13 +320,20 @@ int kafka_change_topic_configs(struct kafka_call *call,
                                                 name,
                                                 current_value(&t->policy, name, buffer));
         }
+        if (t && is_incremental && !problem)
+                problem = set_config(
+                        d.configs, REMOTE_ENABLE, current_value(&t->policy, REMOTE_ENABLE, buffer));
         for (size_t i = 0; i < n && item->error == KAFKA_NONE; i++)
                 apply_config(call, item, t, configs + i, d.configs);
+        problem = problem ?: check_remote_storage(d.configs);
         if (config_setting(d.configs, POLICY_MIN_LAG_MS) >
             (config_setting(d.configs, POLICY_MAX_LAG_MS) ?: UINT64_MAX))
                 problem = "min.compaction.lag.ms exceeds max.compaction.lag.ms";
 
         config_derive_policy(d.configs, &d.policy);
+        /* The bucket is checked later, but not for a request that only validates. */
+        if (policy_is_tiered(&d.policy) && !call->broker->io->bucket)
+                problem = REMOTE_ENABLE " needs cold.url in the configuration of each node";
         /* A tool may send back the default that it was told. */
         if (!has_topic_configs(call->broker) &&
             d.policy.values[POLICY_MESSAGE_BYTES] == call->broker->batch_bytes_max)

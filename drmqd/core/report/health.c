@@ -9,6 +9,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/service/mirrors.h"
 #include "raft/membership.h"
@@ -262,7 +263,8 @@ static bool find_degradation(const struct broker *b, const struct reason *why) {
                     find_lagging_member(b, b->shards[i], why))
                         return true;
         return find_shortfall(b, why) || find_stuck_schedules(b, why) ||
-               find_overdue_transaction(b, why) || find_failing_mirrors(b, why);
+               find_overdue_transaction(b, why) || find_failing_mirrors(b, why) ||
+               cold_find_problem(b, why->dest, why->n_dest);
 }
 
 enum broker_condition broker_condition(const struct broker *b, char *dest, size_t n_dest) {

@@ -21,6 +21,7 @@
 #include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
+#include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-schedules.h"
 #include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/report/report.h"
@@ -930,6 +931,7 @@ static int report_all(struct report *r) {
         report_states(r);
         report_schedules(&r->e, r->broker);
         report_mirrors(&r->e, r->broker);
+        report_cold(&r->e, r->broker);
         report_transactions(&r->e, r->broker);
         k = report_groups(&r->e, r->broker);
         if (k < 0)

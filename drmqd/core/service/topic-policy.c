@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cold/control.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -50,6 +51,12 @@ const char *policy_change(const struct broker *b,
         }
         if (values[POLICY_CLEANUP] > CLEANUP_ACKED)
                 return "cleanup must be delete, compact or acked";
+        if (values[POLICY_LOCAL_RETENTION_MS] > 0 && values[POLICY_CLEANUP] != CLEANUP_DELETE)
+                return values[POLICY_CLEANUP] == CLEANUP_COMPACT
+                               ? "a compacted topic cannot have a local retention, because compaction does not reach messages in the bucket"
+                               : "a topic with cleanup acked cannot have a local retention, because it deletes messages one by one";
+        if (d->was_tiered && values[POLICY_CLEANUP] == CLEANUP_COMPACT)
+                return "a topic that has had a local retention cannot be compacted, because compaction does not reach messages in the bucket";
 
         is_compacted = values[POLICY_CLEANUP] == CLEANUP_COMPACT;
         for (size_t i = 0; !is_compacted && i < n; i++)
@@ -79,6 +86,21 @@ bool policies_are_known(struct request *r) {
                      "Topic settings and purging are not available until every node of the cluster "
                      "runs this version (see drmqctl nodes)");
         return false;
+}
+
+bool policy_await_bucket(struct request *r,
+                         const struct topic *t,
+                         Drmq__Proto__TopicSetting *const *settings,
+                         size_t n,
+                         void (*handler)(struct request *r)) {
+        struct topic_draft d;
+
+        if (n == 0 || (t && policy_is_tiered(&t->policy.policy)) ||
+            broker_refusal(r->broker, broker_metadata(r->broker)) != DRMQ_ERROR_NONE)
+                return false;
+        topic_draft_init(&d, t);
+        return !policy_change(r->broker, &d, settings, n) && policy_is_tiered(&d.policy) &&
+               request_await_bucket(r, handler);
 }
 
 /* ---- Produce ---- */

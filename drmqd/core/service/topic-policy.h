@@ -16,6 +16,12 @@ const char *policy_change(const struct broker *b,
                           size_t n);
 /* Fails the request and returns false if the cluster is below FEATURE_LEVEL_POLICIES. */
 bool policies_are_known(struct request *r);
+/* Like request_await_bucket(), but only if the settings are valid and make @t, or a new topic, tiered. */
+bool policy_await_bucket(struct request *r,
+                         const struct topic *t,
+                         Drmq__Proto__TopicSetting *const *settings,
+                         size_t n,
+                         void (*handler)(struct request *r));
 
 /* Checks the verified batch of row @i against the settings of its topic. @acked_id: the partition whose
  * messages the request acknowledges, or 0. */

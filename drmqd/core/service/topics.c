@@ -1424,6 +1424,14 @@ void handle_topic_create(struct request *r) {
                     (q->topic[i]->mirror &&
                      (!mirrors_are_known(r) || !mirror_source_is_valid(r, q->topic[i]->mirror))))
                         return;
+        for (size_t i = 0; i < n; i++)
+                if (!state_topic(broker_metadata_state(r->broker), q->topic[i]->name) &&
+                    policy_await_bucket(r,
+                                        NULL,
+                                        q->topic[i]->setting,
+                                        q->topic[i]->n_setting,
+                                        handle_topic_create))
+                        return;
         names = new (char *, n + 1);
         if (!names) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -1482,12 +1490,16 @@ int topics_make_internal(struct broker *b,
 
 void handle_topic_alter(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__TopicAlterRequest *q = NULL;
+        const struct topic *t;
 
         if (request_await_lead(r, handle_topic_alter))
                 return;
         if (!request_unpack(r, &drmq__proto__topic_alter_request__descriptor, (void **) &q))
                 return;
         if (q->n_setting > 0 && !policies_are_known(r))
+                return;
+        t = state_topic(broker_metadata_state(r->broker), q->name);
+        if (t && policy_await_bucket(r, t, q->setting, q->n_setting, handle_topic_alter))
                 return;
 
         change_begin(r, TAKE_PTR(q), 1, NULL);
