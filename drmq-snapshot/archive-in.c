@@ -18,9 +18,11 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "cli/interrupt.h"
+#include "drmq-snapshot/bucket.h"
 
 #define PIECE_BYTES ((size_t) 1 << 20)
 #define N_PIECES 8u
+#define REQUEST_BYTES ((size_t) 8 << 20) /* to a bucket */
 
 struct piece {
         uint8_t *data;
@@ -30,6 +32,8 @@ struct piece {
 struct archive_in {
         const char *path;
         int fd;
+        struct object_reader object; /* instead of the descriptor, if it has a bucket */
+        size_t read_bytes;
         int wake_fd; /* readable once is_done */
         pthread_mutex_t lock;
         pthread_cond_t changed;
@@ -95,6 +99,9 @@ static void put_free(struct archive_in *a) {
 /* What read(2) gives; -ECANCELED a signal came, or nobody takes anything any more: an input that
  * neither goes on nor ends holds nobody up. */
 static ssize_t read_some(struct archive_in *a, void *p, size_t n) {
+        if (a->object.bucket)
+                return object_reader_read(&a->object, p, n);
+
         for (;;) {
                 struct pollfd fds[] = {
                         { .fd = a->fd, .events = POLLIN },
@@ -126,7 +133,7 @@ decompress(struct archive_in *a, ZSTD_DCtx *zstd, uint8_t *in_data, const char *
                 ZSTD_outBuffer out;
 
                 if (in.pos == in.size && !has_more) {
-                        ssize_t n = read_some(a, in_data, PIECE_BYTES);
+                        ssize_t n = read_some(a, in_data, a->read_bytes);
 
                         if (n < 0)
                                 return (int) n;
@@ -168,7 +175,7 @@ decompress(struct archive_in *a, ZSTD_DCtx *zstd, uint8_t *in_data, const char *
 
 static void *run_thread(void *userdata) {
         struct archive_in *a = userdata;
-        uint8_t *in = mem_alloc(PIECE_BYTES);
+        uint8_t *in = mem_alloc(a->read_bytes);
         ZSTD_DCtx *zstd = ZSTD_createDCtx();
         const char *text = NULL;
         int r;
@@ -207,6 +214,8 @@ take_all(struct archive_in *a, struct archive_reader *reader, struct progress *p
                         "%s is incomplete, corrupt or not a drmq-snapshot archive: %s",
                         a->path,
                         a->text);
+        if (a->error == IO_BUCKET_FAILED && a->object.bucket)
+                return bucket_log_error(&a->object.error, "read", a->path);
         if (a->error < 0)
                 return log_error_errno(a->error, "Cannot read %s: %m", a->path);
         if (progress)
@@ -244,11 +253,18 @@ int archive_in_read(const char *path,
                     struct progress *progress,
                     struct archive_reader **ret) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
-        struct archive_in a = { .path = path, .fd = STDIN_FILENO };
+        struct archive_in a = { .path = path, .fd = STDIN_FILENO, .read_bytes = PIECE_BYTES };
         struct stat st;
         int r;
 
-        if (!streq(path, "-")) {
+        if (s3_is_url(path)) {
+                a.read_bytes = REQUEST_BYTES;
+                r = object_reader_open(&a.object, path);
+                if (r < 0) {
+                        object_reader_done(&a.object);
+                        return r;
+                }
+        } else if (!streq(path, "-")) {
                 a.fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
                 if (a.fd < 0)
                         return log_error_errno(-errno, "Cannot open %s: %m", path);
@@ -276,6 +292,7 @@ int archive_in_read(const char *path,
         pthread_cond_destroy(&a.changed);
         pthread_mutex_destroy(&a.lock);
         fd_close(a.wake_fd);
+        object_reader_done(&a.object);
         if (a.fd != STDIN_FILENO)
                 fd_close(a.fd);
         if (r >= 0 && ret)

@@ -12,7 +12,7 @@
 
 /**
  * archive_in_read() - all of an archive
- * @path:     "-" is stdin
+ * @path:     "-" is stdin; or the URL of an object
  * @events:   told of what comes
  * @progress: NULL: not shown
  * @ret:      returns new, with checksums; may be NULL

@@ -18,6 +18,7 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "cli/writer.h"
+#include "drmq-snapshot/bucket.h"
 #include "snapshot/tar.h"
 
 #define OUT_BYTES ((size_t) 1 << 20)
@@ -25,7 +26,10 @@
 #define FLUSH_BYTES (UINT64_C(8) << 20)
 
 struct archive_out {
-        char *path; /* NULL: stdout */
+        char *path; /* NULL: stdout, or an object */
+        const char *url;
+        struct io_bucket *bucket;
+        struct s3_writer *writer;
         char *partial;
         int fd;
         bool is_ours; /* the partial file is: it goes with us */
@@ -45,6 +49,8 @@ struct archive_out *archive_out_free(struct archive_out *o) {
                 (void) unlink(o->partial);
         if (o->path)
                 fd_close(o->fd);
+        s3_writer_free(o->writer);
+        s3_close(o->bucket);
         ZSTD_freeCCtx(o->zstd);
         mem_free(o->out);
         mem_free(o->path);
@@ -84,6 +90,23 @@ static int open_partial(struct archive_out *o) {
         return 0;
 }
 
+/* Credentials that may only write cannot tell whether the object exists. */
+static int open_object(struct archive_out *o) {
+        struct io_bucket_error error;
+        char key[IO_BUCKET_KEY_MAX];
+        uint64_t n_bytes;
+        const int r = bucket_open(o->url, &o->bucket, key);
+
+        if (r < 0)
+                return r;
+        if (io_bucket_size(o->bucket, key, &n_bytes, &error) >= 0)
+                return log_error_errno(-EEXIST, "%s already exists", o->url);
+        if ((error.cause != IO_BUCKET_NO_KEY && error.cause != IO_BUCKET_DENIED) ||
+            s3_writer_new(o->bucket, key, &o->writer, &error) < 0)
+                return bucket_log_error(&error, "write", o->url);
+        return 0;
+}
+
 static int start_zstd(struct archive_out *o, int level) {
         size_t k;
 
@@ -120,6 +143,11 @@ int archive_out_new(const char *path, int level, struct archive_out **ret) {
                                 -EINVAL,
                                 "Cannot write an archive to a terminal. Redirect stdout or use --to FILE");
                 o->fd = STDOUT_FILENO;
+        } else if (s3_is_url(path)) {
+                o->url = path;
+                r = open_object(o);
+                if (r < 0)
+                        return r;
         } else {
                 o->path = mem_strdup(path);
                 o->partial = mem_asprintf("%s.partial", path);
@@ -138,9 +166,12 @@ int archive_out_new(const char *path, int level, struct archive_out **ret) {
 }
 
 static int write_out(struct archive_out *o, size_t n) {
+        struct io_bucket_error error;
         int r;
 
-        r = write_all(o->fd, o->out, n);
+        if (o->writer && s3_writer_write(o->writer, o->out, n, &error) < 0)
+                return bucket_log_error(&error, "write", o->url);
+        r = o->writer ? 0 : write_all(o->fd, o->out, n);
         if (r == -EPIPE)
                 return r; /* the reader has gone */
         if (r == -ECANCELED)
@@ -246,6 +277,7 @@ static int name_it(struct archive_out *o) {
 
 int archive_out_end(struct archive_out *o) {
         static const uint8_t zeroes[2 * TAR_BLOCK_BYTES];
+        struct io_bucket_error error;
         int r;
 
         assert(o->left_bytes == 0);
@@ -255,6 +287,8 @@ int archive_out_end(struct archive_out *o) {
                 r = compress(o, zeroes, sizeof(zeroes), ZSTD_e_end);
         if (r < 0)
                 return r;
+        if (o->writer && s3_writer_finish(o->writer, &error) < 0)
+                return bucket_log_error(&error, "write", o->url);
         return o->path ? name_it(o) : 0;
 }
 

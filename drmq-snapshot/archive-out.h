@@ -12,8 +12,8 @@
 
 struct archive_out;
 
-/* @path: "-" is stdout. Return: 0; -EEXIST it is there; -EBUSY it is being written; what open(2)
- * says; logged. */
+/* @path: borrowed; "-" is stdout; or the URL of an object.
+ * Return: 0; -EEXIST it is there; -EBUSY it is being written; what open(2) says; logged. */
 int archive_out_new(const char *path, int level, struct archive_out **ret);
 /* What is not whole is removed. Takes NULL, returns NULL. */
 struct archive_out *archive_out_free(struct archive_out *o);

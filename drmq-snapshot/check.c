@@ -7,7 +7,10 @@
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/logging.h"
+#include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"
+#include "drmq-snapshot/bucket.h"
+#include "drmq-snapshot/check.h"
 #include "drmq-snapshot/segments.h"
 #include "drmq-snapshot/tool.h"
 
@@ -105,10 +108,13 @@ int inspect_run(char **args, _unused_ size_t n_args, void *userdata) {
         return show_manifest(archive_reader_manifest(reader), t->form);
 }
 
-int show_verified(const char *file,
-                  const struct manifest *m,
-                  const struct missing_shards *missing,
-                  enum output_form form) {
+void verified_done(struct verified *v) {
+        archive_reader_free(v->reader);
+        cold_objects_done(&v->objects);
+}
+
+int show_verified(const char *file, const struct verified *v, enum output_form form) {
+        const struct manifest *m = archive_reader_manifest(v->reader);
         static const struct output_column columns[] = {
                 { "Archive", "archive", OUTPUT_TEXT },
                 { "Whole", "is_whole", OUTPUT_YES_NO, "Intact" },
@@ -117,6 +123,7 @@ int show_verified(const char *file,
                 { "Files", "files", OUTPUT_NUMBER },
                 { "Size", "bytes", OUTPUT_BYTES },
                 { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
+                COLD_OBJECTS_COLUMNS,
         };
         _cleanup_(output_freep) struct output *o = NULL;
         int r;
@@ -130,7 +137,8 @@ int show_verified(const char *file,
         output_time(o, m->created_ms);
         output_number(o, m->n_files);
         output_number(o, m->n_bytes);
-        missing_shards_output(missing, o);
+        missing_shards_output(&v->missing, o);
+        cold_objects_output(&v->objects, o);
         r = output_print(o, form, STDOUT_FILENO);
         return r < 0 ? log_error_errno(r, "Cannot write to stdout: %m") : 0;
 }
@@ -139,42 +147,65 @@ static bool has_shard(const void *manifest, uint64_t number) {
         return manifest_find_shard(manifest, number);
 }
 
-int verify_archive(const char *file,
-                   const struct tool *t,
-                   struct archive_reader **ret,
-                   struct missing_shards *ret_missing) {
+static int check_objects(const struct tool *t, struct cold_objects *objects) {
+        _cleanup_(s3_closep) struct io_bucket *b = NULL;
+        int r;
+
+        if (objects->is_incomplete)
+                log_warning("Cannot tell which objects with cold data the archive depends on");
+        if (objects->n == 0)
+                return 0;
+        if (!t->bucket) {
+                log_warning(
+                        "The archive depends on %zu object(s) with cold data, which were not checked. Check them with: drmq-snapshot verify --bucket URL",
+                        objects->n);
+                return 0;
+        }
+        r = bucket_open(t->bucket, &b, /* ret_key= */ NULL);
+        return r < 0 ? r : cold_objects_check(objects, b);
+}
+
+int verify_archive(const char *file, const struct tool *t, struct verified *ret) {
         _cleanup_(metadata_done) struct metadata metadata = {};
-        _cleanup_(segments_done) struct segments segments = { .metadata = &metadata };
+        _cleanup_(segments_done) struct segments segments = { .metadata = &metadata,
+                                                              .objects = &ret->objects };
         struct progress progress;
         int r;
 
         progress_init(&progress, t->progress ? PROGRESS_ALWAYS : PROGRESS_NEVER, "files", 0);
-        r = archive_in_read(file, &segments_events, &segments, &progress, ret);
+        r = archive_in_read(file, &segments_events, &segments, &progress, &ret->reader);
         if (r >= 0)
                 r = segments_end(&segments);
         if (r < 0)
                 return r;
 
-        missing_shards_find(
-                metadata_finish(&metadata), has_shard, archive_reader_manifest(*ret), ret_missing);
-        return 0;
+        missing_shards_find(metadata_finish(&metadata),
+                            has_shard,
+                            archive_reader_manifest(ret->reader),
+                            &ret->missing);
+        return check_objects(t, &ret->objects);
 }
 
 int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
-        _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
+        _cleanup_(verified_done) struct verified v = { 0 };
         const struct tool *t = userdata;
-        struct missing_shards missing;
         int r;
 
-        r = verify_archive(args[0], t, &reader, &missing);
+        r = verify_archive(args[0], t, &v);
         if (r < 0)
                 return r;
-        if (!missing.is_known)
+        if (!v.missing.is_known)
                 log_warning(
                         "Cannot tell whether the archive has all shards: its list of shards cannot be read");
-        for (size_t i = 0; i < missing.n; i++)
+        for (size_t i = 0; i < v.missing.n; i++)
                 log_warning("The archive lacks shard %" PRIu64
                             "; a full restore also needs an archive of a node that has it",
-                            missing.numbers[i]);
-        return show_verified(args[0], archive_reader_manifest(reader), &missing, t->form);
+                            v.missing.numbers[i]);
+        r = show_verified(args[0], &v, t->form);
+        if (r < 0)
+                return r;
+        if (v.objects.n_missing > 0)
+                return EXIT_FAILED;
+        return v.objects.is_incomplete || (v.objects.n > 0 && !v.objects.is_checked) ? EXIT_PARTLY
+                                                                                     : 0;
 }

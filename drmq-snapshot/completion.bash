@@ -5,7 +5,7 @@
 _drmq_snapshot() {
         local cur prev args
 
-        _drmq_begin "--to --dir --name --level --keep --data-dir -b --brokers --ca --cert --cert-key --user --password-file --token-file --timeout"
+        _drmq_begin "--to --dir --name --level --keep --data-dir --from-bucket --bucket --endpoint --region --credentials-file -b --brokers --ca --cert --cert-key --user --password-file --token-file --timeout"
 
         case $prev in
         --to)
@@ -16,13 +16,13 @@ _drmq_snapshot() {
                 _drmq_folders
                 return
                 ;;
-        --name | --level | --keep | --timeout)
+        --name | --level | --keep | --timeout | --from-bucket | --bucket | --endpoint | --region)
                 return
                 ;;
         --user)
                 return
                 ;;
-        --ca | --cert | --cert-key | --password-file | --token-file)
+        --ca | --cert | --cert-key | --password-file | --token-file | --credentials-file)
                 _drmq_files
                 return
                 ;;
@@ -34,6 +34,7 @@ _drmq_snapshot() {
 
         if [[ $cur == -* ]]; then
                 _drmq_offer --to= --dir= --name= --level= --keep= --data-dir= --accept-split --progress --json --table \
+                        --from-bucket= --bucket= --endpoint= --region= --credentials-file= \
                         -b --brokers= \
                         --user= --password-file= --token-file= \
                         --ca= --cert= --cert-key= --timeout= -h --help --version

@@ -6,7 +6,7 @@ complete -c drmq-snapshot -f
 complete -c drmq-snapshot -n __fish_use_subcommand -a help -d 'show the options of a verb, with an example'
 complete -c drmq-snapshot -n __fish_use_subcommand -a create -d 'create a snapshot on the node, or an archive (--to)'
 complete -c drmq-snapshot -n __fish_use_subcommand -a rotate -d 'add a verified backup to DIR and delete the oldest'
-complete -c drmq-snapshot -n __fish_use_subcommand -a list -d 'list the snapshots stored on the node'
+complete -c drmq-snapshot -n __fish_use_subcommand -a list -d 'list the snapshots on the node, or the archives at URL'
 complete -c drmq-snapshot -n __fish_use_subcommand -a delete -d 'delete snapshots from the node'
 complete -c drmq-snapshot -n __fish_use_subcommand -a inspect -d 'show the contents of an archive'
 complete -c drmq-snapshot -n __fish_use_subcommand -a verify -d 'check an archive and the log inside it'
@@ -17,13 +17,18 @@ complete -c drmq-snapshot -n '__fish_seen_subcommand_from inspect' -F
 complete -c drmq-snapshot -n '__fish_seen_subcommand_from verify' -F
 complete -c drmq-snapshot -n '__fish_seen_subcommand_from restore' -F
 
-complete -c drmq-snapshot -l to -r -F -d 'create: write an archive to FILE; - is stdout'
+complete -c drmq-snapshot -l to -r -F -d 'create: write an archive to FILE or URL; - is stdout'
 complete -c drmq-snapshot -l dir -x -a '(__fish_complete_directories)' -d 'create: back up a stopped node\'s data directory'
 complete -c drmq-snapshot -l name -x -d 'create: the name of the snapshot'
 complete -c drmq-snapshot -l level -x -d 'create, rotate: zstd compression level, 1 (default) to 19'
 complete -c drmq-snapshot -l keep -x -d 'rotate: the number of backups to keep (default 7)'
 complete -c drmq-snapshot -l data-dir -x -a '(__fish_complete_directories)' -d 'restore: the data directory to create'
 complete -c drmq-snapshot -l accept-split -d 'restore: accept transactions that may be incomplete'
+complete -c drmq-snapshot -l from-bucket -x -d 'restore: use the cold data at URL, not an archive'
+complete -c drmq-snapshot -l bucket -x -d 'verify: check the cold data at URL too'
+complete -c drmq-snapshot -l endpoint -x -d 'the service for s3:// URLs'
+complete -c drmq-snapshot -l region -x -d 'the region of the bucket'
+complete -c drmq-snapshot -l credentials-file -r -F -d 'read the keys for the bucket from FILE'
 complete -c drmq-snapshot -l progress -d 'create, rotate, restore, verify: show progress'
 complete -c drmq-snapshot -l json -d 'print JSON, one object per line'
 complete -c drmq-snapshot -l table -d 'print headers and units, even in a pipe'

@@ -8,13 +8,18 @@ local -a verbs
 local -A opt_args
 
 _arguments -C -s -S \
-        '--to=[create\: write an archive to FILE; - is stdout]:file:_files' \
+        '--to=[create\: write an archive to FILE or URL; - is stdout]:file:_files' \
         '--dir=[create\: back up a stopped node'\''s data directory]:dir:_files -/' \
         '--name=[create\: the name of the snapshot]:name: ' \
         '--level=[create, rotate\: zstd compression level, 1 (default) to 19]:n: ' \
         '--keep=[rotate\: the number of backups to keep (default 7)]:n: ' \
         '--data-dir=[restore\: the data directory to create]:dir:_files -/' \
         '--accept-split[restore\: accept transactions that may be incomplete]' \
+        '--from-bucket=[restore\: use the cold data at URL, not an archive]:url: ' \
+        '--bucket=[verify\: check the cold data at URL too]:url: ' \
+        '--endpoint=[the service for s3\:// URLs]:url: ' \
+        '--region=[the region of the bucket]:name: ' \
+        '--credentials-file=[read the keys for the bucket from FILE]:file:_files' \
         '--progress[create, rotate, restore, verify\: show progress]' \
         '--json[print JSON, one object per line]' \
         '--table[print headers and units, even in a pipe]' \
@@ -36,7 +41,7 @@ first)
         verbs=(
                 'create:create a snapshot on the node, or an archive (--to)'
                 'rotate:add a verified backup to DIR and delete the oldest'
-                'list:list the snapshots stored on the node'
+                'list:list the snapshots on the node, or the archives at URL'
                 'delete:delete snapshots from the node'
                 'inspect:show the contents of an archive'
                 'verify:check an archive and the log inside it'

@@ -11,6 +11,7 @@
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
+#include "drmq-snapshot/bucket.h"
 #include "drmq-snapshot/holding.h"
 #include "drmq-snapshot/segments.h"
 #include "drmq-snapshot/source.h"
@@ -178,8 +179,16 @@ int create_archive(const struct tool *t, bool is_quiet) {
 }
 
 int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
-        const struct tool *t = userdata;
+        struct tool copy = *(const struct tool *) userdata, *t = &copy;
+        _cleanup_(mem_freep) char *url = NULL;
+        char name[BACKUP_NAME_MAX];
 
+        if (t->to && s3_is_url(t->to) && t->to[url_length(t->to)] == '/') {
+                backup_name(name);
+                t->to = url = mem_asprintf("%s%s", t->to, name);
+                if (!url)
+                        return log_oom();
+        }
         if (t->name && !snapshot_name_is_valid(t->name)) {
                 log_error("'%.100s' is not a valid snapshot name: " SNAPSHOT_NAME_RULE, t->name);
                 return EXIT_USAGE;

@@ -201,7 +201,7 @@ int held_create(const struct tool *t) {
         return r > 0 ? EXIT_PARTLY : r;
 }
 
-int list_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+int list_run(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "NAME", "name", OUTPUT_TEXT },
                 { "CREATED", "created", OUTPUT_TIME },
@@ -218,6 +218,8 @@ int list_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         size_t n;
         int r;
 
+        if (n_args > 0)
+                return list_bucket(args[0], t);
         r = connect_node(t, &c);
         if (r != 0)
                 return r;

@@ -8,6 +8,7 @@
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/verbs.h"
+#include "drmq-snapshot/bucket.h"
 #include "drmq-snapshot/tool.h"
 
 enum {
@@ -20,6 +21,11 @@ enum {
         ARG_LEVEL,
         ARG_KEEP,
         ARG_ACCEPT_SPLIT,
+        ARG_FROM_BUCKET,
+        ARG_BUCKET,
+        ARG_ENDPOINT,
+        ARG_REGION,
+        ARG_CREDENTIALS_FILE,
         ARG_PROGRESS,
         ARG_TIMEOUT,
 };
@@ -28,7 +34,7 @@ enum {
 #define KEEP_DEFAULT 7u
 
 static const struct option_spec options[] = {
-        { ARG_TO, "to", "FILE", "create: write an archive to FILE; - is stdout", true },
+        { ARG_TO, "to", "FILE", "create: write an archive to FILE or URL; - is stdout", true },
         { ARG_DIR, "dir", "DIR", "create: back up a stopped node's data directory", true },
         { ARG_NAME, "name", "NAME", "create: the name of the snapshot", true },
         { ARG_LEVEL,
@@ -43,6 +49,19 @@ static const struct option_spec options[] = {
           NULL,
           "restore: accept transactions that may be incomplete",
           true },
+        { ARG_FROM_BUCKET,
+          "from-bucket",
+          "URL",
+          "restore: use the cold data at URL, not an archive",
+          true },
+        { ARG_BUCKET, "bucket", "URL", "verify: check the cold data at URL too", true },
+        { ARG_ENDPOINT, "endpoint", "URL", "the service for s3:// URLs", false },
+        { ARG_REGION, "region", "NAME", "the region of the bucket", false },
+        { ARG_CREDENTIALS_FILE,
+          "credentials-file",
+          "FILE",
+          "read the keys for the bucket from FILE",
+          false },
         { ARG_PROGRESS, "progress", NULL, "create, rotate, restore, verify: show progress", true },
         { ARG_JSON, "json", NULL, "print JSON, one object per line", false },
         { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", false },
@@ -55,8 +74,10 @@ static const struct option_spec options[] = {
 
 static const int create_options[] = { ARG_TO, ARG_DIR, ARG_NAME, ARG_LEVEL, ARG_PROGRESS, 0 };
 static const int rotate_options[] = { ARG_KEEP, ARG_LEVEL, ARG_PROGRESS, 0 };
-static const int verify_options[] = { ARG_PROGRESS, 0 };
-static const int restore_options[] = { ARG_DATA_DIR, ARG_ACCEPT_SPLIT, ARG_PROGRESS, 0 };
+static const int verify_options[] = { ARG_BUCKET, ARG_PROGRESS, 0 };
+static const int restore_options[] = {
+        ARG_DATA_DIR, ARG_FROM_BUCKET, ARG_ACCEPT_SPLIT, ARG_PROGRESS, 0
+};
 
 static const struct verb verbs[] = {
         { "create",
@@ -78,11 +99,11 @@ static const struct verb verbs[] = {
           .example = "rotate ./backups --keep 14",
           .details = "No backup is deleted unless the new one has been verified." },
         { "list",
-          "",
+          "[URL]",
           0,
-          0,
+          1,
           NULL,
-          "list the snapshots stored on the node",
+          "list the snapshots on the node, or the archives at URL",
           list_run,
           .example = "list" },
         { "delete",
@@ -110,8 +131,8 @@ static const struct verb verbs[] = {
           verify_run,
           .example = "verify backup.tar.zst --progress" },
         { "restore",
-          "FILE...",
-          1,
+          "[FILE]...",
+          0,
           VERB_ANY,
           restore_options,
           "create a data directory from an archive",
@@ -151,6 +172,21 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_ACCEPT_SPLIT:
                 arg_tool.accepts_split = true;
+                return 0;
+        case ARG_FROM_BUCKET:
+                arg_tool.from_bucket = value;
+                return 0;
+        case ARG_BUCKET:
+                arg_tool.bucket = value;
+                return 0;
+        case ARG_ENDPOINT:
+                bucket_options.endpoint = value;
+                return 0;
+        case ARG_REGION:
+                bucket_options.region = value;
+                return 0;
+        case ARG_CREDENTIALS_FILE:
+                bucket_options.credentials_file = value;
                 return 0;
         case ARG_DIR:
                 arg_tool.dir = value;
@@ -216,6 +252,10 @@ static int parse_argv(int argc, char **argv) {
         r = options_exclude(&o, ARG_DIR, 'b');
         if (r < 0)
                 return r;
+        if (arg_verb->run == list_run && arg_n_args > 0 && !s3_is_url(arg_args[0]))
+                return options_error(&o, "list takes no argument but the URL of a bucket");
+        if (arg_verb->run == restore_run && (arg_n_args > 0) == (arg_tool.from_bucket != NULL))
+                return options_error(&o, "restore needs either FILE... or --from-bucket");
         if (arg_verb->run == restore_run && !arg_tool.data_dir)
                 return options_error(&o, "restore needs --data-dir");
         return 0;
@@ -234,5 +274,6 @@ int main(int argc, char **argv) {
         r = parse_argv(argc, argv);
         if (r < 0)
                 return options_exit_code(r);
+        bucket_options.timeout_usec = arg_tool.timeout_usec;
         return exit_code_of(arg_verb->run(arg_args, arg_n_args, &arg_tool));
 }

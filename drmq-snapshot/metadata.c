@@ -9,7 +9,7 @@
 
 static void drop_entries(struct metadata *m) {
         for (size_t i = 0; i < m->n_entries; i++)
-                mem_free((void *) m->entries[i].body);
+                mem_free(m->entries[i].data);
         m->entries = mem_free(m->entries);
         m->n_entries = m->n_allocated = m->n_bytes = 0;
 }
@@ -20,21 +20,19 @@ void metadata_done(struct metadata *m) {
         *m = (struct metadata){};
 }
 
-void metadata_add_entry(struct metadata *m, const struct entry *e) {
-        uint8_t *body = NULL;
+void metadata_add_entry(struct metadata *m, const uint8_t *p, size_t n_bytes, uint32_t salt) {
+        uint8_t *data = NULL;
 
-        m->n_bytes += sizeof(*e) + e->body_bytes;
-        if (!m->has_failed && e->n_slices == 0 && m->n_bytes <= KEPT_BYTES_MAX &&
+        m->n_bytes += sizeof(m->entries[0]) + n_bytes;
+        if (!m->has_failed && m->n_bytes <= KEPT_BYTES_MAX &&
             grow(m->entries, m->n_allocated, m->n_entries + 1))
-                body = mem_alloc((size_t) e->body_bytes + 1);
-        if (!body) {
+                data = mem_alloc(n_bytes);
+        if (!data) {
                 m->has_failed = true;
                 return;
         }
-        if (e->body_bytes > 0)
-                memcpy(body, e->body, e->body_bytes);
-        m->entries[m->n_entries] = *e;
-        m->entries[m->n_entries++].body = body;
+        memcpy(data, p, n_bytes);
+        m->entries[m->n_entries++] = (struct kept_entry){ data, n_bytes, salt };
 }
 
 void metadata_set_checkpoint(struct metadata *m, const uint8_t *file, size_t n_bytes) {
@@ -50,12 +48,22 @@ void metadata_set_checkpoint(struct metadata *m, const uint8_t *file, size_t n_b
         m->state->time_ms = (int64_t) le64_load(file + 40);
 }
 
+static bool apply(struct state *s, const struct kept_entry *k, struct entry_room *room) {
+        struct entry e;
+        size_t n;
+
+        return entry_decode_into(k->data, k->n_bytes, k->salt, ENTRY_VERIFY_HEADER, room, &e, &n) >=
+                       0 &&
+               e.index == s->index + 1 && state_apply(s, &e) >= 0;
+}
+
 const struct state *metadata_finish(struct metadata *m) {
+        _cleanup_(entry_room_done) struct entry_room room = { 0 };
+
         if (!m->state && state_new(&m->state) < 0)
                 m->has_failed = true;
         for (size_t i = 0; i < m->n_entries && !m->has_failed; i++)
-                m->has_failed = m->entries[i].index != m->state->index + 1 ||
-                                state_apply(m->state, m->entries + i) < 0;
+                m->has_failed = !apply(m->state, m->entries + i, &room);
         drop_entries(m);
         return m->has_failed || m->state->index == 0 ? NULL : m->state;
 }

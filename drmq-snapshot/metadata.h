@@ -2,9 +2,10 @@
 #pragma once
 
 /*
- * Rebuilds the state of shard 0 while an archive is read, to learn which shards its cluster had. An archive
- * has a shard's segments before its checkpoints, so the entries after the newest checkpoint are kept in memory
- * until the end. A failure here says nothing about the archive, and only leaves the state unknown.
+ * Rebuilds the state of a shard while an archive is read: shard 0 lists the cluster's shards, and the others
+ * list their cold data. An archive has a shard's segments before its checkpoints, so the entries after the
+ * newest checkpoint are kept in memory until the end. A failure here says nothing about the archive, and only
+ * leaves the state unknown.
  */
 
 #include "log/entry.h"
@@ -14,15 +15,19 @@
 /* Zero-initialize it. */
 struct metadata {
         struct state *state;
-        struct entry *entries; /* each owns its body */
+        struct kept_entry {
+                uint8_t *data; /* as in its segment */
+                size_t n_bytes;
+                uint32_t salt;
+        } * entries;
         size_t n_entries, n_allocated, n_bytes;
         bool has_failed;
 };
 
 void metadata_done(struct metadata *m);
-/* Takes an entry of shard 0 that follows its newest checkpoint. */
-void metadata_add_entry(struct metadata *m, const struct entry *e);
-/* Takes the newest checkpoint of shard 0, with its header. */
+/* Copies an encoded entry that follows the newest checkpoint. */
+void metadata_add_entry(struct metadata *m, const uint8_t *p, size_t n_bytes, uint32_t salt);
+/* Takes the newest checkpoint, with its header. */
 void metadata_set_checkpoint(struct metadata *m, const uint8_t *file, size_t n_bytes);
 /* Applies the entries. Returns the state, which @m owns, or NULL if it is unknown. */
 const struct state *metadata_finish(struct metadata *m);

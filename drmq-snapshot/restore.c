@@ -22,8 +22,8 @@
 #include "base/logging.h"
 #include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"
+#include "drmq-snapshot/restore.h"
 #include "drmq-snapshot/segments.h"
-#include "drmq-snapshot/tool.h"
 #include "io/io-posix.h"
 #include "log/checkpoint.h"
 #include "log/datadir.h"
@@ -264,72 +264,75 @@ static int write_hardstates(struct restore *d) {
         return 0;
 }
 
-/* I2: what it came from, as it stood in the archive. */
-static int write_origin(struct restore *d, const struct manifest *m) {
-        _cleanup_(mem_freep) char *path = mem_asprintf("%s/origin", d->partial);
+/* I2 */
+static int write_origin(struct io *io, const char *dir, const struct restored_node *node) {
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/origin", dir);
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        struct byte_writer w;
         int r;
 
-        if (!path)
-                return -ENOMEM;
-        byte_writer_init(&w, MANIFEST_BYTES_MAX);
-        r = manifest_format(m, &w);
+        r = path ? io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) : -ENOMEM;
         if (r >= 0)
-                r = io_open(d->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-        if (r >= 0)
-                r = io_pwrite(file, w.data, w.size, /* pos= */ 0);
-        if (r >= 0)
-                r = io_fdatasync(file);
-        byte_writer_done(&w);
-        return r;
+                r = io_pwrite(file, node->origin, node->origin_bytes, /* pos= */ 0);
+        return r < 0 ? r : io_fdatasync(file);
 }
 
 static void warn(const char *text) {
         log_warning("%s", text);
 }
 
-/* I1: all that is left once the archive is known to be good. */
-static int finish(struct restore *d, const struct manifest *m, struct node_identity *ret) {
-        _cleanup_(mem_freep) char *incoming = mem_asprintf("%s/incoming", d->partial);
-        struct node_identity identity;
-        uint64_t *shards;
+int restore_publish(struct io *io,
+                    struct staging *staging,
+                    const struct restored_node *node,
+                    uint64_t *ret_n_anew,
+                    struct transaction_sums *ret_transactions) {
+        const char *dir = staging_path(staging);
+        _cleanup_(mem_freep) char *incoming = mem_asprintf("%s/incoming", dir);
         int r;
 
-        shards = new (uint64_t, d->n_shards + 1);
-        if (!incoming || !shards) {
-                mem_free(shards);
+        r = incoming ? write_origin(io, dir, node) : -ENOMEM;
+        if (r >= 0)
+                r = io_mkdir(io, incoming);
+        if (r >= 0)
+                r = io_sync_dir(io, dir);
+        if (r >= 0)
+                r = recover_make_own(io,
+                                     dir,
+                                     node->identity,
+                                     /* address= */ NULL,
+                                     node->shards,
+                                     node->n_shards,
+                                     ret_n_anew);
+        if (r >= 0)
+                r = datadir_make_node(io, dir, node->identity, node->shards, node->n_shards);
+        if (r >= 0)
+                r = offline_transactions_end(io, dir, warn, ret_transactions);
+        return r < 0 ? r : staging_publish(staging);
+}
+
+/* I1: all that is left once the archive is known to be good. */
+static int finish(struct restore *d, const struct manifest *m, struct node_identity *ret) {
+        _cleanup_(mem_freep) uint64_t *shards = new (uint64_t, d->n_shards + 1);
+        _cleanup_(byte_writer_done) struct byte_writer origin = { 0 };
+        int r;
+
+        if (!shards)
                 return -ENOMEM;
-        }
-        node_identity_init(&identity, d->io, m->node_id);
+        node_identity_init(ret, d->io, m->node_id);
         for (size_t i = 0; i < d->n_shards; i++)
                 shards[i] = d->shards[i].shard.shard;
 
-        r = write_hardstates(d);
+        byte_writer_init(&origin, MANIFEST_BYTES_MAX);
+        r = manifest_format(m, &origin);
         if (r >= 0)
-                r = write_origin(d, m);
-        if (r >= 0)
-                r = io_mkdir(d->io, incoming);
-        if (r >= 0)
-                r = io_sync_dir(d->io, d->partial);
-        if (r >= 0)
-                r = recover_make_own(d->io,
-                                     d->partial,
-                                     &identity,
-                                     /* address= */ NULL,
-                                     shards,
-                                     d->n_shards,
-                                     &d->n_anew);
-        if (r >= 0)
-                r = datadir_make_node(d->io, d->partial, &identity, shards, d->n_shards);
-        mem_free(shards);
-        if (r >= 0)
-                r = offline_transactions_end(d->io, d->partial, warn, &d->transactions);
+                r = write_hardstates(d);
         if (r < 0)
                 return r;
-
-        *ret = identity;
-        return staging_publish(d->staging);
+        return restore_publish(
+                d->io,
+                d->staging,
+                &(const struct restored_node){ ret, shards, d->n_shards, origin.data, origin.size },
+                &d->n_anew,
+                &d->transactions);
 }
 
 static int show(const struct restore *d,
@@ -428,6 +431,8 @@ static void check_metadata(struct restore *d) {
         for (size_t i = 0; i < d->missing.n; i++)
                 log_warning("No archive has shard %" PRIu64 ", so it was restored empty",
                             d->missing.numbers[i]);
+        if (state && state->cold.is_used)
+                cold_log_takeover_advice(d->first->cluster_id);
         if (n_topics > 0)
                 log_warning(
                         "%zu topic(s) require more than one replica, so the restored cluster is degraded until enough nodes have joined it",
@@ -494,6 +499,8 @@ int restore_run(char **args, size_t n_args, void *userdata) {
         struct restore d = { .fd = -EBADF };
         int r;
 
+        if (((const struct tool *) userdata)->from_bucket)
+                return restore_from_bucket(userdata);
         r = restore(&d, args, n_args, userdata);
         restore_done(&d);
         return r;

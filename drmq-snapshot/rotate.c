@@ -4,7 +4,8 @@
  * The verb "rotate" adds a backup to a directory and deletes the oldest ones. A timer can run it
  * unattended, because a failure never costs an existing backup.
  *
- *  I1  A file has the name of a backup only if it was read back and verified.
+ *  I1  A file has the name of a backup only if it was read back and verified. An object cannot be
+ *      renamed, so it is deleted if that fails.
  *  I2  Nothing but the unverified archive is deleted before the new backup's name is synced.
  *  I3  The new backup is never deleted, even if the clock has been set back.
  *  I4  A backup is deleted only if it is known to be of the same cluster and node as the new one.
@@ -27,14 +28,14 @@
 #include "base/logging.h"
 #include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"
-#include "drmq-snapshot/metadata.h"
+#include "drmq-snapshot/bucket.h"
+#include "drmq-snapshot/check.h"
 #include "drmq-snapshot/tool.h"
 
 #define UNVERIFIED_NAME "unverified.tar.zst"
 #define DIGITS3 "[0-9][0-9][0-9]"
 #define BACKUP_PATTERN                                                                             \
         "backup-[0-9][0-9]" DIGITS3 DIGITS3 "T" DIGITS3 DIGITS3 "." DIGITS3 "Z.tar.zst"
-#define BACKUP_NAME_MAX 64u
 
 /* Returns a descriptor that holds the directory's lock, or a negative errno, logged. */
 static int lock_directory(const char *dir) {
@@ -60,8 +61,7 @@ static void drop_cache(const char *path) {
                 (void) posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-/* The names sort by time. */
-static void backup_name(char dest[static BACKUP_NAME_MAX]) {
+void backup_name(char dest[static BACKUP_NAME_MAX]) {
         struct timespec now;
         struct tm tm;
         size_t n;
@@ -71,8 +71,60 @@ static void backup_name(char dest[static BACKUP_NAME_MAX]) {
         (void) snprintf(dest + n, BACKUP_NAME_MAX - n, ".%03ldZ.tar.zst", now.tv_nsec / 1000000);
 }
 
-static int is_backup(const struct dirent *entry) {
-        return fnmatch(BACKUP_PATTERN, entry->d_name, 0) == 0;
+/* The backups in a directory or a bucket, the oldest first. */
+struct backups {
+        const char *dir; /* or the URL */
+        int dir_fd;
+        struct io_bucket *bucket;
+        char (*names)[BACKUP_NAME_MAX];
+        size_t n, n_allocated;
+        bool has_new; /* the new backup has been verified */
+};
+
+static void backups_done(struct backups *b) {
+        fd_close(b->dir_fd);
+        s3_close(b->bucket);
+        mem_free(b->names);
+}
+
+static int note_name(struct backups *b, const char *name) {
+        if (fnmatch(BACKUP_PATTERN, name, 0) != 0)
+                return 0;
+        if (!grow(b->names, b->n_allocated, b->n + 1))
+                return log_oom();
+        memcpy(b->names[b->n++], name, strlen(name) + 1);
+        return 0;
+}
+
+static int note_object(void *backups, const struct io_bucket_object *o) {
+        return note_name(backups, o->key);
+}
+
+static int backups_list(struct backups *b) {
+        struct dirent **entries;
+        int n, r = 0;
+
+        if (b->bucket)
+                return bucket_walk(b->bucket, "backup-", note_object, b);
+        n = scandirat(b->dir_fd, ".", &entries, /* filter= */ NULL, alphasort);
+        if (n < 0)
+                return log_error_errno(-errno, "Cannot list %s: %m", b->dir);
+        for (int i = 0; i < n; i++) {
+                r = r < 0 ? r : note_name(b, entries[i]->d_name);
+                free(entries[i]);
+        }
+        free((void *) entries);
+        return r;
+}
+
+static int backups_delete(const struct backups *b, const char *name) {
+        struct io_bucket_error error;
+
+        if (b->bucket && io_bucket_delete(b->bucket, name, &error) < 0)
+                return bucket_log_error(&error, "delete", name);
+        if (!b->bucket && unlinkat(b->dir_fd, name, 0) < 0)
+                return log_error_errno(-errno, "Cannot delete %s/%s: %m", b->dir, name);
+        return 0;
 }
 
 /* The state of a pass over the backups, from the newest to the oldest. */
@@ -131,22 +183,19 @@ static int is_own_backup(const char *dir, const char *name, struct origin_check 
         return check->is_same;
 }
 
-static int delete_oldest(int dir_fd,
-                         const char *dir,
+static int delete_oldest(struct backups *b,
                          const char *new_name,
                          const struct manifest *own,
                          uint64_t n_keep) {
         struct origin_check check = { .own = own };
-        struct dirent **entries;
+        const char *dir = b->dir;
         uint64_t n_kept = 1; /* I3 */
-        int n, r = 0;
+        int r;
 
         note_shards(&check, own);
-        n = scandirat(dir_fd, ".", &entries, is_backup, alphasort);
-        if (n < 0)
-                return log_error_errno(-errno, "Cannot list %s: %m", dir);
-        while (n-- > 0) {
-                const char *name = entries[n]->d_name;
+        r = backups_list(b);
+        for (size_t n = r < 0 ? 0 : b->n; n-- > 0;) {
+                const char *name = b->names[n];
                 const int is_own = r == -ECANCELED || streq(name, new_name)
                                            ? 0
                                            : is_own_backup(dir, name, &check);
@@ -161,61 +210,70 @@ static int delete_oldest(int dir_fd,
                                             dir,
                                             name,
                                             check.new_shard);
-                        else if (unlinkat(dir_fd, name, 0) < 0)
-                                r = log_error_errno(-errno, "Cannot delete %s/%s: %m", dir, name);
+                        else if (backups_delete(b, name) < 0)
+                                r = -EIO;
                         else
                                 log_info("Deleted the old backup %s/%s", dir, name);
                 }
-                free(entries[n]);
         }
-        free((void *) entries);
         return r;
 }
 
-/* Verifies the archive, and then makes it the newest backup. */
-static int accept_archive(const struct tool *t, int dir_fd, const char *dir) {
-        _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
+/* Verifies the archive, and then makes it the newest backup. An object already has its @name. */
+static int
+accept_archive(const struct tool *t, struct backups *b, char name[static BACKUP_NAME_MAX]) {
+        _cleanup_(verified_done) struct verified v = { 0 };
         _cleanup_(mem_freep) char *path = NULL;
-        struct missing_shards missing;
-        char name[BACKUP_NAME_MAX];
         int r;
 
-        drop_cache(t->to);
-        r = verify_archive(t->to, t, &reader, &missing);
+        if (!b->bucket)
+                drop_cache(t->to);
+        r = verify_archive(t->to, t, &v);
         if (r < 0)
                 return r;
 
-        backup_name(name);
-        path = mem_asprintf("%s/%s", dir, name);
+        if (!b->bucket)
+                backup_name(name);
+        path = mem_asprintf("%s/%s", b->dir, name);
         if (!path)
                 return log_oom();
-        if (rename(t->to, path) < 0) /* I1 */
+        if (!b->bucket && rename(t->to, path) < 0) /* I1 */
                 return log_error_errno(-errno, "Cannot rename %s to %s: %m", t->to, path);
-        if (fsync(dir_fd) < 0) /* I2 */
-                return log_error_errno(-errno, "Cannot sync %s: %m", dir);
+        if (!b->bucket && fsync(b->dir_fd) < 0) /* I2 */
+                return log_error_errno(-errno, "Cannot sync %s: %m", b->dir);
 
-        r = delete_oldest(dir_fd, dir, name, archive_reader_manifest(reader), t->n_keep);
-        return r < 0 ? r : show_verified(path, archive_reader_manifest(reader), &missing, t->form);
+        b->has_new = true;
+        r = delete_oldest(b, name, archive_reader_manifest(v.reader), t->n_keep);
+        return r < 0 ? r : show_verified(path, &v, t->form);
 }
 
 int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {
-        _cleanup_(mem_freep) char *unverified = mem_asprintf("%s/" UNVERIFIED_NAME, args[0]);
-        _cleanup_(fd_closep) int dir_fd = -EBADF;
+        const bool is_url = s3_is_url(args[0]);
+        _cleanup_(mem_freep) char *dir =
+                mem_strndup(args[0], is_url ? url_length(args[0]) : strlen(args[0]));
+        _cleanup_(backups_done) struct backups b = { .dir = dir, .dir_fd = -EBADF };
         struct tool t = *(const struct tool *) userdata;
+        _cleanup_(mem_freep) char *unverified = NULL;
+        char name[BACKUP_NAME_MAX];
         int status, r;
 
+        backup_name(name);
+        unverified = dir ? mem_asprintf("%s/%s", dir, is_url ? name : UNVERIFIED_NAME) : NULL;
         if (!unverified)
                 return log_oom();
-        dir_fd = lock_directory(args[0]);
-        if (dir_fd < 0)
-                return dir_fd;
-        if (unlink(unverified) < 0 && errno != ENOENT)
+        r = is_url ? bucket_open(dir, &b.bucket, /* ret_key= */ NULL)
+                   : (b.dir_fd = lock_directory(dir));
+        if (r < 0)
+                return r;
+        if (!is_url && unlink(unverified) < 0 && errno != ENOENT)
                 return log_error_errno(-errno, "Cannot delete %s: %m", unverified);
 
         t.to = unverified;
         status = create_archive(&t, /* is_quiet= */ true);
-        if (status != 0 && status != EXIT_PARTLY)
+        if (status != 0 && status != EXIT_PARTLY && (!is_url || status != -EBADMSG))
                 return status;
-        r = accept_archive(&t, dir_fd, args[0]);
+        r = status < 0 ? status : accept_archive(&t, &b, name);
+        if (is_url && !b.has_new) /* I1 */
+                (void) backups_delete(&b, name);
         return r < 0 ? r : status;
 }

@@ -17,8 +17,39 @@ static const struct manifest_file *file_of(const struct segments *s) {
         return s->contents->files + s->file_i;
 }
 
-static bool feeds_metadata(const struct segments *s) {
-        return s->metadata && file_of(s)->shard == 0;
+/* Returns where the state of the current file's shard is rebuilt, or NULL if it is not needed. */
+static struct metadata *replay_of(struct segments *s) {
+        return file_of(s)->shard == 0 ? s->metadata : s->data_shard > 0 ? &s->data_state : NULL;
+}
+
+static int end_replay(struct segments *s) {
+        const struct state *state;
+        int r = 0;
+
+        if (s->data_shard == 0)
+                return 0;
+        state = metadata_finish(&s->data_state);
+        if (state)
+                r = cold_objects_add(s->objects, state, s->data_shard);
+        else if (manifest_find_shard(s->contents, s->data_shard)->last_index > 0)
+                s->objects->is_incomplete = true;
+        metadata_done(&s->data_state);
+        s->data_shard = 0;
+        return r;
+}
+
+/* The files of shard 0 come first, so it is known whether the cluster has cold data. */
+static int begin_replay(struct segments *s, uint64_t shard) {
+        const struct state *metadata;
+        int r;
+
+        if (!s->objects || shard == s->data_shard)
+                return 0;
+        r = end_replay(s);
+        metadata = metadata_finish(s->metadata);
+        if (!metadata || metadata->cold.is_used)
+                s->data_shard = shard;
+        return r;
 }
 
 static int damaged(const struct segments *s, const char *what) {
@@ -67,10 +98,13 @@ static int on_file(void *userdata, size_t i) {
         s->n_data = 0;
         s->has_header = s->has_footer = false;
         s->body_crc = 0;
+        r = begin_replay(s, f->shard);
+        if (r < 0)
+                return r;
         if (f->kind >= MANIFEST_PACK)
                 return packs_begin_file(&s->packs, s->contents, f);
         s->keeps_body = f->kind == MANIFEST_CHECKPOINT && f->index == shard->checkpoint_index &&
-                        (shard->first_index > 1 || feeds_metadata(s));
+                        (shard->first_index > 1 || replay_of(s));
         if (f->kind != MANIFEST_SEGMENT)
                 return 0;
 
@@ -156,9 +190,9 @@ static int take_entries(struct segments *s, const struct group_header *g, const 
                                                file_of(s)->path,
                                                s->pos + at,
                                                s->last_index + 1);
-                if (feeds_metadata(s) &&
-                    e.index > manifest_find_shard(s->contents, 0)->checkpoint_index)
-                        metadata_add_entry(s->metadata, &e);
+                if (replay_of(s) &&
+                    e.index > manifest_find_shard(s->contents, s->shard)->checkpoint_index)
+                        metadata_add_entry(replay_of(s), p + at, n_bytes, s->header.salt);
                 s->last_index = e.index;
                 s->last_term = e.term;
                 s->n_entries++;
@@ -338,8 +372,8 @@ static int end_checkpoint(struct segments *s) {
                 return damaged(s, "the checksum does not match");
         if (!s->keeps_body)
                 return 0;
-        if (feeds_metadata(s))
-                metadata_set_checkpoint(s->metadata, s->data, s->n_data);
+        if (replay_of(s))
+                metadata_set_checkpoint(replay_of(s), s->data, s->n_data);
         return manifest_find_shard(s->contents, f->shard)->first_index > 1 ? check_start(s) : 0;
 }
 
@@ -390,10 +424,13 @@ const struct archive_events segments_events = {
 };
 
 int segments_end(struct segments *s) {
-        return end_shard(s);
+        const int r = end_replay(s);
+
+        return r < 0 ? r : end_shard(s);
 }
 
 void segments_done(struct segments *s) {
+        metadata_done(&s->data_state);
         entry_room_done(&s->room);
         packs_done(&s->packs);
         mem_free(s->data);

@@ -10,6 +10,7 @@
  * Takes the files as they come out of archive_in_read(); what it finds it logs.
  */
 
+#include "drmq-snapshot/cold-objects.h"
 #include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/packs.h"
 #include "log/entry.h"
@@ -18,7 +19,10 @@
 
 struct segments {
         const struct manifest *contents;
-        struct metadata *metadata; /* receives shard 0; may be NULL */
+        struct metadata *metadata;    /* receives shard 0; may be NULL */
+        struct cold_objects *objects; /* may be NULL; needs the metadata */
+        struct metadata data_state;   /* of data_shard */
+        uint64_t data_shard;          /* 0: no data shard is being replayed */
         /* The file at hand. */
         size_t file_i;
         uint64_t pos; /* of data[0] in it */

@@ -10,14 +10,16 @@ struct tool {
         const char *brokers;
         usec_t timeout_usec;
         enum output_form form;
-        const char *to;       /* --to; NULL: not given */
-        const char *dir;      /* --dir */
-        const char *name;     /* --name */
-        const char *data_dir; /* --data-dir */
-        int level;            /* --level; 0: the default */
-        uint64_t n_keep;      /* --keep */
-        bool progress;        /* --progress */
-        bool accepts_split;   /* --accept-split */
+        const char *to;          /* --to; NULL: not given */
+        const char *dir;         /* --dir */
+        const char *name;        /* --name */
+        const char *data_dir;    /* --data-dir */
+        const char *from_bucket; /* --from-bucket */
+        const char *bucket;      /* --bucket */
+        int level;               /* --level; 0: the default */
+        uint64_t n_keep;         /* --keep */
+        bool progress;           /* --progress */
+        bool accepts_split;      /* --accept-split */
 };
 
 /* The verbs (cli/verbs.h): @userdata is the struct tool. Return: a status of cli/exit-code.h, or a
@@ -31,19 +33,18 @@ int restore_run(char **args, size_t n_args, void *userdata);
 int rotate_run(char **args, size_t n_args, void *userdata);
 
 /* The steps that rotate shares with create and verify. They return what the verbs return. The caller
- * frees *@ret, also after an error. */
-struct archive_reader;
-struct manifest;
-struct missing_shards;
+ * releases @ret (drmq-snapshot/check.h), also after an error. */
+struct verified;
 int create_archive(const struct tool *t, bool is_quiet);
-int verify_archive(const char *file,
-                   const struct tool *t,
-                   struct archive_reader **ret,
-                   struct missing_shards *ret_missing);
-int show_verified(const char *file,
-                  const struct manifest *m,
-                  const struct missing_shards *missing,
-                  enum output_form form);
+int verify_archive(const char *file, const struct tool *t, struct verified *ret);
+int show_verified(const char *file, const struct verified *v, enum output_form form);
+
+/* The verb "list" with a URL. */
+int list_bucket(const char *url, const struct tool *t);
+
+#define BACKUP_NAME_MAX 64u
+/* Makes a name from the current time. The names sort by time. */
+void backup_name(char dest[static BACKUP_NAME_MAX]);
 
 /* For the signal handler: what is under way ends soon. */
 void create_interrupt(void);

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The objects with cold data that a backup or a restored node depends on. */
+
+#include "io/bucket.h"
+#include "state/state.h"
+
+/* Zero-initialize it. */
+struct cold_objects {
+        struct needed_object {
+                char key[COLD_KEY_MAX];
+                uint64_t n_bytes;
+        } * all;
+        size_t n, n_allocated;
+        bool is_incomplete; /* the catalog of a shard could not be read */
+        bool is_checked;
+        size_t n_missing; /* if it is checked */
+};
+
+void cold_objects_done(struct cold_objects *c);
+/* Adds the objects of a shard that have live messages. Return: 0; -ENOMEM, logged. */
+int cold_objects_add(struct cold_objects *c, const struct state *s, uint64_t shard);
+/* Looks each one up, and logs those that are missing or have the wrong size.
+ * Return: 0; a negative errno, logged, if the bucket cannot tell. */
+int cold_objects_check(struct cold_objects *c, struct io_bucket *b);
+
+/* clang-format off */
+#define COLD_OBJECTS_COLUMNS                                                                       \
+        { NULL, "cold_objects", OUTPUT_NUMBER },                                                   \
+        { NULL, "missing_objects", OUTPUT_NUMBER }
+/* clang-format on */
+struct output;
+void cold_objects_output(const struct cold_objects *c, struct output *o);
+
+/* Tells the user how a restored cluster uses the bucket of the original. */
+void cold_log_takeover_advice(const uint8_t origin_id[static 16]);
