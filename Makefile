@@ -145,6 +145,7 @@ help:
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
+	@echo 'make check-cold           cold storage, against a directory, MinIO and SeaweedFS; COLD_STORES=file selects'
 	@echo 'make check-cluster        racks, replication, balancing and joining, against real nodes'
 	@echo 'make check-mirror         drmq-mirror between DRMQ clusters, and with each release'
 	@echo 'make check-security       TLS, logins and permissions, against real nodes and clients'
@@ -184,7 +185,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -424,6 +425,22 @@ check-interop: lint-interop product
 .PHONY: check-storage
 check-storage: deps-more all
 	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
+
+# The suites that load cold.bash run once for each store, and the others once.
+COLD_STORES = file minio seaweedfs
+cold_suites := $(sort $(wildcard tests/cold/*.bats))
+cold_store_suites = $(shell grep -lx 'load cold' $(cold_suites))
+cold_services = $(filter-out file,$(COLD_STORES))
+.PHONY: check-cold
+check-cold: PROVE_JOBS = 4
+check-cold: deps-check deps-kafka product $(B)/tests/unit/io/test-bucket
+	$(if $(cold_services),@bash -c '. tests/cold/stores.bash && store_install $(cold_services)')
+	$(foreach store,$(COLD_STORES),$(call run_tests,$(if $(filter $(store),$(firstword $(COLD_STORES))),$(cold_suites),$(cold_store_suites)),DRMQ_COLD_STORE=$(store) DRMQ_COLD_STORES='$(COLD_STORES)')$(newline))
+
+define newline
+
+
+endef
 
 .PHONY: check-cluster
 check-cluster: deps-more deps-kafka all

@@ -1,0 +1,230 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Restoring from the bucket, backups that depend on it, and backups that are stored in it.
+# shellcheck disable=SC2154 # cold.bash and bats set the variables
+
+load cold
+load ../lib/access
+
+setup_file() { bucket_start; }
+teardown_file() { store_stop; }
+
+setup() {
+        use_prefix "prefix$BATS_TEST_NUMBER"
+        cd "$BATS_TEST_TMPDIR" || return
+        start_node original
+        drmqctl topics create events --local-retention 1d
+        send_lines events 1 8000
+}
+
+teardown() {
+        for name in "${nodes[@]}"; do stop_drmqd "$name" KILL; done
+}
+
+name_of() { echo "$1$BATS_TEST_NUMBER"; }
+data_of() { echo "$(drmqd_dir "$(name_of "$1")")/data"; }
+ask() {
+        local dir
+
+        dir=$(drmqd_dir "$(name_of "$1")")
+        export DRMQ_BROKERS=unix:$dir/socket
+        TCP=$(cat "$dir/address")
+}
+start_node() { # NAME [OPTION]...
+        nodes+=("$(name_of "$1")")
+        start_drmqd_as "$(name_of "$1")" "${cold[@]}" "${@:2}"
+        ask "$1"
+}
+restore() { # NAME ARGUMENT...
+        mkdir -p "$(data_of "$1")"
+        run_timeout drmq-snapshot restore --json --data-dir "$(data_of "$1")" "${@:2}"
+}
+reports() { jq -e "$1" <<<"$output"; }
+
+@test "a cluster is restored from the bucket alone" {
+        add_user app --admin
+        drmq-recv events -g workers -n 3000 >/dev/null
+        drmqctl topics create local
+        send_lines local 1 5
+        drmqctl topics create stopped --local-retention 1d
+        send_lines stopped 1 10
+        flush
+        drmqctl topics alter stopped --local-retention default
+        send_lines stopped 11 30
+        flush
+        old=$(cluster_id)
+        stop_drmqd "$(name_of original)" KILL
+
+        restore second --from-bucket "$url"
+        expect 0
+        reports ".origin_cluster_id == \"$old\" and .cluster_id != \"$old\" and .missing_messages == 25 and .missing_objects == 0"
+        reports '[.missing[] | [.topic, .first_offset, .last_offset]] == [["local", 0, 4], ["stopped", 10, 29]]'
+        says 'will be assigned again'
+        says "cold takeover $old"
+        run_timeout drmqctl log verify "$(data_of second)"
+        says ' 0 damaged'
+
+        start_node second
+        denied anonymous . drmq-recv events -e
+        denied app . drmq-recv events -e
+        drmqctl config set auth.anonymous none
+        as app drmq-recv events -e | cmp - <(lines events 1 8000)
+        drmq-recv events -g workers -n 5000 | cmp - <(lines events 3001 8000)
+
+        # The offsets of the missing messages are not assigned again.
+        send_lines local 6 6
+        send_lines stopped 11 11
+        [ "$(all_of local --json | jq .offset)" -eq 5 ]
+        [ "$(all_of stopped --json | jq .offset | tail -n 2 | xargs)" = '9 30' ]
+        timeout 30 drmq-recv stopped -g new -n 11 | cmp - <(lines stopped 1 11)
+
+        # After the takeover, the bucket restores the second cluster, with the objects of the first.
+        drmqctl cold takeover "$old" --yes
+        drmqctl topics alter stopped --local-retention 1d
+        send_lines events 8001 8100
+        flush
+        stop_drmqd "$(name_of second)"
+        restore third --from-bucket "$url"
+        expect 0
+        start_node third
+        holds events 1 8100
+        holds stopped 1 11
+}
+
+@test "other nodes can join a cluster that was restored from the bucket" {
+        flush
+        restore second --from-bucket "$url"
+        start_node second
+        drmqctl config set auth.anonymous admin
+        start_node joiner --join "$TCP"
+        wait_until drmqctl shards alter 1 --replicas 2
+        wait_until drmqctl transfer-leader 1 --to 2
+        holds events 1 8000
+}
+
+@test "a restore from the bucket reports missing objects and shards, and a wrong prefix" {
+        flush
+        stop_drmqd "$(name_of original)" KILL
+        key=$(bucket_objects | head -n 1)
+        bucket_delete "$key"
+        restore second --from-bucket "$url"
+        expect 7
+        says "$key is missing"
+        reports '.missing_objects == 1'
+
+        echo corrupt >corrupt
+        for key in $(bucket_keys | grep /1/checkpoint); do bucket_put "$key" corrupt; done
+        restore third --from-bucket "$url"
+        expect 7
+        says 'no saved state of shard 1'
+
+        use_prefix empty
+        restore fourth --from-bucket "$url"
+        expect 1
+        says 'no object "marker"'
+        [ -z "$(ls "$(data_of fourth)")" ]
+}
+
+@test "a node that was restored from a backup leaves the running cluster's objects alone" {
+        flush
+        old=$(cluster_id)
+        drmq-snapshot create --to backup.tar.zst
+        send_lines events 8001 8100
+        flush
+
+        restore copy backup.tar.zst
+        says "cold takeover $old"
+        start_node copy --set cold.delete_after=1s
+        holds events 1 8000
+        bucket_objects >before
+        drmqctl topics delete events --yes
+        run_timeout drmqctl cold flush --wait
+        expect 1
+        says 'belongs to another cluster'
+        bucket_objects | cmp - before
+        ask original
+        holds events 1 8100
+
+        # A takeover turns that around.
+        ask copy
+        drmqctl cold takeover "$old" --yes
+        wait_until eval 'flush && ! bucket_has_text events-0'
+        ask original
+        send_lines events 1 1
+        run_timeout drmqctl cold flush --wait
+        says 'belongs to another cluster'
+}
+
+@test "verify checks a backup's objects, or says that it has not" {
+        flush
+        drmq-snapshot create --to backup.tar.zst
+        run_timeout drmq-snapshot verify backup.tar.zst --json
+        expect 7
+        says 'were not checked'
+        reports ".cold_objects == $(bucket_objects | wc -l) and .missing_objects == null"
+        run_timeout drmq-snapshot verify backup.tar.zst --bucket "$url" --json
+        expect 0
+        reports '.missing_objects == 0'
+
+        key=$(bucket_objects | tail -n 1)
+        bucket_delete "$key"
+        run_timeout drmq-snapshot verify backup.tar.zst --bucket "$url"
+        expect 1
+        says "$key is missing"
+}
+
+@test "backups are written to a bucket, rotated, listed, verified and restored" {
+        head -c 15M /dev/urandom | base64 -w 1000 >noise # for several requests
+        drmq-send noise <noise
+        use_prefix backups
+        to=$url
+        if [ "$kind" != file ]; then
+                export AWS_ENDPOINT_URL=$STORE_ENDPOINT
+                to=s3://drmq/backups
+        fi
+
+        drmq-snapshot create --to "$to/first.tar.zst"
+        run_timeout drmq-snapshot create --to "$url/first.tar.zst"
+        expect 1
+        says 'already exists'
+        drmq-snapshot verify "$url/first.tar.zst"
+        restore copy "$to/first.tar.zst"
+        expect 0
+
+        drmqctl topics delete noise --yes
+        drmq-snapshot create --to "$to/"
+        oldest=$(drmq-snapshot list "$to" --json | jq -r 'select(.archive | test("backup-")) | .archive')
+        drmq-snapshot rotate "$to" --keep 2
+        drmq-snapshot rotate "$to/" --keep 2
+        drmq-snapshot list "$to" | cut -f 1 >listed
+        [ "$(wc -l <listed)" -eq 3 ]
+        grep -Fx "$to/first.tar.zst" listed
+        run ! grep -F "$oldest" listed
+
+        use_prefix "prefix$BATS_TEST_NUMBER"
+        start_node copy
+        all_of noise | cmp - noise
+        run_timeout drmq-snapshot create --to "$BUCKET-missing/backup.tar.zst"
+        expect 1
+}
+
+@test "a mirrored topic keeps its offsets in the bucket, and a mirror reads cold data" {
+        drmqctl topics purge events --before 100 --yes
+        flush
+        source=drmq://$DRMQ_BROKERS
+        use_prefix mirror
+        start_node standby
+        drmq-mirror --from "$source" --topics events -e
+        drmqctl topics alter events --local-retention 1d
+        flush
+        run ! on_disk events-0 "$(data_of standby)"
+        holds events 101 8000
+
+        (ask original && send_lines events 8001 8100)
+        drmq-mirror --from "$source" --topics events -e
+        flush
+        status_is '.topics[0].local_bytes == 0'
+        holds events 101 8100
+        [ "$(drmq-recv events -n 1 --json | jq .offset)" -eq 100 ]
+}
