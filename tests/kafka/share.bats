@@ -41,6 +41,14 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
         stop_drmqd seven
 }
 
+@test "a share consumer gets messages from cold storage" {
+        start_drmqd_as cold --set "cold.url=file://$BATS_TEST_TMPDIR"
+        KAFKA=$(cat "$(drmqd_dir cold)/address")
+        DRMQ_BROKERS=$KAFKA run py_case share cold
+        stop_drmqd cold
+        [ "$status" -eq 0 ]
+}
+
 @test "a directory with group configs and a group without a breaker is read" {
         mkdir "$(drmqd_dir golden)"
         tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/share-groups/stopped.tar.gz"

@@ -350,3 +350,10 @@ def single_jobs():
     for isolation in ("read_committed", "read_uncommitted"):
         seen = run(f"kcat -b $KAFKA -C -t single -e -X isolation.level={isolation}")
         assert seen == ["dead", "cancelled", "early"], seen
+
+
+def cold():
+    make_queue("old", "a b", settings="--tries 1")
+    run("drmqctl topics alter old --local-retention 1d && drmqctl cold flush --wait")
+    member = Member("old")
+    assert until(member.fetch) == [(0, 0, "a", 1), (0, 1, "b", 1)]

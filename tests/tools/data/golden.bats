@@ -189,6 +189,23 @@ serves_store() { # NODE
         done
 }
 
+@test "evicted messages are read from their bucket, also after a salvage and a restore" {
+        local node
+
+        mkdir "$(drmqd_dir cold)" "$(drmqd_dir salvaged-cold)" "$(drmqd_dir restored-cold)"
+        tar -C "$(drmqd_dir cold)" -xzf "$golden/cold/stopped.tar.gz"
+        drmqctl log salvage "$(drmqd_dir cold)/data" --to "$(drmqd_dir salvaged-cold)/data"
+        drmq-snapshot create --dir "$(drmqd_dir cold)/data" --to cold.tar.zst 2>notice
+        grep -q 'messages in cold storage' notice
+        drmq-snapshot restore cold.tar.zst --data-dir "$(drmqd_dir restored-cold)/data"
+        for node in cold salvaged-cold restored-cold; do
+                start_drmqd_as $node --set "cold.url=file://$(drmqd_dir cold)/bucket"
+                run_timeout drmq-recv -b "unix:$(drmqd_dir $node)/socket" events -e
+                stop_drmqd $node
+                prints "$(seq 10 209)"
+        done
+}
+
 @test "a directory with a paused balancer and a pinned leader is read" {
         mkdir "$(drmqd_dir paused)"
         tar -C "$(drmqd_dir paused)" -xzf "$golden/balancing/stopped.tar.gz"
