@@ -51,6 +51,7 @@ struct source {
         uint64_t shard;       /* no other has anything to say of it */
         uint64_t from_offset; /* what is before is not wanted; UNKNOWN: nothing is read */
         bool from_time;       /* nor is what was appended before config.from_value */
+        uint64_t first_end;   /* with --from end: the partition's end at the start */
         uint64_t next_offset; /* what must come next; UNKNOWN */
         char *bad_path;       /* damage since the last good batch; NULL: none */
         uint64_t bad_pos;
@@ -519,8 +520,7 @@ static bool is_wanted_cold(const struct directory *d,
              i++) {
                 const struct cold_extent *e = p->cold.extents[i];
 
-                if (e->object->info.last_index >= l->stored_index &&
-                    !has_expired(d, l, e->max_expires_ms) &&
+                if (!has_expired(d, l, e->max_expires_ms) &&
                     (!s->from_time || e->last_time_ms >= d->config->from_value))
                         return true;
         }
@@ -530,7 +530,7 @@ static bool is_wanted_cold(const struct directory *d,
 /* I6 */
 static void tell_evicted(
         struct directory *d, const struct log *l, struct source *s, uint64_t from, uint64_t end) {
-        const uint64_t first = next_live(l, s, MAX(from, s->from_offset));
+        const uint64_t first = next_live(l, s, MAX(from, MAX(s->from_offset, s->first_end)));
 
         if (first >= end || !is_wanted_cold(d, l, s, first, end))
                 return;
@@ -946,7 +946,7 @@ static int begin_at_offset(struct directory *d, struct log *l, uint64_t *index) 
 static int begin_at_end(struct directory *d, struct log *l, uint64_t *index) {
         const int r = has_sources(d, l) ? update_state(d, l) : 0;
 
-        if (r < 0 || !l->state || l->state->transactions.n_open_writers == 0)
+        if (r < 0 || !l->state)
                 return r;
         MAP_FOREACH(&d->sources, n) {
                 struct source *s = CONTAINER_OF(n, struct source, by_id);
@@ -956,7 +956,10 @@ static int begin_at_end(struct directory *d, struct log *l, uint64_t *index) {
 
                 if (!p)
                         continue;
-                s->from_offset = partition_stable_offset(p);
+                s->first_end = partition_stable_offset(p);
+                if (l->state->transactions.n_open_writers == 0)
+                        continue;
+                s->from_offset = s->first_end;
                 if (s->from_offset == p->next_offset)
                         continue;
                 if (offline_log_find_offset(l->log, s->id, s->from_offset, &at) < 0)

@@ -26,7 +26,7 @@ setup_file() {
         tiered events jobs keyed atomic away
         tiered wide --partitions 8
         seq 0 99 | drmq-send events
-        drmqctl cold flush --wait
+        drmqctl cold flush --wait >/dev/null
         seq 100 199 | drmq-send events -z zstd
         date -u +%FT%T.%3NZ >between
         wait_until sh -c "[ \$(date -u +%FT%T.%3NZ) != $(cat between) ]"
@@ -42,9 +42,9 @@ setup_file() {
         open_transaction atomic
         end_transaction
         sqs CreateQueue '{"QueueName": "queue"}'
-        drmqctl topics alter queue --local-retention 1d >/dev/null
+        drmqctl topics alter queue --cleanup delete --local-retention 1d >/dev/null
         sqs SendMessage "{\"QueueUrl\": \"$url/000000000000/queue\", \"MessageBody\": \"old\"}"
-        drmqctl cold flush --wait
+        drmqctl cold flush --wait >/dev/null
         seq 300 309 | drmq-send events
 }
 
@@ -155,7 +155,10 @@ teardown() {
         expect 1
         says 'offsets 0 to 299 are in cold storage'
         prints "$(seq 300 309)"
-        recv --dir "$data" events -e --from 305 | is "$(seq 305 309 | xargs)"
+        run_timeout drmq-recv --dir "$data" events -e --from 305
+        expect 0
+        prints "$(seq 305 309)"
+        recv --dir "$data" events -e --from end
         run_timeout drmq-recv --dir "$data" events -e --from "$(cat "$BATS_FILE_TMPDIR/between")"
         expect 1
 
@@ -187,7 +190,7 @@ teardown() {
         tiered big
         head -c 9000000 /dev/urandom | base64 -w 9999 >sent
         drmq-send big <sent
-        drmqctl cold flush --wait
+        drmqctl cold flush --wait >/dev/null
         echo recent | tee -a sent | drmq-send big
 
         cluster_kill 3
