@@ -30,7 +30,7 @@ void copy_reset(struct copy *c) {
         c->result = pack_unref(c->result);
         c->n_firsts = mem_free(c->n_firsts);
         c->n_extents = c->n_firsts_allocated = 0;
-        c->n_bytes = c->n_rows = c->last_partition = 0;
+        c->n_bytes = c->n_rows = c->last_partition = c->last_index = 0;
         c->is_in_range = false;
 }
 
@@ -68,6 +68,7 @@ add_row(struct copy *c, struct copy_range *g, const struct pack_row *row, const 
 
         c->n_bytes += row->n_bytes + PACK_ROW_BYTES;
         c->n_rows++;
+        c->last_index = MAX(c->last_index, row->index);
         g->reached = row->next_offset;
         return GO_ON;
 }
@@ -92,7 +93,9 @@ static int
 on_unreadable(struct copy *c, struct copy_range *g, int error, uint64_t first, uint64_t end) {
         const bool is_corrupt = error == -EILSEQ || error == -EBADMSG;
 
-        if (!g->source && is_corrupt) {
+        if (!g->source) {
+                if (!is_corrupt)
+                        return error;
                 g->reached = MAX(g->reached, first);
                 return get_stuck(g);
         }
@@ -233,6 +236,5 @@ int copy_step(struct copy *c, uint64_t *io_bytes) {
                 }
         }
 
-        /* An object has no range of entries. */
-        return r < 0 ? r : pack_writer_finish(c->writer, 0, 0, &c->result);
+        return r < 0 ? r : pack_writer_finish(c->writer, 0, c->last_index, &c->result);
 }

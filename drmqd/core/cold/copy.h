@@ -53,7 +53,7 @@ struct copy {
         size_t next_cursor;
         struct pack_extent extent;
         bool is_in_range;
-        uint64_t n_bytes, n_rows, last_partition;
+        uint64_t n_bytes, n_rows, last_partition, last_index;
         uint32_t *n_firsts; /* cold_extent.n_first for each extent */
         size_t n_extents, n_firsts_allocated;
 };
