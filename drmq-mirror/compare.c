@@ -76,7 +76,7 @@ digest_of(const struct source_batch *b, const struct record *r, bool is_source) 
                 .is_source = is_source,
         };
 
-        for (size_t i = 0; i < r->key_size; i++)
+        for (size_t i = 0; r->key && i < r->key_size; i++)
                 d.key_hash = (d.key_hash ^ r->key[i]) * UINT64_C(1099511628211);
         d.crc = crc32c(d.crc, &d.key_hash, sizeof(d.key_hash));
         d.crc = r->value ? crc32c(d.crc, r->value, r->value_size) : d.crc;

@@ -40,6 +40,7 @@ struct lane {
         struct list pairs, chunks;
         size_t n_bytes;
         bool is_paused;
+        bool is_isolating; /* a request was rejected as a whole, so each has only one topic for now */
         struct call call;
         struct io_timer retry;
         bool is_retrying; /* the first chunk has been sent, and must not change */
@@ -68,19 +69,23 @@ static void lane_update(struct lane *l) {
                 mirror_want(m, p->source, !is_full && !p->is_rewinding);
 }
 
-static struct chunk *lane_room(struct lane *l, bool is_start, size_t n_bytes) {
+static struct chunk *lane_room(const struct pair *p, bool is_start, size_t n_bytes) {
+        struct lane *l = p->lane;
         struct chunk *c = list_last(&l->chunks, struct chunk, link);
         const bool is_sent =
                 c && c->link.prev == &l->chunks && (call_is_pending(&l->call) || l->is_retrying);
 
         if (!c || is_sent || c->is_start != is_start || c->n == MIRROR_ROWS_MAX ||
+            (l->is_isolating && c->pairs[0]->topic != p->topic) ||
             c->body.size + n_bytes > c->body.buf->capacity) {
                 c = new0(struct chunk, 1);
                 if (!c)
                         return NULL;
+                assert(l->chunks.prev);
                 list_append(&l->chunks, &c->link);
                 c->is_start = is_start;
-                c->body.buf = buf_new(is_start ? 0 : MAX(n_bytes, CHUNK_BYTES));
+                c->body.buf =
+                        buf_new(is_start || l->is_isolating ? n_bytes : MAX(n_bytes, CHUNK_BYTES));
         }
         if (c->body.buf && grow(c->rows, c->n_rows_allocated, c->n + 1) &&
             grow(c->pairs, c->n_pairs_allocated, c->n + 1))
@@ -95,7 +100,7 @@ static bool
 enqueue(struct pair *p, const struct source_batch *batch, int64_t offset, bool is_start) {
         static const struct source_batch none;
         const struct source_batch *b = batch ?: &none;
-        struct chunk *c = lane_room(p->lane, is_start, b->view.size);
+        struct chunk *c = lane_room(p, is_start, b->view.size);
 
         if (!c) {
                 pair_halt(p, PAIR_UNVERIFIED);
@@ -243,6 +248,18 @@ static void lane_complete(struct lane *l, const struct mirror_result *results) {
         lane_update(l);
 }
 
+/* Stops the topic of a rejected request. If it had several, the next requests find the one to blame. */
+static void lane_reject(struct lane *l, const char *text) {
+        const struct chunk *c = list_first(&l->chunks, struct chunk, link);
+        struct mirrored *t = c->pairs[0]->topic;
+
+        l->is_isolating = false;
+        for (size_t i = 1; i < c->n; i++)
+                l->is_isolating = l->is_isolating || c->pairs[i]->topic != t;
+        if (!l->is_isolating && t->phase == TOPIC_ACTIVE)
+                topic_stop(t, "the target rejects its messages: %s", text);
+}
+
 static void lane_retry(struct lane *l) {
         l->is_retrying = true;
         (void) io_timer_set(
@@ -259,9 +276,16 @@ static void on_appended(
                 r = -EPROTO;
                 text = "invalid response from the node";
         }
+        if (r < 0 && c->code != DRMQ_ERROR_NONE) {
+                /* A deleted topic is left to the main loop. */
+                if (c->code != DRMQ_ERROR_UNKNOWN_PARTITION)
+                        lane_reject(l, text);
+                l->mirror->needs_refresh = true;
+                lane_complete(l, /* results= */ NULL);
+                return;
+        }
         if (r < 0 && !streq(l->problem, text))
-                log_warning("Cannot append to shard %" PRIu64
-                            " of the target, and keeps trying: %s",
+                log_warning("Cannot append to shard %" PRIu64 " of the target; retrying: %s",
                             l->shard,
                             text);
         else if (r >= 0 && l->problem[0])
@@ -270,13 +294,8 @@ static void on_appended(
 
         if (r >= 0)
                 lane_complete(l, (const struct mirror_result *) c->table.data);
-        else if (c->code == DRMQ_ERROR_NONE)
+        else
                 lane_retry(l);
-        else {
-                /* One topic may be the cause, so its rows must not block the lane. */
-                l->mirror->needs_refresh = true;
-                lane_complete(l, /* results= */ NULL);
-        }
 }
 
 static void lane_send(struct lane *l) {

@@ -228,7 +228,9 @@ int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n) {
                 _cleanup_(message_freep) Drmq__Proto__MirrorPartition *source = NULL,
                                                                       *target = NULL;
 
-                r = r ?: unpack(&p->groups, &source) ?: unpack(&p->target_groups, &target);
+                if (r >= 0 &&
+                    (unpack(&p->groups, &source) < 0 || unpack(&p->target_groups, &target) < 0))
+                        r = -ENOMEM;
                 for (size_t i = 0; r >= 0 && i < source->n_group; i++)
                         *ret_n += compare_group(p, source->group[i], target, is_final);
         }

@@ -308,6 +308,7 @@ static int open_source(void) {
         if (r < 0)
                 return options_exit_code(r);
 
+        assert(mirror.source);
         mirror_attach(&mirror, mirror.source);
         r = mirror.source->ops->refresh_topics(mirror.source);
         if (r < 0)
@@ -372,6 +373,7 @@ static int run(void) {
         r = topics_refresh(&mirror);
         if (r < 0)
                 return exit_code_of(log_error_errno(r, "%s", mirror_error(&mirror, r)));
+        assert(mirror.source && mirror.target);
         if (streq(mirror.source->cluster_id, mirror.target->cluster_id)) {
                 log_error("%s is the target cluster itself; name the target with -b", arg_from);
                 return EXIT_USAGE;

@@ -20,6 +20,7 @@ struct native_shard {
         struct call fetch;
         struct slice wants;
         struct io_timer retry;
+        int error; /* of the last fetch */
         /* The connection of the last response. */
         const struct session *session;
         uint64_t n_connections;
@@ -229,6 +230,10 @@ static void shard_retry(struct native_shard *shard) {
                 shard->native->client->io, &shard->retry, now_monotonic_usec() + RETRY_USEC);
 }
 
+static bool is_fetched(const struct native_partition *p) {
+        return p->base.is_wanted && !p->base.topic->problem;
+}
+
 static void shard_fetch(struct native_shard *shard) {
         Drmq__Proto__FetchRequest q = DRMQ__PROTO__FETCH_REQUEST__INIT;
         const struct source *s = &shard->native->base;
@@ -238,7 +243,7 @@ static void shard_fetch(struct native_shard *shard) {
         if (call_is_pending(&shard->fetch))
                 return;
         LIST_FOREACH(&shard->partitions, p, struct native_partition, link)
-                n += p->base.is_wanted;
+                n += is_fetched(p);
         if (n == 0)
                 return;
         slice_done(&shard->wants);
@@ -251,8 +256,7 @@ static void shard_fetch(struct native_shard *shard) {
         wants = (struct fetch_want *) shard->wants.buf->data;
         n = 0;
         LIST_FOREACH(&shard->partitions, p, struct native_partition, link) {
-                p->asked_offset =
-                        p->base.is_wanted && n < FETCH_PARTITIONS_MAX ? p->base.offset : -1;
+                p->asked_offset = is_fetched(p) && n < FETCH_PARTITIONS_MAX ? p->base.offset : -1;
                 if (p->asked_offset >= 0)
                         wants[n++] = (struct fetch_want){
                                 .partition_id = le64_of(p->id),
@@ -287,7 +291,11 @@ static void on_fetched(
 
         if (r < 0) {
                 /* A denied partition fails the whole request. refresh_topics() finds out which one it is. */
-                log_debug("Cannot fetch from shard %" PRIu64 ": %s", shard->number, text);
+                if (shard->error != r)
+                        log_warning("Cannot fetch from shard %" PRIu64 "; retrying: %s",
+                                    shard->number,
+                                    text);
+                shard->error = r;
                 shard_retry(shard);
                 return;
         }
@@ -296,6 +304,7 @@ static void on_fetched(
                                shard->n_connections != session_n_connections(c->session)))
                 LIST_FOREACH(&shard->partitions, p, struct native_partition, link)
                         p->is_stale = true;
+        shard->error = 0;
         shard->session = c->session;
         shard->n_connections = session_n_connections(c->session);
 
@@ -394,6 +403,7 @@ static int refresh_topics(struct source *s) {
                     take_topic(s, m->topic[i]) < 0)
                         return no_memory(s);
         source_topics_sweep(s);
+        wake(s); /* a topic may have become readable again */
         return 0;
 }
 

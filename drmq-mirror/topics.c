@@ -244,6 +244,8 @@ int topic_link(struct mirrored *t) {
 /* ---- Creating and altering ---- */
 
 static void describe_source(const struct mirrored *t, Drmq__Proto__MirrorSource *ret) {
+        assert(t->source);
+
         drmq__proto__mirror_source__init(ret);
         ret->label = (char *) t->mirror->label;
         ret->cluster_id = id_text(t->mirror->source->cluster_id);

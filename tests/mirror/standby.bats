@@ -17,6 +17,10 @@ setup() { cd "$BATS_TEST_TMPDIR"; }
 teardown() {
         stop_followers
         [ ! -e "$(drmqd_dir old)/pid" ] || stop_drmqd old
+        if mountpoint -q "$(drmqd_dir small)"; then
+                stop_drmqd small KILL
+                umount "$(drmqd_dir small)"
+        fi
 }
 
 # step N: runs the Nth shell block of the guide.
@@ -79,19 +83,32 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         expect 0
         mirror --check
         expect 0
+
+        a drmq-send "$topic" more
+        a drmq-send "$topic-free" more
+        a drmqctl acl allow out read --topic "$topic-free"
+        b drmqctl acl allow in read,write,manage --topic "$topic-free"
+        b drmqctl acl revoke in write --topic "$topic"
+        A=$from B=$target mirror "${options[@]}"
+        expect 7
+        says "$topic stopped: the target rejects its messages"
+        is_copied "$topic-free"
 }
 
 @test "the mirror waits while the target's disk is full" {
+        local B=unix:$BATS_FILE_TMPDIR/small/socket disk=$BATS_FILE_TMPDIR/small
+
+        mkdir "$disk"
+        mount -t tmpfs -o size=64M none "$disk" || skip "it takes root to mount a file system"
+        start_drmqd_as small --set log.segment_size=1M --set log.reserve=4M
         a drmq-send "$topic" 1
         follow
         patience=30 wait_until is_copied
-        stop_drmqd b
-        start_drmqd_as b --set log.reserve=1T
-        a drmq-send "$topic" 2
-        patience=40 wait_until grep -qiE 'Cannot append.*(disk|space)' log
-        stop_drmqd b
-        start_drmqd_as b
-        patience=30 wait_until is_copied
+        run ! dd if=/dev/zero of="$disk/filler" bs=1M
+        seq -f '%0100000g' 50 | a drmq-send "$topic"
+        patience=60 wait_until grep -qiE 'Cannot append.*(disk|space)' log
+        rm "$disk/filler"
+        patience=60 wait_until is_copied
 }
 
 @test "a released broker can be the source, and is refused as the target" {
