@@ -82,6 +82,22 @@ static bool has_same_done(struct group *g, const struct mirror_group *want) {
         return n == offsets_count(&g->done, g->first_offset, g->next_offset);
 }
 
+/* Whether the group has finished a message at or after @offset that the source's group has not. */
+static bool has_other_done(struct group *g, const struct mirror_group *want, uint64_t offset) {
+        uint64_t n_common = 0;
+
+        if (offset >= g->next_offset)
+                return false;
+        for (size_t i = 0; i + 1 < want->n_done; i += 2) {
+                const uint64_t first = MAX(want->done[i], offset),
+                               end = MIN(want->done[i + 1], g->next_offset);
+
+                if (first < end)
+                        n_common += offsets_count(&g->done, first, end - 1);
+        }
+        return n_common < offsets_count(&g->done, offset, g->next_offset - 1);
+}
+
 static enum mirror_verdict
 judge_leases(struct group *g, const struct mirror_group *want, uint64_t offset) {
         offset = MAX(offset, g->partition->first_offset);
@@ -91,9 +107,8 @@ judge_leases(struct group *g, const struct mirror_group *want, uint64_t offset) 
                 return MIRROR_GROUP_SAME;
         if (g->flags & GROUP_MIRRORED)
                 return MIRROR_GROUP_CHANGES;
-        return offset < g->first_offset || offsets_next(&g->done, offset) != UINT64_MAX
-                       ? MIRROR_GROUP_AHEAD
-                       : MIRROR_GROUP_CHANGES;
+        return offset < g->first_offset || has_other_done(g, want, offset) ? MIRROR_GROUP_AHEAD
+                                                                           : MIRROR_GROUP_CHANGES;
 }
 
 enum mirror_verdict
@@ -161,8 +176,10 @@ static int set_gate(struct state *s, uint64_t id, enum mirror_gate gate) {
         struct partition *p;
         const int r = state_get_partition(s, id, &p);
 
-        if (r >= 0 && (gate != GATE_NONE || p->mirror_gate == GATE_NONE))
+        if (r >= 0 && (gate != GATE_NONE || p->mirror_gate == GATE_NONE)) {
                 p->mirror_gate = gate != GATE_NONE ? gate : GATE_MIRROR;
+                policies_touch(s, p); /* acknowledged messages may now be deleted */
+        }
         return r;
 }
 

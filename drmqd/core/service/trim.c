@@ -309,6 +309,24 @@ static enum step step_size_measured(struct trim *t,
 
 /* ---- Acknowledged messages ---- */
 
+/* On a mirror, a reader must follow the source. Otherwise, local readers could delete what the source's groups still
+ * need. */
+static bool deletes_acked(const struct state *state, const struct partition *p) {
+        if (p->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED)
+                return false;
+        if (p->mirror_gate != GATE_MIRROR)
+                return true;
+        for (struct group *g = groups_first_of(&state->groups, p); g; g = group_next_of(g))
+                if (g->flags & GROUP_MIRRORED)
+                        return true;
+        for (struct map_node *n = state_position_from(state, p->id, "");
+             n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id;
+             n = map_next(n))
+                if (CONTAINER_OF(n, struct position, by_key)->is_mirrored)
+                        return true;
+        return false;
+}
+
 /* Whether logging the range would delete something. */
 static bool range_is_useful(const struct partition *p, struct offset_range r) {
         const struct offset_range *dead;
@@ -352,7 +370,7 @@ static enum step step_acked(struct trim *t,
         uint64_t offset = task->notes->scan_offset;
         size_t n;
 
-        if (p->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED)
+        if (!deletes_acked(t->shard->state, p))
                 return STEP_DONE;
         if (policy_reset_offsets(t->broker, t->shard, p->id) != 0) {
                 retry_later(task);
@@ -385,8 +403,8 @@ static enum step step_acked(struct trim *t,
 bool trim_is_due(const struct state *state, const struct partition *p) {
         struct offset_range r;
 
-        return excess_bytes(p) > 0 || (p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
-                                       partition_next_acked(state, p, p->first_offset, &r));
+        return excess_bytes(p) > 0 ||
+               (deletes_acked(state, p) && partition_next_acked(state, p, p->first_offset, &r));
 }
 
 static enum step

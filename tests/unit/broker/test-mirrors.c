@@ -701,6 +701,18 @@ static uint64_t join_and_fetch(void) {
         return bits;
 }
 
+static void leave(void) {
+        ASSERT_EQ(access_call(&client,
+                              FRAME_GROUP_LEAVE,
+                              REQUEST(GroupLeave,
+                                      group_leave,
+                                      .group = "g",
+                                      .member = 5,
+                                      .n_partition_id = 1,
+                                      .partition_id = (uint64_t[]){ 1 })),
+                  DRMQ_ERROR_NONE);
+}
+
 TEST(a_lease_group_gets_only_what_was_unfinished_at_the_source) {
         _cleanup_(message_freep) Drmq__Proto__MirrorReadResponse *read = NULL;
         uint64_t index;
@@ -745,16 +757,69 @@ TEST(a_lease_group_gets_only_what_was_unfinished_at_the_source) {
                   1 << 1 | 1 << 4 | 1 << 6 | 1 << 10 | 1 << 11);
         ASSERT_EQ(sync_group(GROUP(.has_leases = true, .offset = 11)), RESULT(ACTIVE));
         ASSERT_EQ(groups_find(&data()->groups, 1, "g")->n_expired, 0);
-        ASSERT_EQ(access_call(&client,
-                              FRAME_GROUP_LEAVE,
-                              REQUEST(GroupLeave,
-                                      group_leave,
-                                      .group = "g",
-                                      .member = 5,
-                                      .n_partition_id = 1,
-                                      .partition_id = (uint64_t[]){ 1 })),
-                  DRMQ_ERROR_NONE);
+        leave();
         ASSERT_EQ(sync_group(GROUP(.has_leases = true, .offset = 0)), RESULT(AHEAD));
+        tear_down();
+}
+
+/* Acknowledges a message that join_and_fetch() has leased. */
+static void acknowledge(uint64_t offset) {
+        const struct group *g = groups_find(&data()->groups, 1, "g");
+        struct settle_row row = { .partition_id = le64_of(1),
+                                  .group_id = le64_of(g->id),
+                                  .first_offset = le64_of(offset),
+                                  .last_offset = le64_of(offset),
+                                  .n_resets = le32_of(g->n_resets),
+                                  .delivery = le32_of(1),
+                                  .kind = SETTLE_ACK };
+
+        broker_reply_free(broker_client_wait(&client,
+                                             broker_client_send(&client,
+                                                                FRAME_GROUP_SETTLE,
+                                                                REQUEST(GroupSettle, group_settle),
+                                                                &row,
+                                                                sizeof(row),
+                                                                NULL,
+                                                                0)));
+}
+
+/* After a fail back, the group is this cluster's own, and may have finished messages out of order. */
+TEST(a_lease_group_follows_a_source_that_has_finished_all_that_it_has) {
+        set_up();
+        append(0, 0, plain(6), 6);
+        ASSERT_EQ(join_and_fetch(), 0x3f);
+        acknowledge(2);
+        leave();
+
+        ASSERT_EQ(sync_group(GROUP(.has_leases = true, .n_done = 2, .done = (uint64_t[]){ 3, 5 })),
+                  RESULT(AHEAD));
+        ASSERT_EQ(sync_group(GROUP(.has_leases = true, .n_done = 2, .done = (uint64_t[]){ 2, 5 })),
+                  RESULT(SET));
+        ASSERT_EQ(join_and_fetch(), 1 << 0 | 1 << 1 | 1 << 5);
+        tear_down();
+}
+
+TEST(readers_of_a_mirror_delete_nothing_that_the_source_still_needs) {
+        set_up_with(
+                PROTO(TopicSetting, topic_setting, .tag = POLICY_CLEANUP, .value = CLEANUP_ACKED));
+        append(0, 0, plain(4), 4);
+        ASSERT_EQ(broker_client_commit(&client, "local", 1, 4), DRMQ_ERROR_NONE);
+        broker_fixture_run(&node, 30 * USEC_PER_SEC);
+        ASSERT_EQ(partition()->first_offset, 0);
+
+        ASSERT_EQ(sync_group(GROUP(.has_leases = true, .offset = 1)), RESULT(SET));
+        broker_fixture_run(&node, 30 * USEC_PER_SEC);
+        ASSERT_EQ(partition()->first_offset, 1);
+
+        /* The group has moved here, so what it finishes is deleted after the promotion. */
+        ASSERT_EQ(join_and_fetch(), 0xe);
+        acknowledge(1);
+        leave();
+        broker_fixture_run(&node, 30 * USEC_PER_SEC);
+        ASSERT_EQ(partition()->first_offset, 1);
+        promote();
+        broker_fixture_run(&node, 90 * USEC_PER_SEC);
+        ASSERT_EQ(partition()->first_offset, 2);
         tear_down();
 }
 
