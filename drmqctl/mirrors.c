@@ -10,6 +10,8 @@
 #include "state/dead-letter.h"
 
 #define PROMOTE_WAIT_USEC (10 * USEC_PER_SEC)
+/* The limit of drmq_mirrors_promote(). */
+#define PROMOTE_TOPICS_MAX 1000u
 
 int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
@@ -121,34 +123,15 @@ static int select_topics(drmq_client *client, char **args, size_t n_args, struct
         return r;
 }
 
-int mirrors_promote(char **args, size_t n_args, void *userdata) {
-        static const struct output_column columns[] = {
-                { "TOPIC", "topic", OUTPUT_TEXT },
-                { "PROMOTED", "promoted", OUTPUT_YES_NO },
-                { "CONFIRMED", "confirmed", OUTPUT_YES_NO },
-                { NULL, "message", OUTPUT_TEXT },
-        };
-        _cleanup_(output_freep) struct output *o = NULL;
-        _cleanup_(names_done) struct names names = {};
+/* Promotes @n topics, and adds their rows to @o. Return: 1 promoted; 0 refused; a negative errno. */
+static int promote_some(const struct view *v, char **topics, size_t n, struct output *o) {
         const struct drmq_promotion *results;
-        const struct view *v = userdata;
-        int r, is_done;
+        const int r = drmq_mirrors_promote(
+                v->client, (const char *const *) topics, n, v->force, PROMOTE_WAIT_USEC, &results);
 
-        r = select_topics(v->client, args, n_args, &names);
         if (r < 0)
-                return r;
-        is_done = drmq_mirrors_promote(v->client,
-                                       (const char *const *) names.all,
-                                       names.n,
-                                       v->force,
-                                       PROMOTE_WAIT_USEC,
-                                       &results);
-        if (is_done < 0)
-                return connect_error(v->client, is_done, "Cannot promote");
-        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
-                return log_oom();
-
-        for (const struct drmq_promotion *p = results; p < results + names.n; p++) {
+                return connect_error(v->client, r, "Cannot promote");
+        for (const struct drmq_promotion *p = results; p < results + n; p++) {
                 output_text(o, p->topic);
                 output_number(o, p->is_promoted);
                 output_number(o, p->is_complete);
@@ -158,8 +141,46 @@ int mirrors_promote(char **args, size_t n_args, void *userdata) {
                 else if (p->text[0])
                         log_error("Cannot promote topic %s. %s", p->topic, p->text);
         }
-        if (!is_done && names.n > 1)
+        return r;
+}
+
+int mirrors_promote(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "PROMOTED", "promoted", OUTPUT_YES_NO },
+                { "CONFIRMED", "confirmed", OUTPUT_YES_NO },
+                { NULL, "message", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        _cleanup_(names_done) struct names names = {};
+        const struct view *v = userdata;
+        size_t n_done = 0;
+        int r;
+
+        r = select_topics(v->client, args, n_args, &names);
+        if (r < 0)
+                return r;
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+
+        while (n_done < names.n) {
+                const size_t n = MIN(names.n - n_done, (size_t) PROMOTE_TOPICS_MAX);
+
+                r = promote_some(v, names.all + n_done, n, o);
+                if (r <= 0)
+                        break;
+                n_done += n;
+        }
+        if (n_done == names.n)
+                return view_show(v, o);
+
+        if (n_done > 0)
+                log_error("Only %zu of %zu topics were promoted; see drmqctl mirrors list",
+                          n_done,
+                          names.n);
+        else if (r == 0 && names.n > 1)
                 log_error("No topic was promoted");
-        r = is_done || v->form == OUTPUT_JSON ? view_show(v, o) : 0;
-        return r < 0 || is_done ? r : EXIT_FAILED;
+        if (r == 0 && v->form == OUTPUT_JSON)
+                r = view_show(v, o);
+        return r < 0 ? r : EXIT_FAILED;
 }

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes for mirrored topics. */
+#include "base/alloc.h"
+#include "dlq/letters.h"
 #include "drmq-gateway/server/areas.h"
 
 #define PROMOTE_WAIT_USEC (10 * USEC_PER_SEC)
@@ -45,26 +47,80 @@ static int list_mirrors(struct http_request *q, drmq_client *c) {
         return http_reply_writer(q, 200, "application/json", &w);
 }
 
+/* A topic, followed by its dead-letter topics that are mirrors. */
+struct family {
+        char **names;
+        size_t n;
+};
+
+static void family_done(struct family *f) {
+        while (f->n > 0)
+                mem_free(f->names[--f->n]);
+        mem_free((void *) f->names);
+}
+
+static int family_add(struct family *f, const char *name) {
+        f->names[f->n] = mem_strdup(name);
+        return f->names[f->n++] ? 0 : -ENOMEM;
+}
+
+static int family_find(drmq_client *c, const char *topic, struct family *ret) {
+        const struct drmq_mirror *all;
+        size_t n;
+        int r = drmq_mirrors_list(c, &all, &n);
+
+        if (r < 0)
+                return r;
+        ret->names = new (char *, n + 1);
+        r = ret->names ? family_add(ret, topic) : -ENOMEM;
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                _cleanup_(dead_topic_done) struct dead_topic t = {};
+
+                r = dead_topic_init(&t, all[i].topic);
+                if (r == -EINVAL)
+                        r = 0;
+                else if (r >= 0 && streq(t.topic, topic) && !streq(all[i].state, "promoted"))
+                        r = family_add(ret, all[i].topic);
+        }
+        return r;
+}
+
 static int promote_mirror(struct http_request *q, drmq_client *c) {
-        const char *topic = http_param(q, "topic");
-        const struct drmq_promotion *p;
+        _cleanup_(family_done) struct family f = {};
+        _cleanup_(mem_freep) char *text = NULL;
+        const struct drmq_promotion *results, *p;
         bool force = false;
         int r;
 
         if (http_json(q, "force") < 0 || http_json_bool(q, "force", &force) < 0)
                 return -EINVAL;
-        r = drmq_mirrors_promote(c, &topic, 1, force, PROMOTE_WAIT_USEC, &p);
-        if (r <= 0)
-                return r < 0 ? r : http_fail(q, 409, "%s.", p->text);
+        r = family_find(c, http_param(q, "topic"), &f);
+        if (r >= 0)
+                r = drmq_mirrors_promote(
+                        c, (const char *const *) f.names, f.n, force, PROMOTE_WAIT_USEC, &results);
+        if (r < 0)
+                return r;
+
+        /* The response describes the first topic that still had to be confirmed, and was not. */
+        p = results;
+        for (size_t i = f.n - 1; i > 0; i--)
+                if (!results[i].is_complete &&
+                    (results[0].is_complete || (r == 0 && results[0].is_promoted)))
+                        p = results + i;
+        text = p == results ? mem_strdup(p->text) : mem_asprintf("Topic %s: %s", p->topic, p->text);
+        if (!text)
+                return -ENOMEM;
+        if (r == 0)
+                return http_fail(q, 409, "%s.", text);
         return http_reply_json(q,
                                200,
                                json_pack("{ss sb ss?}",
                                          "topic",
-                                         p->topic,
+                                         results[0].topic,
                                          "confirmed",
                                          p->is_complete,
                                          "message",
-                                         p->text[0] ? p->text : NULL));
+                                         text[0] ? text : NULL));
 }
 
 static const struct route routes[] = {

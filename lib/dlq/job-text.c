@@ -92,7 +92,8 @@ const char *job_outcome_text(const char *outcome) {
                   "no dead letter of the group has this id; a job that was retried has a new one" },
                 { "unreadable",
                   "the dead letter is corrupt, or holds a batch that cannot be decoded" },
-                { "no-partition", "its topic was re-created on other shards; use dlq redrive" },
+                { "no-partition",
+                  "its topic was re-created or mirrored on other shards; use dlq redrive" },
                 { "limit",
                   "the shard has too many cancelled, advanced or retried jobs; purge old messages" },
         };

@@ -15,10 +15,13 @@ teardown_file() { stop_gateway && stop_drmqd; }
         http POST /topics/orders/produce -d '{"value":"x"}'
         problem 409 'drmqctl mirrors promote orders'
 
+        perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" "$(drmqd_dir)/socket" dlq.workers.orders create
         http POST /mirrors/orders/promote
         problem 409 'drmq-mirror exited'
         http POST /mirrors/orders/promote -d '{"force":true}'
         replies 200 '(.confirmed | not) and (.message | test("7 offsets"))'
         http POST /topics/orders/produce -d '{"value":"x"}'
         replies 200 '.offset == 105'
+        http GET /mirrors
+        replies 200 '[.mirrors[].state] == ["promoted", "promoted"]'
 }

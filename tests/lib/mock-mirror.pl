@@ -4,6 +4,7 @@
 # mock-mirror.pl SOCKET TOPIC STEP... — acts as drmq-mirror for a topic with one partition. The steps are:
 #
 #     create    creates the topic, and copies "a" at offset 100, "b" at 103, a gap up to 105, and two groups at 103
+#     empty=N   creates the empty topics TOPIC-1 to TOPIC-N
 #     exit=LAG  reports that lag, as a mirror that exits
 #     run=LAG   reports that lag until the topic is promoted
 use strict;
@@ -74,8 +75,16 @@ sub append {
         return;
 }
 
+sub create_topics {
+        my @names = @_;
+        my $source = string(8, string(1, 'far:9092') . string(2, 'c') . string(3, 't'));
+
+        call(CREATE, join '', map { string(1, string(1, $_) . number(2, 1) . $source) } splice @names, 0, 500) while @names;
+        return;
+}
+
 sub create {
-        call(CREATE, string(1, string(1, $topic) . number(2, 1) . string(8, string(1, 'far:9092') . string(2, 'c') . string(3, 't'))));
+        create_topics($topic);
         my $id = decode(call(MIRRORS, string(1, $topic))->{2})->{7};
 
         append($id, @$_) for [ 1, 0, 100, '' ], [ 0, 100, 100, 'a' ], [ 0, 101, 103, 'b' ], [ 0, 104, 105, '' ];
@@ -95,12 +104,13 @@ alarm 120;
 print $socket "DRMQ\x01\x01\x00\x00";
 take(8);
 for (@steps) {
-        my ($step, $lag) = split /=/;
+        my ($step, $n) = split /=/;
 
         create() if $step eq 'create';
-        report($lag, 1) if $step eq 'exit';
+        create_topics(map { "$topic-$_" } 1 .. $n) if $step eq 'empty';
+        report($n, 1) if $step eq 'exit';
         next if $step ne 'run';
-        for (my $mirror = report($lag, 0); $mirror->{2} == MIRRORING; $mirror = report($lag, 0, $mirror->{10})) {
+        for (my $mirror = report($n, 0); $mirror->{2} == MIRRORING; $mirror = report($n, 0, $mirror->{10})) {
                 select undef, undef, undef, 0.2;
         }
 }

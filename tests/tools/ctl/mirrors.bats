@@ -51,3 +51,9 @@ has() { drmqctl mirrors list --json | jq -se --arg t "$1" "any(.topic == \$t and
         run -1 drmqctl mirrors promote missing
         [[ $output == *'does not exist'* ]]
 }
+
+@test "a pattern promotes more topics than one request can name" {
+        "${mock[@]}" "$topic" empty=1001
+        drmqctl mirrors promote "$topic-*" --force --json 2>/dev/null | jq -se 'length == 1001 and all(.promoted)'
+        drmq-send "$topic-999" x
+}
