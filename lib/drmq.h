@@ -1255,7 +1255,7 @@ struct drmq_event {
         uint64_t number; /* dense */
         int64_t time_ms;
         const char *kind; /* "leader", "no-leader", "member-added", "member-removed", "node-up",
-                             "node-down", "lag", "caught-up" */
+                             "node-down", "node-left", "lag", "caught-up" */
         bool has_shard;
         uint64_t shard;
         uint64_t node_id; /* of whom it tells; 0: nobody */

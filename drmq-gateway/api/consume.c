@@ -294,7 +294,7 @@ parse_offset(struct reader *d, const char *text, enum drmq_from *ret_from, int64
                 return http_fail(
                         d->request,
                         400,
-                        "\"offset\" must be an offset, \"beginning\", \"end\", or -N for the last N messages.");
+                        "\"offset\" must be an offset, \"beginning\", \"end\", or -N for the last N offsets.");
         else if (*ret_value < 0) {
                 *ret_from = DRMQ_FROM_LAST;
                 *ret_value = -*ret_value;
@@ -304,20 +304,6 @@ parse_offset(struct reader *d, const char *text, enum drmq_from *ret_from, int64
                         400,
                         "An offset belongs to one partition. For a whole topic, use offset=beginning, offset=end, offset=-N, \"since\" or \"cursor\".");
         return 0;
-}
-
-static int parse_since(struct http_request *q, const char *text, int64_t *ret_ms) {
-        /* A smaller number is probably seconds. */
-        const int64_t ms_min = INT64_C(100000000000);
-
-        if (parse_int64(text, ret_ms) >= 0
-                    ? *ret_ms == 0 || *ret_ms >= ms_min
-                    : parse_time_ms(text, now_wall_ms(), ret_ms) >= 0 && *ret_ms >= 0)
-                return 0;
-        return http_fail(
-                q,
-                400,
-                "\"since\" must be milliseconds since 1970, or a time such as 2026-11-20T10:00:00Z or -1h. In a URL, write + as %%2B.");
 }
 
 /* Last-Event-ID or a cursor. Partitions that the cursor does not know are read from their beginning. */
@@ -355,7 +341,7 @@ static int parse_start(struct reader *d, enum drmq_from *ret_from, int64_t *ret_
                 return parse_resumption(d, resume, ret_from, ret_value);
         *ret_from = DRMQ_FROM_TIME;
         if (since)
-                return parse_since(q, since, ret_value);
+                return http_query_time(q, "since", ret_value);
         return parse_offset(d, offset ?: is_events ? "end" : "beginning", ret_from, ret_value);
 }
 

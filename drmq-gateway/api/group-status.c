@@ -168,6 +168,7 @@ static int sum_queues(const struct drmq_groups_survey *s, json_t *rows) {
 
                 add(row, "lag", g->n_left, &r);
                 add(row, "leased", g->n_leased, &r);
+                add(row, "delayed", g->n_delayed, &r);
                 add(row, "acknowledged", g->n_acked, &r);
                 add(row, "dead", g->n_dead, &r);
                 set(row, "members", number(MAX(get(row, "members"), g->n_members_all)), &r);
@@ -244,7 +245,7 @@ static int sum_survey(drmq_client *c, struct listing *l) {
 }
 
 static int complete_row(drmq_client *c, const struct listing *l, json_t *row) {
-        static const char *const sums[] = { "lag", "leased", "acknowledged", "dead" };
+        static const char *const sums[] = { "lag", "leased", "delayed", "acknowledged", "dead" };
         const char *group = json_string_value(json_object_get(row, "group"));
         const char *topic = json_string_value(json_object_get(row, "topic"));
         json_t *numbers = json_object_get(json_object_get(l->uncommitted, group), topic), *value;

@@ -84,7 +84,18 @@ static void put_bytes(struct writer *w, const char *name, const void *p, size_t 
         }
 }
 
-void message_put_fields(struct writer *w, const drmq_message *m) {
+/* Returns how many of the @n bytes to keep, without splitting a character of UTF-8. */
+static size_t cut_at(const uint8_t *p, size_t n, size_t n_max) {
+        size_t end = n_max;
+
+        if (n <= n_max)
+                return n;
+        while (end > 0 && n_max - end < 3 && (p[end] & 0xc0) == 0x80)
+                end--;
+        return end;
+}
+
+static void put_fields(struct writer *w, const drmq_message *m, size_t value_max) {
         const char *topic = drmq_message_topic(m);
         const void *p;
         size_t n;
@@ -100,7 +111,11 @@ void message_put_fields(struct writer *w, const drmq_message *m) {
         p = drmq_message_key(m, &n);
         put_bytes(w, "key", p, n);
         p = drmq_message_value(m, &n);
-        put_bytes(w, "value", p, n);
+        put_bytes(w, "value", p, cut_at(p, n, value_max));
+        if (n > value_max) {
+                writer_put_string(w, ",\"full_size\":");
+                writer_put_uint(w, n);
+        }
         writer_put_string(w, ",\"headers\":");
         put_headers(w, m);
         shown_print_schedule_json(w,
@@ -109,8 +124,16 @@ void message_put_fields(struct writer *w, const drmq_message *m) {
                                   drmq_message_priority(m));
 }
 
-void message_put(struct writer *w, const drmq_message *m) {
+void message_put_fields(struct writer *w, const drmq_message *m) {
+        put_fields(w, m, SIZE_MAX);
+}
+
+void message_put_preview(struct writer *w, const drmq_message *m, size_t value_max) {
         writer_put_byte(w, '{');
-        message_put_fields(w, m);
+        put_fields(w, m, value_max);
         writer_put_byte(w, '}');
+}
+
+void message_put(struct writer *w, const drmq_message *m) {
+        message_put_preview(w, m, SIZE_MAX);
 }

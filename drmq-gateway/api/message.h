@@ -19,6 +19,8 @@
 /* Writes the fields without the braces, so that the caller can add its own. */
 void message_put_fields(struct writer *w, const drmq_message *m);
 void message_put(struct writer *w, const drmq_message *m);
+/* Cuts a longer value at @value_max bytes, and adds its size as "full_size". */
+void message_put_preview(struct writer *w, const drmq_message *m, size_t value_max);
 
 /* Returns a string, null, or {"base64":"..."}. NULL: no memory. */
 json_t *bytes_to_json(const void *p, size_t n);

@@ -173,6 +173,63 @@ static int list_letters(struct http_request *q, drmq_client *c) {
         return http_reply_writer(q, 200, "application/json", &p.body);
 }
 
+/* ---- Summary ---- */
+
+/* Returns the names of the dead-letter topics that have messages. */
+static int find_dead_topics(drmq_client *c, json_t *names, bool *ret_is_complete) {
+        const struct drmq_topic_usage *all;
+        char group[TOPIC_NAME_MAX + 1];
+        size_t n = 0;
+        const int r = drmq_topics_usage(c, NULL, &all, &n);
+
+        *ret_is_complete = true;
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                *ret_is_complete = *ret_is_complete && all[i].is_complete;
+                if (all[i].n_messages > 0 && dead_letter_split(all[i].topic->name, group) &&
+                    json_array_append_new(names, json_string(all[i].topic->name)) < 0)
+                        return -ENOMEM;
+        }
+        return r;
+}
+
+static int summarize_letters(struct http_request *q, drmq_client *c) {
+        json_auto_t *names = json_array(), *rows = json_array();
+        const usec_t until_usec = now_monotonic_usec() + q->gateway->config.timeout_usec / 2;
+        bool is_complete = false;
+        int r;
+
+        r = http_query_allow(q, "");
+        if (r >= 0)
+                r = find_dead_topics(c, names, &is_complete);
+        /* Counting needs every shard, and would wait for one that is unavailable. */
+        for (size_t i = 0; r >= 0 && is_complete && i < json_array_size(names); i++) {
+                _cleanup_(dead_topic_done) struct dead_topic t = {};
+
+                r = dead_topic_init(&t, json_string_value(json_array_get(names, i)));
+                if (r >= 0)
+                        r = dead_topic_look(c, &t);
+                if (r == -ENOENT || r == -EINVAL)
+                        r = 0;
+                else if (r >= 0 && t.n_left > 0)
+                        (void) json_array_append_new(rows,
+                                                     json_pack("{ss ss sI sI}",
+                                                               "group",
+                                                               t.group,
+                                                               "topic",
+                                                               t.topic,
+                                                               "waiting",
+                                                               (json_int_t) t.n_left,
+                                                               "newest_at",
+                                                               (json_int_t) t.last_append_ms));
+                is_complete = now_monotonic_usec() < until_usec;
+        }
+        return r < 0 ? r
+                     : http_reply_json(
+                               q,
+                               200,
+                               json_pack("{sO sb}", "queues", rows, "complete", is_complete));
+}
+
 /* ---- Redrive ---- */
 
 static int redrive_some(struct redrive *d, uint64_t limit, usec_t deadline_usec, json_t *skipped) {
@@ -351,6 +408,7 @@ static int explain_message(struct http_request *q, drmq_client *c) {
 }
 
 static const struct route routes[] = {
+        { "GET", "/admin/dead-letters", .work = summarize_letters },
         { "GET", "/consumer-groups/{group}/topics/{topic}/dead-letters", .work = list_letters },
         { "POST", "/consumer-groups/{group}/topics/{topic}/dead-letters/redrive", .work = redrive },
         { "POST", "/consumer-groups/{group}/topics/{topic}/pause", .work = pause_group },

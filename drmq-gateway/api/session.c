@@ -7,9 +7,61 @@
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/caller.h"
+#include "drmq-gateway/backend/read-only.h"
 #include "drmq-gateway/server/guard.h"
 
 #define SESSION_USEC ((usec_t) SESSION_LIFETIME_MS * USEC_PER_MSEC)
+/* How long a login waits for an election before it settles for a read-only session. */
+#define ELECTION_USEC (2 * USEC_PER_SEC)
+
+static json_t *rights_json(unsigned rights) {
+        static const char *const names[] = { "read", "write", "manage" };
+        json_t *list = json_array();
+
+        for (size_t i = 0; i < ELEMENTSOF(names); i++)
+                if (rights & (1u << i))
+                        (void) json_array_append_new(list, json_string(names[i]));
+        return list;
+}
+
+static void
+add_rule(json_t *rules, enum drmq_resource resource, const char *pattern, unsigned rights) {
+        const char *kind = resource == DRMQ_RESOURCE_TOPIC   ? "topic"
+                           : resource == DRMQ_RESOURCE_GROUP ? "group"
+                                                             : "transaction";
+
+        (void) json_array_append_new(rules,
+                                     json_pack("{ss ss so}",
+                                               "resource",
+                                               kind,
+                                               "pattern",
+                                               pattern,
+                                               "rights",
+                                               rights_json(rights)));
+}
+
+/* Lists what the caller may do, including what its role implies. This invalidates @caller. */
+static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, json_t *rules) {
+        const unsigned data = DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE;
+        const bool is_admin = caller->role == DRMQ_ROLE_ADMIN;
+        const struct drmq_rule *own;
+        size_t n = 0;
+        int r;
+
+        if (caller->token_right != 0) {
+                add_rule(rules, DRMQ_RESOURCE_TOPIC, caller->token_topic, caller->token_right);
+                return 0;
+        }
+        if (is_admin || streq(caller->name, "anonymous")) {
+                for (unsigned i = DRMQ_RESOURCE_TOPIC; i <= DRMQ_RESOURCE_TRANSACTION; i++)
+                        add_rule(rules, i, "*", is_admin ? data | DRMQ_RIGHT_MANAGE : data);
+                return 0;
+        }
+        r = drmq_acl_list(c, NULL, &own, &n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                add_rule(rules, own[i].resource, own[i].pattern, own[i].rights);
+        return r == -EPERM ? 0 : r; /* the metrics token is not a user */
+}
 
 static int get_session(struct http_request *q, drmq_client *c) {
         static const struct drmq_caller_info older_node = { .name = "anonymous",
@@ -23,7 +75,7 @@ static int get_session(struct http_request *q, drmq_client *c) {
         r = drmq_caller(c, &caller);
         if (r < 0 && r != -EOPNOTSUPP)
                 return r;
-        session = json_pack("{ss ss ss sb}",
+        session = json_pack("{ss ss ss sb sb s[]}",
                             "user",
                             caller->name,
                             "role",
@@ -33,19 +85,24 @@ static int get_session(struct http_request *q, drmq_client *c) {
                             "anonymous",
                             caller->anonymous,
                             "has_session",
-                            q->has_session);
-        r = drmq_status(c, &node);
+                            q->has_session,
+                            "read_only",
+                            q->is_read_only,
+                            "rules");
+        r = list_rules(c, caller, json_object_get(session, "rules"));
+        if (r >= 0)
+                r = drmq_status(c, &node);
         if (r < 0)
                 return r;
         (void) json_object_set_new(session, "open", json_boolean(node->is_open));
         return http_reply_json(q, 200, TAKE_PTR(session));
 }
 
-static int reply_with_cookie(struct http_request *q, const char *token) {
+static int reply_with_cookie(struct http_request *q, const char *token, usec_t lifetime_usec) {
         struct MHD_Response *response =
                 MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT);
 
-        caller_set_cookie(q, response, token, token ? SESSION_USEC : 0);
+        caller_set_cookie(q, response, token, lifetime_usec);
         return http_reply_response(q, 204, response);
 }
 
@@ -59,12 +116,40 @@ static int redirect_without_slash(struct http_request *q) {
         return http_reply_response(q, 308, response);
 }
 
-static int create_token(struct http_request *q, drmq_client *c) {
-        const char *token;
-        const int r = drmq_token_create(
-                c, backend_of(q)->credential.user, SESSION_LABEL, SESSION_USEC, &token, NULL);
+/* Returns 1 if the node knows no leader of the shard that stores tokens, 0 if it does, or an error. */
+static int lacks_quorum(drmq_client *c) {
+        const struct drmq_shard_view *shards;
+        uint64_t node_id;
+        size_t n;
+        const int r = drmq_shards(c, &shards, &n, &node_id);
 
-        return r < 0 ? r : reply_with_cookie(q, token);
+        return r < 0 ? r : n > 0 && shards->shard == 0 && shards->leader == 0;
+}
+
+static int create_token(struct http_request *q, drmq_client *c) {
+        const struct credential *login = &backend_of(q)->credential;
+        _cleanup_(credential_forget) struct credential cookie = {};
+        json_auto_t *problem = NULL;
+        const char *token;
+        int r;
+
+        r = lacks_quorum(c);
+        if (r < 0)
+                return r;
+        if (r > 0)
+                (void) drmq_client_set_timeout(c, ELECTION_USEC);
+        r = drmq_token_create(c, login->user, SESSION_LABEL, SESSION_USEC, &token, NULL);
+        if (r >= 0)
+                return reply_with_cookie(q, token, SESSION_USEC);
+        if (http_is_denial(r))
+                return r;
+        problem = http_problem(http_status_of_errno(r), drmq_client_error(c));
+        (void) drmq_client_set_timeout(c, ELECTION_USEC);
+        if (lacks_quorum(c) <= 0)
+                return http_reply_problem(q, TAKE_PTR(problem));
+        r = read_only_begin(login, &cookie);
+        return r < 0 ? http_fail_errno(q, r, NULL)
+                     : reply_with_cookie(q, cookie.secret, READ_ONLY_USEC);
 }
 
 static int on_logged_in(struct http_request *q) {
@@ -95,11 +180,17 @@ static int log_in(struct http_request *q) {
 static int log_out(struct http_request *q, drmq_client *c) {
         const char *token = backend_of(q)->credential.secret;
         const struct drmq_caller_info *caller;
-        const int r = q->has_session ? drmq_token_revoke(c, token_id(token, strlen(token)))
-                                     : drmq_caller(c, &caller);
+        struct credential cookie;
+        int r = 0;
 
+        if (q->is_read_only && credential_from_cookies(http_header(q, "Cookie"), &cookie) > 0)
+                read_only_end(&cookie);
+        else if (q->has_session)
+                r = drmq_token_revoke(c, token_id(token, strlen(token)));
+        else
+                r = drmq_caller(c, &caller);
         /* The revocation closes this connection too, perhaps before its response. */
-        return r < 0 && !(q->has_session && r == -EACCES) ? r : reply_with_cookie(q, NULL);
+        return r < 0 && !(q->has_session && r == -EACCES) ? r : reply_with_cookie(q, NULL, 0);
 }
 
 static const struct route routes[] = {

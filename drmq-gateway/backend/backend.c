@@ -8,6 +8,7 @@
 #include "cli/connect.h"
 
 #include "drmq-gateway/backend/discovery.h"
+#include "drmq-gateway/backend/read-only.h"
 #include "drmq-gateway/backend/sender.h"
 #include "drmq-gateway/server/server.h"
 
@@ -203,6 +204,7 @@ static int on_sweep(sd_event_source *source, _unused_ uint64_t usec, void *userd
         LIST_FOREACH(&all->list, b, struct backend, link)
                 if (backend_is_denied(b) || (b->is_verified && now - b->used_usec > UNUSED_USEC))
                         backend_uncache(b);
+        read_only_end(NULL);
         return sd_event_source_set_time(source, now + SWEEP_USEC);
 }
 

@@ -13,6 +13,7 @@
 #include "batch/partitioner.h"
 
 #include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/backend/read-only.h"
 #include "drmq-gateway/server/routes.h"
 #include "drmq-gateway/server/server.h"
 
@@ -281,7 +282,14 @@ int caller_identify(struct http_request *q) {
                 q->has_session = credential_from_cookies(cookies, &credential) > 0;
                 if (!q->has_session)
                         credential = (struct credential){};
+                q->is_read_only = q->has_session && read_only_resolve(&credential);
         }
+        if (q->is_read_only && !streq(q->route->method, "GET") &&
+            !streq(q->route->path, "/session"))
+                return http_fail(
+                        q,
+                        403,
+                        "This session is read-only, because it began while the cluster had no quorum. Log in again to make changes.");
         return caller_log_in(q, &credential, routes_run);
 }
 

@@ -10,6 +10,7 @@
 /* A sample names only the busiest topics, so its size does not depend on the number of topics. */
 #define SAMPLE_TOPICS_MAX 100u
 #define EVENTS_MAX 100u
+#define LAG_EVENTS_KEPT 10u
 /* Reports of the same change by two nodes are at most this far apart. */
 #define SAME_EVENT_MS 3000
 
@@ -257,7 +258,7 @@ static json_t *with_rates(json_t *object, const struct live_meter *m) {
         return object;
 }
 
-static json_t *percentiles(const struct live_meter *m, enum live_latency which) {
+json_t *live_percentiles(const struct live_meter *m, enum live_latency which) {
         const double median = live_meter_quantile(m, which, 0.5);
 
         if (median < 0)
@@ -311,9 +312,9 @@ json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms) {
                           "time_ms", (json_int_t) time_ms,
                           "log_bytes", log_bytes,
                           "group_lag", group_lag(reports, &sum),
-                          "produce_ms", percentiles(&sum, LIVE_PRODUCE),
-                          "fetch_ms", percentiles(&sum, LIVE_FETCH),
-                          "sync_ms", percentiles(&sum, LIVE_SYNC));
+                          "produce_ms", live_percentiles(&sum, LIVE_PRODUCE),
+                          "fetch_ms", live_percentiles(&sum, LIVE_FETCH),
+                          "sync_ms", live_percentiles(&sum, LIVE_SYNC));
         return json_pack("{ss so so so}",
                          "type", "sample",
                          "point", with_rates(point, &sum),
@@ -338,6 +339,21 @@ static bool is_same_event(const json_t *a, const json_t *b) {
         return llabs(live_number(a, "time_ms") - live_number(b, "time_ms")) < SAME_EVENT_MS;
 }
 
+/* Reports of lag are dropped first, so that they cannot push out elections and failures. */
+static size_t least_important(const json_t *events) {
+        size_t oldest = 0, n = 0;
+
+        for (size_t i = json_array_size(events); i-- > 0;) {
+                const char *kind = live_string(json_array_get(events, i), "kind");
+
+                if (streq(kind, "lag") || streq(kind, "caught-up")) {
+                        oldest = i;
+                        n++;
+                }
+        }
+        return n > LAG_EVENTS_KEPT ? oldest : 0;
+}
+
 bool live_merge_event(json_t *events, json_t *event) {
         const json_t *known;
         size_t i, position = 0;
@@ -359,6 +375,6 @@ bool live_merge_event(json_t *events, json_t *event) {
         if (json_array_insert(events, position, event) < 0)
                 return false;
         if (json_array_size(events) > EVENTS_MAX)
-                (void) json_array_remove(events, 0);
+                (void) json_array_remove(events, least_important(events));
         return true;
 }

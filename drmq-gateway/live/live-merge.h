@@ -21,6 +21,8 @@ void live_reports_prune(struct live_reports *reports);
 json_t *live_merge_cluster(const struct live_reports *reports);
 /* Returns a new "sample" message, or NULL if no node has rates yet. */
 json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms);
+/* Returns a new {p50, p95, p99}, or null if nothing was timed. */
+json_t *live_percentiles(const struct live_meter *m, enum live_latency which);
 /* Inserts @event into @events by time, unless another node has reported it. Returns whether it did. */
 bool live_merge_event(json_t *events, json_t *event);
 

@@ -10,6 +10,7 @@
 #define AREAS(X) \
         X(produce) \
         X(consume) \
+        X(browse) \
         X(topics) \
         X(cluster) \
         X(balance) \
@@ -18,6 +19,7 @@
         X(topic_usage) \
         X(group_status) \
         X(live) \
+        X(history) \
         X(session) \
         X(tokens) \
         X(dashboard) \

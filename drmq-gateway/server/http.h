@@ -91,6 +91,7 @@ struct http_request {
         struct list in_login;
         int (*after_login)(struct http_request *q);
         bool has_session;  /* the credential is from the dashboard's cookie */
+        bool is_read_only; /* that cookie is of a session in backend/read-only.h */
         usec_t retry_usec; /* for Retry-After; 0: one second */
         const struct route *route;
         char *param_text, *own_path;
@@ -125,6 +126,8 @@ int http_query_allow(struct http_request *q, const char *names);
 int http_query_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);
 int http_query_duration(struct http_request *q, const char *name, usec_t max, usec_t *value);
+/* Milliseconds since 1970, or a time as the tools accept it. */
+int http_query_time(struct http_request *q, const char *name, int64_t *ms);
 /* Reads "wait", a duration, or "wait_ms". */
 int http_query_wait(struct http_request *q, usec_t max, usec_t *value);
 

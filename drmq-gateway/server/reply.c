@@ -236,9 +236,20 @@ unsigned http_status_of_errno(int error) {
         }
 }
 
+/* No errno tells this apart from other outages, so the messages of libdrmq and of the nodes have to. */
+static bool says_no_quorum(const char *text) {
+        return strstr(text, "the cluster may have no quorum") ||
+               strstr(text, "Shard 0 has no reachable leader");
+}
+
 int http_fail_errno(struct http_request *q, int error, const char *text) {
+        json_t *problem;
+
         if (!text || !*text)
                 text = strerrordesc_np(-error) ?: "unknown error";
-        (void) http_reply_problem(q, http_problem(http_status_of_errno(error), text));
+        problem = http_problem(http_status_of_errno(error), text);
+        if (http_status_of_errno(error) == 503 && says_no_quorum(text))
+                (void) json_object_set_new(problem, "no_quorum", json_true());
+        (void) http_reply_problem(q, problem);
         return error;
 }

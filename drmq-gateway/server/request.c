@@ -122,6 +122,23 @@ int http_query_duration(struct http_request *q, const char *name, usec_t max, us
         return 1;
 }
 
+int http_query_time(struct http_request *q, const char *name, int64_t *ms) {
+        /* A smaller number is probably seconds. */
+        const int64_t ms_min = INT64_C(100000000000);
+        const char *text = http_query(q, name);
+
+        if (!text)
+                return 0;
+        if (parse_int64(text, ms) >= 0 ? *ms == 0 || *ms >= ms_min
+                                       : parse_time_ms(text, now_wall_ms(), ms) >= 0 && *ms >= 0)
+                return 1;
+        return http_fail(
+                q,
+                400,
+                "\"%s\" must be milliseconds since 1970, or a time such as 2026-11-20T10:00:00Z or -1h. In a URL, write + as %%2B.",
+                name);
+}
+
 int http_query_wait(struct http_request *q, usec_t max, usec_t *value) {
         uint64_t ms = 0;
         int r;

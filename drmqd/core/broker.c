@@ -43,6 +43,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/health.h"
+#include "drmqd/core/report/history.h"
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
@@ -297,6 +298,7 @@ static void on_settle(struct broker *b) {
         topics_settle(b);
         mirror_reports_settle(b);
         watch_settle(b);
+        history_settle(b);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
                 broker_release_held(b);
@@ -830,7 +832,7 @@ int broker_new(struct io *io,
         quorum_init(b);
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
         kafka_init_metrics(&b->metrics);
-        if (auth_new(b, config) < 0)
+        if (auth_new(b, config) < 0 || history_new(&b->history) < 0)
                 return -ENOMEM;
         broker_apply(b, config);
         r = node_labels_from(config->rack, config->only_role, &b->labels);
@@ -954,6 +956,7 @@ struct broker *broker_free(struct broker *b) {
         b->mirror_reports = mirror_reports_free(b->mirror_reports);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
+        b->history = history_free(b->history);
         quorum_done(b);
         metrics_done(&b->metrics);
         auth_free(b);

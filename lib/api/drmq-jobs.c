@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "api/api.h"
+#include "api/job-outlines.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/dead-letter-name.h"
@@ -67,6 +68,7 @@ struct page {
         struct drmq_job_cursor *cursor;
         struct drmq_job *jobs;
         size_t n, n_max;
+        bool without_contents;
 };
 
 /* Returns false if memory ran out. */
@@ -145,6 +147,7 @@ static int fill_page(struct page *p,
                 q.from_due_ms = p->cursor->due_ms;
                 q.from_offset = p->cursor->offset;
                 q.limit = (uint32_t) (p->n_max - p->n);
+                q.without_contents = p->without_contents;
                 r = call_leader(p->client, partition, FRAME_JOB_LIST, &q, on_page, p);
                 if (r == -ENOENT)
                         cursor_advance(p->cursor, NULL);
@@ -156,16 +159,19 @@ static int fill_page(struct page *p,
         return is_known ? 0 : -ENOENT;
 }
 
-_public_ int drmq_jobs_list(drmq_client *c,
-                            const char *group,
-                            const char *topic,
-                            enum drmq_job_state state,
-                            struct drmq_job_cursor *cursor,
-                            size_t n_max,
-                            const struct drmq_job **ret,
-                            size_t *ret_n) {
+static int list_jobs(drmq_client *c,
+                     bool without_contents,
+                     const char *group,
+                     const char *topic,
+                     enum drmq_job_state state,
+                     struct drmq_job_cursor *cursor,
+                     size_t n_max,
+                     const struct drmq_job **ret,
+                     size_t *ret_n) {
         struct drmq_job_cursor next;
-        struct page p = { .client = c, .cursor = &next, .n_max = n_max };
+        struct page p = {
+                .client = c, .cursor = &next, .n_max = n_max, .without_contents = without_contents
+        };
         const struct drmq_topic_info *t = NULL;
         struct drmq_topic_info *source = NULL;
         int r;
@@ -197,6 +203,30 @@ _public_ int drmq_jobs_list(drmq_client *c,
         *ret = p.jobs;
         *ret_n = p.n;
         return t && next.partition < t->n_partitions;
+}
+
+_public_ int drmq_jobs_list(drmq_client *c,
+                            const char *group,
+                            const char *topic,
+                            enum drmq_job_state state,
+                            struct drmq_job_cursor *cursor,
+                            size_t n_max,
+                            const struct drmq_job **ret,
+                            size_t *ret_n) {
+        return list_jobs(
+                c, /* without_contents= */ false, group, topic, state, cursor, n_max, ret, ret_n);
+}
+
+int job_outlines_list(drmq_client *c,
+                      const char *group,
+                      const char *topic,
+                      enum drmq_job_state state,
+                      struct drmq_job_cursor *cursor,
+                      size_t n_max,
+                      const struct drmq_job **ret,
+                      size_t *ret_n) {
+        return list_jobs(
+                c, /* without_contents= */ true, group, topic, state, cursor, n_max, ret, ret_n);
 }
 
 /* ---- Changes ---- */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "api/job-outlines.h"
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "base/plural.h"
@@ -284,6 +285,38 @@ static int search_letter(const drmq_message *m, void *userdata) {
         return r;
 }
 
+/* For a caller that may not read the letters. It finds only those that are left, and not their errors. */
+static int search_outlines(struct search *s) {
+        struct drmq_job_cursor cursor = {};
+        int r = 1;
+
+        while (r > 0 && s->n_left > 0) {
+                const struct drmq_job *jobs;
+                size_t n = 0;
+
+                r = job_outlines_list(s->client,
+                                      s->topic->group,
+                                      s->topic->topic,
+                                      DRMQ_JOB_DEAD,
+                                      &cursor,
+                                      DRMQ_JOBS_PAGE_MAX,
+                                      &jobs,
+                                      &n);
+                s->n_left -= MIN(s->n_left, (uint64_t) n);
+                for (size_t i = 0; i < n; i++) {
+                        if (jobs[i].id.partition != s->partition)
+                                continue;
+                        s->match->n_seen++;
+                        if (jobs[i].id.offset != s->offset)
+                                continue;
+                        s->match->n_deliveries = jobs[i].n_deliveries;
+                        s->match->n_failures = jobs[i].n_failures;
+                        return 1;
+                }
+        }
+        return MIN(r, 0);
+}
+
 int dead_letters_search(drmq_client *c,
                         const struct dead_topic *t,
                         uint32_t partition,
@@ -310,6 +343,8 @@ int dead_letters_search(drmq_client *c,
                 s.partition_id = source->partitions[partition].id;
         s.source_id = find_source_id(c, t->topic);
         r = dead_letters_read(c, &whole, search_letter, &s);
+        if (r == -EPERM)
+                return search_outlines(&s);
         return r < 0 ? r : s.is_found;
 }
 

@@ -24,6 +24,10 @@ setup() {
 
 teardown() {
         kill "${pids[@]}" 2>/dev/null || true
+        # Otherwise a worker starts a further command, which waits forever for a writer of this pipe.
+        rm -f never
+        exec 7>&-
+        for pid in "${pids[@]}"; do timeout 30 tail -s 0.02 --pid="$pid" -f /dev/null; done
         stop_gateway other
 }
 
@@ -120,7 +124,7 @@ group_is() { http GET "/consumer-groups/$1" && replies 200 "$2" 2>/dev/null; }
         pids+=($!)
         drmq-recv jobs -g turns --ordered >/dev/null 2>&1 3>&- &
         pids+=($!)
-        exec 4<>never
+        exec 7<>never
         wait_until test -e started
 
         wait_until group_is busy '.lag == 10 and (.members | length) == 1 and .members[0].connected and
@@ -160,4 +164,15 @@ group_is() { http GET "/consumer-groups/$1" && replies 200 "$2" 2>/dev/null; }
         replies 200 '.purged == 10'
         http GET /topics/sized/usage
         replies 200 '.live_messages == 0 and .appended == 10'
+}
+
+@test "a planned removal ends with a node that has left, not with one that is down" {
+        local since
+        since=$(date +%s%3N)
+        watch feed
+        wait_until has_health feed '^All 3'
+        cluster_until 30 drmqctl node remove 3 --yes
+        wait_until has feed 'any(.[].events[]?; .kind == "node-left" and .node == 3)'
+        touch "$cluster/3/removed"
+        has feed "all(.[].events[]? | select(.time_ms >= $since and .node == 3); .kind != \"node-down\")"
 }

@@ -43,6 +43,8 @@ GET /admin/balance 200 200
 GET /admin/cold 403 403
 POST /admin/cold/flush 403 403
 GET /admin/topic-usage 200 200
+GET /admin/history 200 200
+GET /admin/dead-letters 200 200
 GET /metrics 200 200
 GET /live 101 101
 GET /topics 200 200
@@ -55,6 +57,7 @@ GET /topics/{topic}/partitions/{partition} 403 200
 GET /topics/{topic}/partitions/{partition}/consume 403 200
 GET /topics/{topic}/partitions/{partition}/stream 403 200
 GET /topics/{topic}/consume 403 200
+GET /topics/{topic}/messages 403 200
 GET /topics/{topic}/stream 403 200
 POST /topics/{topic}/ingest 403 200 {"order":42}
 POST /topics/{topic}/tokens 403 201 {"right":"read"}

@@ -3,6 +3,7 @@ import { useEffect, useLayoutEffect, useRef } from "react";
 import { ConnectionBanner } from "./components/ConnectionBanner";
 import { Empty } from "./components/Empty";
 import { OpenAccessBanner } from "./components/OpenAccessBanner";
+import { ReadOnlyBanner } from "./components/ReadOnlyBanner";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
 import { ClusterPage } from "./pages/ClusterPage";
@@ -50,7 +51,7 @@ function useShortcuts() {
 
 export function App() {
   const [page = "", name, tab] = useRoute();
-  const { needsLogin } = useSession();
+  const { session, needsLogin, lacksQuorum } = useSession();
   const main = useRef<HTMLElement>(null);
   const isFirstPage = useRef(true);
 
@@ -62,7 +63,7 @@ export function App() {
     scrollTo(0, 0);
   }, [page, name]);
 
-  if (needsLogin || page === "login") return <LoginPage />;
+  if (needsLogin || (lacksQuorum && !session) || page === "login") return <LoginPage />;
   return (
     <div className="app">
       <button className="skip button" onClick={() => main.current?.focus()}>
@@ -72,6 +73,7 @@ export function App() {
       <main ref={main} tabIndex={-1}>
         <ConnectionBanner />
         <OpenAccessBanner />
+        <ReadOnlyBanner />
         {pageFor(page, name, tab)}
       </main>
     </div>

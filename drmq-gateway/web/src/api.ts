@@ -1,10 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // The routes of the gateway that the dashboard uses. /openapi.json describes them.
 
+import type { Point } from "./telemetry";
+
 const TIMEOUT_MS = 30_000;
 
 /** The gateway wants a login. */
 export class LoginError extends Error {}
+
+/** No node can check a login, because the cluster has no quorum. */
+export class QuorumError extends Error {}
 
 /** Receives a "denied" event for each such response, except those of the session's own routes. */
 export const logins = new EventTarget();
@@ -13,7 +18,7 @@ export const logins = new EventTarget();
 const headers = { "X-Requested-With": "drmq-dashboard" };
 
 /** Paths are relative, so the gateway can be behind a proxy at any prefix. */
-async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
+export async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
   const signal = options.signal ?? AbortSignal.timeout(TIMEOUT_MS);
   let response;
   try {
@@ -22,17 +27,21 @@ async function request<T>(method: string, path: string, options: { body?: object
     throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
   }
   if (response.ok) return (response.status === 204 ? undefined : await response.json()) as T;
-  const problem = (await response.json().catch(() => ({}))) as { detail?: string };
+  const problem = (await response.json().catch(() => ({}))) as { detail?: string; no_quorum?: boolean };
   const text = problem.detail ?? `The gateway responded with status ${response.status}.`;
+  if (problem.no_quorum) throw new QuorumError(text);
   if (response.status !== 401) throw new Error(text);
   if (path !== "session") logins.dispatchEvent(new Event("denied"));
   throw new LoginError(text);
 }
 
-const topicPath = (topic: string) => `topics/${encodeURIComponent(topic)}`;
-const groupPath = (group: string) => `consumer-groups/${encodeURIComponent(group)}`;
+export const topicPath = (topic: string) => `topics/${encodeURIComponent(topic)}`;
+export const groupPath = (group: string) => `consumer-groups/${encodeURIComponent(group)}`;
 
 // ---- The session ----
+
+export type Right = "read" | "write" | "manage";
+export type Resource = "topic" | "group" | "transaction";
 
 export interface Session {
   user: string;
@@ -42,6 +51,9 @@ export interface Session {
   /** Whether other machines can use the node without a login. */
   open: boolean;
   has_session: boolean;
+  /** The session began without a quorum. */
+  read_only: boolean;
+  rules: { resource: Resource; pattern: string; rights: Right[] }[];
 }
 
 export const getSession = () => request<Session>("GET", "session");
@@ -99,6 +111,8 @@ export interface Message {
   key_base64?: string;
   value?: string | null;
   value_base64?: string;
+  /** The size of the value, if only its start is included. */
+  full_size?: number;
   headers?: Record<string, HeaderValue | HeaderValue[]> | { key: HeaderValue; value: HeaderValue }[];
 }
 
@@ -115,10 +129,47 @@ export function produce(topic: string, body: { key?: string; value: string; head
   return request<{ partition: number; offset: number }>("POST", `${topicPath(topic)}/produce`, { body });
 }
 
-export async function consume(topic: string, partition: number, offset: number, limit: number, signal: AbortSignal) {
-  const path = `${topicPath(topic)}/partitions/${partition}/consume?offset=${offset}&limit=${limit}`;
-  return (await request<{ messages: Message[] }>("GET", path, { signal })).messages;
+export interface MessageFilter {
+  key?: string;
+  text?: string;
+  header?: string;
+  header_value?: string;
 }
+
+export interface MessageQuery extends MessageFilter {
+  order: "newest" | "oldest";
+  partition?: number;
+  cursor?: string;
+  offset?: number;
+  time?: number;
+  limit?: number;
+  max_scanned?: number;
+  preview?: number;
+}
+
+export interface MessagePage {
+  messages: Message[];
+  previous_cursor: string | null;
+  next_cursor: string | null;
+  scanned: number;
+  offsets_left: number;
+}
+
+export function getMessages(topic: string, query: MessageQuery, signal?: AbortSignal) {
+  // URLSearchParams would write a space as "+".
+  const pairs = Object.entries(query).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(String(value))}`));
+  return request<MessagePage>("GET", `${topicPath(topic)}/messages?${pairs.join("&")}`, { signal });
+}
+
+// ---- The last hour ----
+
+export interface History {
+  nodes: { id: number; since_ms: number | null }[];
+  points: Point[];
+}
+
+export const getHistory = (topic: string | undefined, signal: AbortSignal) =>
+  request<History>("GET", `admin/history${topic ? `?topic=${encodeURIComponent(topic)}` : ""}`, { signal });
 
 // ---- The balancer ----
 
@@ -166,6 +217,7 @@ export interface GroupRow {
   members: number;
   paused: boolean;
   leased?: number | null;
+  delayed?: number | null;
   dead?: number | null;
 }
 
@@ -222,11 +274,6 @@ export const getGroup = (group: string, signal: AbortSignal) => request<Group>("
 
 // ---- Work queues ----
 
-export interface DeadLetter extends Message {
-  reason: string | null;
-  attempts: number | null;
-}
-
 export interface Explanation {
   topic: string;
   partition: number;
@@ -245,7 +292,7 @@ export interface Place {
   offset: number;
 }
 
-const queuePath = (group: string, topic: string) => `${groupPath(group)}/${topicPath(topic)}`;
+export const queuePath = (group: string, topic: string) => `${groupPath(group)}/${topicPath(topic)}`;
 
 export const setPaused = (group: string, topic: string, paused: boolean) => request("POST", `${queuePath(group, topic)}/${paused ? "pause" : "resume"}`);
 
@@ -255,8 +302,15 @@ export function explain(group: string, { topic, partition, offset }: Place, sign
 
 export function listDeadLetters(group: string, topic: string, cursor: string | undefined, signal: AbortSignal) {
   const path = `${queuePath(group, topic)}/dead-letters?${new URLSearchParams({ limit: "50", ...(cursor && { cursor }) })}`;
-  return request<{ dead_letters: DeadLetter[]; total: number; next_cursor: string | null }>("GET", path, { signal });
+  return request<{ dead_letters: Message[]; total: number; next_cursor: string | null }>("GET", path, { signal });
 }
+
+export interface DeadLetterSummary {
+  queues: { group: string; topic: string; waiting: number; newest_at: number }[];
+  complete: boolean;
+}
+
+export const summarizeDeadLetters = (signal: AbortSignal) => request<DeadLetterSummary>("GET", "admin/dead-letters", { signal });
 
 export function redrive(group: string, topic: string, limit: number) {
   return request<{ redriven: number; undecodable: number; skipped: number; remaining: number }>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit } });

@@ -14,7 +14,7 @@ function known(format: (value: number) => string) {
 const threeDigits = (value: number) => String(value >= 100 ? Math.round(value) : Number(value.toPrecision(value < 1 ? 2 : 3)));
 
 export const count = known((value) => exactFormat.format(value));
-export const compact = known((value) => compactFormat.format(value < 10 ? Math.round(value * 10) / 10 : Math.round(value)));
+export const compact = known((value) => compactFormat.format(value < 1 ? Math.round(value * 100) / 100 : value < 10 ? Math.round(value * 10) / 10 : Math.round(value)));
 export const rate = known((value) => `${compact(value)}/s`);
 export const percent = known((value) => `${Math.round(value * 100)}%`);
 export const latency = known((ms) => (ms >= 1000 ? `${threeDigits(ms / 1000)} s` : `${threeDigits(ms)} ms`));

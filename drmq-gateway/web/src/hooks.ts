@@ -10,12 +10,29 @@ function onHashChange(listener: () => void) {
 
 /** The parts of the address after "#/". Pages live in the fragment because the paths belong to the API. */
 export function useRoute(): string[] {
-  const hash = useSyncExternalStore(onHashChange, () => location.hash);
+  const hash = useSyncExternalStore(onHashChange, () => location.hash.split("?")[0] ?? "");
   try {
     return hash.split("/").slice(1).map(decodeURIComponent);
   } catch {
     return [hash];
   }
+}
+
+const parameters = () => new URLSearchParams(location.hash.split("?")[1]);
+
+/** State that is kept in the address, so that Back, a reload and a link restore it. "" stands for no value. */
+export function useParameter(name: string): [string, (value: string) => void] {
+  const [value, setValue] = useState(() => parameters().get(name) ?? "");
+
+  useEffect(() => onHashChange(() => setValue(parameters().get(name) ?? "")), [name]);
+  function change(next: string) {
+    const all = parameters();
+    if (next) all.set(name, next);
+    else all.delete(name);
+    setValue(next);
+    history.replaceState(null, "", [location.hash.split("?")[0] || "#/", String(all)].filter(Boolean).join("?"));
+  }
+  return [value, change];
 }
 
 export const link = (...parts: (string | number)[]) => `#/${parts.map(encodeURIComponent).join("/")}`;
@@ -73,15 +90,4 @@ export function useSize<T extends HTMLElement>() {
     return () => observer.disconnect();
   }, []);
   return [ref, size] as const;
-}
-
-/** Returns `value` once it has not changed for `delayMs`. */
-export function useSettled<T>(value: T, delayMs: number): T {
-  const [settled, setSettled] = useState(value);
-
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(value), delayMs);
-    return () => clearTimeout(timer);
-  }, [value, delayMs]);
-  return settled;
 }

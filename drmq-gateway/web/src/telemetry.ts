@@ -21,12 +21,14 @@ export interface Percentiles {
   p99: number;
 }
 
-/** One second of the whole cluster. A latency is null if nothing was timed in that second. */
-export interface Point extends Rates {
+/** One second of the whole cluster, or `span_ms` of its history. A latency is null if nothing was timed. */
+export interface Point extends Record<keyof Traffic, number | null> {
   time_ms: number;
+  span_ms?: number;
+  disk_bytes_written: number;
   log_bytes: number;
-  /** Null while a shard has no leader, or its leader does not respond. */
-  group_lag: number | null;
+  /** Null while a shard has no leader, or its leader does not respond. The history lacks it. */
+  group_lag?: number | null;
   produce_ms: Percentiles | null;
   fetch_ms: Percentiles | null;
   sync_ms: Percentiles | null;
@@ -105,7 +107,7 @@ export interface Cluster {
 
 export interface Sample {
   type: "sample";
-  point: Point;
+  point: Point & Rates;
   nodes: (Rates & { id: number })[];
   /** The 100 busiest topics. */
   topics: (Traffic & { name: string })[];

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Helpers for the scenarios in this directory, which tests/gateway/dashboard.bats runs against real nodes.
+// Helpers for the scenarios in this directory, which tests/gateway/dashboard-*.bats run against real nodes.
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { createRequire } from "node:module";
@@ -38,6 +38,40 @@ export async function eventually(check) {
 export const shows = (locator, pattern) => eventually(async () => assert.match(await locator.innerText(), pattern));
 export const region = (page, name) => page.getByRole("region", { name, exact: true });
 export const button = (parent, name) => parent.getByRole("button", { name, exact: true });
+
+export async function logIn(page, user, password = `the secret of ${user}`) {
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await button(page, "Log in").click();
+}
+
+/**
+ * Checks that nothing is off the screen of a phone. If $SCREENSHOTS names a directory, it also saves the page there,
+ * in both themes and at both widths.
+ */
+export async function fitsPhone(page, name) {
+  const size = page.viewportSize();
+  async function photograph(width) {
+    if (!process.env.SCREENSHOTS) return;
+    // Playwright's own full-page mode changes the width for a moment, which rearranges the tables.
+    await page.setViewportSize({ width, height: await page.evaluate(() => document.documentElement.scrollHeight) });
+    for (const theme of ["dark", "light"]) {
+      await page.evaluate((value) => (document.documentElement.dataset.theme = value), theme);
+      await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}-${width}-${theme}.png` });
+    }
+  }
+  const outside = () =>
+    [...document.querySelectorAll("table:not(.stacked), td, summary > *, dd, button, input, select, .stat, .card, .sidebar a")]
+      .filter((element) => element.checkVisibility() && !element.closest(".tabs"))
+      .filter((element) => element.getBoundingClientRect().right > innerWidth || element.rows?.[0].cells.length > 2)
+      .map((element) => element.outerHTML.slice(0, 200));
+
+  await photograph(size.width);
+  await page.setViewportSize({ width: 390, height: 844 });
+  await eventually(async () => assert.deepEqual(await page.evaluate(outside), []));
+  await photograph(390);
+  await page.setViewportSize(size);
+}
 
 /** Runs a scenario. It also fails on a script error, a violation of the page's policy, or a request to another host. */
 export async function scenario(hash, run, options = {}) {

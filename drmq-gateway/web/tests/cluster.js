@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // The overview under load, a killed leader, a lost quorum, and the loss of the cluster and of the gateway.
 import assert from "node:assert/strict";
-import { background, button, eventually, region, scenario, shell, shows } from "./browser.js";
+import { background, button, eventually, fitsPhone, region, scenario, shell, shows } from "./browser.js";
+
+await shell("seq 1000 | drmq-send early");
 
 await scenario("", async (page) => {
   const health = region(page, "Health");
   const chip = (node) => page.locator(`[data-node="${node}"] [data-shard="1"]`);
 
+  // Those messages were sent before any page was open, so only the nodes can have recorded them.
+  await eventually(async () => assert.match(await region(page, "Throughput").locator("svg").textContent(), /[1-9][\d.]*K?\/s/));
   background(`perl -e '$| = 1; print "x\\n" x 10 while defined select undef, undef, undef, 0.05' | drmq-send load`);
   await shows(health, /Healthy\s+All 3 nodes are up/);
   await shows(page.getByRole("group", { name: "Messages in" }), /\s[1-9][\d.]*K?\/s/);
@@ -46,6 +50,7 @@ await scenario("", async (page) => {
   await shows(region(page, "Recent events"), new RegExp(`Node ${killed} is down`));
   await shows(region(page, "Replica lag"), new RegExp(`Node ${killed}\\s+offline`));
   await shows(region(page, "Racks and balance"), new RegExp(`degraded.*No rack.*Node ${killed}\\s+1 replica\\s+down`, "s"));
+  await fitsPhone(page, "cluster");
 
   const [second, third] = (await shell("cluster_live")).split("\n");
   await shell(`cluster_kill ${second}`);

@@ -1,15 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // A node with the user "reader", who may read the topic "orders" but not "secrets".
 import assert from "node:assert/strict";
-import { button, region, scenario, shell, shows } from "./browser.js";
+import { button, logIn, region, scenario, shell, shows } from "./browser.js";
 
 await scenario("topics", async (page) => {
   const main = page.getByRole("main");
-  async function logIn(password) {
-    await page.getByLabel("User").fill("reader");
-    await page.getByLabel("Password").fill(password);
-    await button(page, "Log in").click();
-  }
 
   await shows(region(page, "Account"), /anonymous/);
   await shows(main, /secrets/);
@@ -25,9 +20,9 @@ await scenario("topics", async (page) => {
   await page.getByRole("link", { name: "Topics", exact: true }).click();
 
   await shell("drmqctl config set auth.anonymous none");
-  await logIn("wrong");
+  await logIn(page, "reader", "wrong");
   await shows(page.getByRole("alert"), /wrong user name or password/);
-  await logIn("the secret of reader");
+  await logIn(page, "reader");
   await shows(region(page, "Account"), /reader/);
   await shows(main, /orders/);
   assert.doesNotMatch(await main.innerText(), /secrets|without a login/);
@@ -35,6 +30,15 @@ await scenario("topics", async (page) => {
   const [cookie] = await page.context().cookies();
   assert.ok(cookie.httpOnly && cookie.sameSite === "Strict" && cookie.value.startsWith("drmq_"));
   assert.doesNotMatch(await page.evaluate("document.cookie + JSON.stringify([localStorage, sessionStorage])"), /secret|drmq_/);
+
+  assert.ok(await button(page, "Create topic").isDisabled());
+  await page.goto(`${process.env.url}/#/topics/orders/settings`);
+  await shows(region(page, "Delete data"), /User reader may not manage topic "orders"/);
+  for (const name of ["Send message", "Edit", "Purge messages", "Delete topic"]) assert.ok(await button(page, name).isDisabled(), name);
+  await shell("drmqctl acl allow reader write --topic 'o*d*s'");
+  await page.reload();
+  await shows(region(page, "Delete data"), /may not manage/);
+  assert.ok(await button(page, "Send message").isEnabled());
 
   await page.goto(`${process.env.url}/#/topics/secrets`);
   await shows(main, /User reader may not describe topic "secrets"/);
@@ -44,7 +48,7 @@ await scenario("topics", async (page) => {
   assert.deepEqual(await page.context().cookies(), []);
   assert.doesNotMatch(await shell("drmqctl tokens list"), /reader/);
 
-  await logIn("the secret of reader");
+  await logIn(page, "reader");
   await shows(region(page, "Account"), /reader/);
   await shell("drmqctl users remove reader");
   await shows(main, /Your session has ended/);

@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // The dashboard behind nginx, under the prefix /drmq. The user "reader" may read the topic "orders".
 import assert from "node:assert/strict";
-import { button, eventually, region, scenario, shows } from "./browser.js";
+import { button, eventually, logIn, region, scenario, shows } from "./browser.js";
 
 await scenario("topics", async (page) => {
   let frames = 0;
   page.on("websocket", (socket) => socket.on("framereceived", () => frames++));
-  await page.getByLabel("User").fill("reader");
-  await page.getByLabel("Password").fill("the secret of reader");
-  await button(page, "Log in").click();
+  await logIn(page, "reader");
   await shows(region(page, "Account"), /reader/);
   await shows(page.getByRole("main"), /orders/);
   await eventually(() => assert.ok(frames > 2, "the live feed arrives"));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The life of a topic, from an empty cluster to the topic's deletion.
 import assert from "node:assert/strict";
-import { button, eventually, region, scenario, shell, shows } from "./browser.js";
+import { button, eventually, fitsPhone, region, scenario, shell, shows } from "./browser.js";
 
 const MARKUP = '<img src="x" onerror="window.injected = true"><b>bold</b>';
 
@@ -38,11 +38,12 @@ await scenario("topics", async (page) => {
   await messages.locator("summary").first().click();
   assert.equal(await messages.locator("pre").innerText(), '{\n  "id": 12345678901234567890\n}');
   await button(page, "Older messages").click();
-  await eventually(async () => assert.deepEqual(await offsets(), Array.from({ length: 50 }, (_, i) => 21 + i)));
+  await eventually(async () => assert.deepEqual(await offsets(), Array.from({ length: 50 }, (_, i) => 70 - i)));
   await shows(page.getByRole("group", { name: "Messages stored" }), /121/);
 
   await page.getByRole("link", { name: "Partitions" }).click();
   await shows(region(page, "Partitions"), /3 of 3\s+0\s+121\s+121/);
+  await fitsPhone(page, "partitions");
 
   await page.getByRole("link", { name: "Settings" }).click();
   await button(page, "Edit").click();
@@ -54,6 +55,7 @@ await scenario("topics", async (page) => {
   await button(dialog, "Save").click();
   await shows(region(page, "Retention"), /Maximum age\s+7 d/);
   assert.match(await shell("drmqctl topics describe notes --json"), /"retention_ms": ?604800000/);
+  await fitsPhone(page, "settings");
 
   await button(page, "Purge messages").press("Enter");
   assert.ok(await button(dialog, "Purge").isDisabled());

@@ -390,7 +390,7 @@ void check_group_why(struct check *k, const void *message) {
 void check_job_list(struct check *k, const void *message) {
         const Drmq__Proto__JobListRequest *q = message;
 
-        need_partition(k, RIGHT_READ, q->partition_id);
+        need_partition(k, q->without_contents ? RIGHT_DESCRIBE : RIGHT_READ, q->partition_id);
         if (q->state != DRMQ__PROTO__JOB_STATE__JOB_DEAD)
                 need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
 }

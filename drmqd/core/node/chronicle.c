@@ -68,6 +68,7 @@ const char *chronicle_kind_name(enum chronicle_kind kind) {
                 [CHRONICLE_MEMBER_REMOVED] = "member-removed",
                 [CHRONICLE_NODE_UP] = "node-up",
                 [CHRONICLE_NODE_DOWN] = "node-down",
+                [CHRONICLE_NODE_LEFT] = "node-left",
                 [CHRONICLE_LAG] = "lag",
                 [CHRONICLE_CAUGHT_UP] = "caught-up",
         };

@@ -20,6 +20,7 @@ enum chronicle_kind {
         CHRONICLE_MEMBER_REMOVED,
         CHRONICLE_NODE_UP,
         CHRONICLE_NODE_DOWN,
+        CHRONICLE_NODE_LEFT,
         CHRONICLE_LAG,
         CHRONICLE_CAUGHT_UP,
         _CHRONICLE_KIND_MAX,

@@ -143,8 +143,9 @@ struct broker {
 
         struct metrics metrics;
         struct chronicle chronicle;
-        struct auth *auth;    /* conn/auth.h */
-        struct list watchers; /* watch.c */
+        struct history *history; /* report/history.h */
+        struct auth *auth;       /* conn/auth.h */
+        struct list watchers;    /* watch.c */
         unsigned n_watchers;
         uint64_t n_events_told;
         struct io_timer lag_timer; /* for who watches */

@@ -33,6 +33,7 @@ struct partition_traffic {
         struct map_node by_id;
         uint64_t partition_id;
         struct traffic traffic;
+        struct traffic recorded; /* the part that report/history.c has counted */
 };
 
 /* Why a connection has ended. */

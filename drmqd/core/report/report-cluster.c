@@ -170,7 +170,7 @@ static void report_members(struct report *r,
                                 continue;
                         vitals_lag(&s->vitals,
                                    r->now,
-                                   m.match_index,
+                                   vitals_match_index(&s->vitals, &m),
                                    shard_log_last_index(s->log),
                                    stats.bytes_since_open,
                                    &lag);

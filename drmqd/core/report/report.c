@@ -17,6 +17,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/exposition.h"
 #include "drmqd/core/report/report-mirrors.h"
+#include "drmqd/core/report/history.h"
 #include "drmqd/core/report/users.h"
 #include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
@@ -983,9 +984,17 @@ int broker_report(struct broker *b, struct byte_writer *w) {
 
 void handle_metrics(struct request *r) {
         Drmq__Proto__MetricsResponse answer = DRMQ__PROTO__METRICS_RESPONSE__INIT;
+        _cleanup_(message_freep) Drmq__Proto__MetricsRequest *q = NULL;
         struct byte_writer w;
         int k;
 
+        if (!r->is_probe &&
+            !request_unpack(r, &drmq__proto__metrics_request__descriptor, (void **) &q))
+                return;
+        if (q && q->history) {
+                history_respond(r, q->topic);
+                return;
+        }
         byte_writer_init(&w, FRAME_HEADER_BYTES_MAX);
         k = broker_report(r->broker, &w);
         byte_writer_u8(&w, 0);

@@ -73,7 +73,7 @@ static void fill_member(const struct broker *b,
         m->is_damaged = member_set_has(&s->damaged, &status.member);
         vitals_lag(&s->vitals,
                    now,
-                   status.match_index,
+                   vitals_match_index(&s->vitals, &status),
                    shard_log_last_index(s->log),
                    written_bytes,
                    &lag);

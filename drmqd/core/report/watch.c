@@ -13,12 +13,15 @@
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
 
 /* In one answer; who gets as many asks again at once. */
 #define EVENTS_PER_ANSWER 256u
 
 /* Who is so far behind lags. */
 #define LAG_USEC (2 * USEC_PER_SEC)
+/* A member has caught up once it has kept up for this long, so that a slow one causes one event, not many. */
+#define CAUGHT_UP_USEC (10 * USEC_PER_SEC)
 #define LOOK_USEC USEC_PER_SEC
 
 struct watcher {
@@ -151,6 +154,23 @@ void handle_watch(struct request *r) {
 
 /* ---- What happens ---- */
 
+/* Whether the node is being removed and holds no more messages, so that it is expected to disconnect. */
+static bool has_left(const struct broker *b, uint64_t node_id) {
+        const struct shard *metadata = broker_find_shard(b, SHARD_METADATA);
+        const struct cluster *c = metadata && metadata->state ? &metadata->state->cluster : NULL;
+        const struct cluster_node *node = c ? cluster_node(c, node_id) : NULL;
+
+        if (!node || node->state != NODE_LEAVING)
+                return node && node->state == NODE_REMOVED;
+        MAP_FOREACH(&c->shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (s->number != SHARD_METADATA && cluster_shard_has(s, node_id))
+                        return false;
+        }
+        return true;
+}
+
 static void observe_leader(struct broker *b, struct shard *s, uint64_t leader, uint64_t term) {
         struct chronicle_event e = {
                 .time_ms = io_wall_ms(b->io),
@@ -168,7 +188,7 @@ static void observe_leader(struct broker *b, struct shard *s, uint64_t leader, u
                               leader,
                               s->number,
                               term);
-        else
+        else if (!has_left(b, b->shard_config.node_id))
                 chronicle_add(&b->chronicle, &e, "Shard %" PRIu64 " has no leader", s->number);
 }
 
@@ -183,7 +203,10 @@ void watch_on_link(struct broker *b, uint64_t node_id, bool is_up, const char *w
 
         if (is_up)
                 chronicle_add(&b->chronicle, &e, "Node %" PRIu64 " is up", node_id);
-        else
+        else if (has_left(b, node_id)) {
+                e.kind = CHRONICLE_NODE_LEFT;
+                chronicle_add(&b->chronicle, &e, "Node %" PRIu64 " has left the cluster", node_id);
+        } else if (!has_left(b, b->shard_config.node_id))
                 chronicle_add(&b->chronicle,
                               &e,
                               "Node %" PRIu64 " is down: %s",
@@ -251,15 +274,10 @@ static void observe_members(struct broker *b, struct shard *s) {
 
 /* ---- Lag ---- */
 
-/* Whether it was told of; forgets it where @forget. */
-static bool seen_lagging(struct watch_seen *seen, uint64_t node_id, bool forget) {
-        for (unsigned i = 0; i < seen->n_lagging; i++)
-                if (seen->lagging[i] == node_id) {
-                        if (forget)
-                                seen->lagging[i] = seen->lagging[--seen->n_lagging];
-                        return true;
-                }
-        return false;
+static void forget_lagging(struct watch_seen *seen, unsigned i) {
+        seen->n_lagging--;
+        seen->lagging[i] = seen->lagging[seen->n_lagging];
+        seen->lagged_usec[i] = seen->lagged_usec[seen->n_lagging];
 }
 
 /* Of a shard that this node leads. */
@@ -272,10 +290,13 @@ static void member_lag(const struct broker *b,
         shard_log_stats(s->log, &stats);
         vitals_lag(&s->vitals,
                    io_now(b->io),
-                   m->match_index,
+                   vitals_match_index(&s->vitals, m),
                    shard_log_last_index(s->log),
                    stats.bytes_since_open,
                    ret);
+        /* A guess neither starts nor ends a period of lag. The member has been reported as down. */
+        if (vitals_is_unknown(m))
+                ret->usec = MIN(ret->usec, LAG_USEC - 1);
 }
 
 static void
@@ -286,10 +307,18 @@ observe_lag(struct broker *b, struct shard *s, uint64_t node_id, const struct vi
                 .shard = s->number,
                 .node_id = node_id,
         };
+        const usec_t now = io_now(b->io);
+        struct watch_seen *seen = &s->seen;
         char bytes[FORMAT_MAX];
+        unsigned i = 0;
 
-        if (lag->usec >= LAG_USEC && !seen_lagging(&s->seen, node_id, /* forget= */ false)) {
-                s->seen.lagging[s->seen.n_lagging++] = node_id;
+        while (i < seen->n_lagging && seen->lagging[i] != node_id)
+                i++;
+        if (i == seen->n_lagging) {
+                if (lag->usec < LAG_USEC)
+                        return;
+                seen->lagging[seen->n_lagging++] = node_id;
+                seen->lagged_usec[i] = now;
                 e.kind = CHRONICLE_LAG;
                 chronicle_add(&b->chronicle,
                               &e,
@@ -299,8 +328,10 @@ observe_lag(struct broker *b, struct shard *s, uint64_t node_id, const struct vi
                               lag->n_entries,
                               format_bytes(bytes, lag->n_bytes),
                               s->number);
-        } else if (lag->usec < LAG_USEC / 2 &&
-                   seen_lagging(&s->seen, node_id, /* forget= */ true)) {
+        } else if (lag->usec >= LAG_USEC / 2)
+                seen->lagged_usec[i] = now;
+        else if (now >= usec_add(seen->lagged_usec[i], CAUGHT_UP_USEC)) {
+                forget_lagging(seen, i);
                 e.kind = CHRONICLE_CAUGHT_UP;
                 chronicle_add(&b->chronicle,
                               &e,
@@ -322,7 +353,7 @@ static void forget_gone(struct shard *s) {
                 if (is_member)
                         i++;
                 else
-                        s->seen.lagging[i] = s->seen.lagging[--s->seen.n_lagging];
+                        forget_lagging(&s->seen, i);
         }
 }
 
@@ -450,6 +481,8 @@ static void observe_shard(struct broker *b, struct shard *s) {
 
         s->seen.leader = leader;
         s->seen.term = term;
+        s->seen.n_lagging = 0; /* a new leader's silence does not mean that they have caught up */
+        s->vitals.elected_index = shard_log_commit_index(s->log);
         vitals_on_leader(&s->vitals, io_now(b->io), leader > 0);
         observe_leader(b, s, leader, term);
 }

@@ -113,6 +113,13 @@ static void name_orphan(const struct job_call *call, struct job_item *item) {
                       item->offset % ORPHANS_PER_PARTITION;
 }
 
+static void hide_contents(Drmq__Proto__Job *row) {
+        row->key = row->value = row->text = (ProtobufCBinaryData){};
+        row->key_size = row->value_size = -1;
+        row->has_status = false;
+        row->exit_status = 0;
+}
+
 static void on_read(struct job_call *owned) {
         _cleanup_(job_call_freep) struct job_call *call = owned;
         _cleanup_(mem_freep) Drmq__Proto__Job **rows = new (Drmq__Proto__Job *, call->n_read + 1);
@@ -134,6 +141,9 @@ static void on_read(struct job_call *owned) {
                     (lists_dead(call) || (g && describe(call, g, item))))
                         rows[answer.n_job++] = &item->row;
         }
+        if (((const Drmq__Proto__JobListRequest *) call->message)->without_contents)
+                for (size_t i = 0; i < answer.n_job; i++)
+                        hide_contents(rows[i]);
         answer.job = rows;
         answer.has_more = next.offset != UINT64_MAX;
         answer.next_due_ms = next.due_ms;

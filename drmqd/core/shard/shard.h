@@ -62,7 +62,8 @@ struct watch_seen {
         uint64_t leader;
         uint64_t term;
         struct raft_membership members;
-        uint64_t lagging[RAFT_MEMBERS_MAX]; /* node ids */
+        uint64_t lagging[RAFT_MEMBERS_MAX];   /* node ids */
+        usec_t lagged_usec[RAFT_MEMBERS_MAX]; /* when each was last seen behind */
         unsigned n_lagging;
 };
 

@@ -7,7 +7,6 @@ void vitals_init(struct vitals *v, usec_t now) {
 
         *v = (struct vitals){
                 .lost_usec = MAX(now, (usec_t) 1),
-                .interval_usec = VITALS_INTERVAL_USEC,
         };
 }
 
@@ -51,14 +50,24 @@ void vitals_on_election(struct vitals *v, const char *cause) {
         v->causes[v->n_causes++] = (struct vitals_cause){ .cause = cause, .n = 1 };
 }
 
-/* Every second one goes, the newest stays. */
-static void thin(struct vitals *v) {
-        unsigned n = 0;
+/* Drops the sample that leaves the smallest gap in proportion to its age. The oldest and the newest stay. */
+static void thin(struct vitals *v, usec_t now) {
+        uint64_t least = UINT64_MAX;
+        unsigned drop = 1;
 
-        for (unsigned i = 1; i < v->n_samples; i += 2)
-                v->samples[n++] = v->samples[i];
-        v->n_samples = n;
-        v->interval_usec *= 2;
+        for (unsigned i = 1; i + 1 < v->n_samples; i++) {
+                const usec_t gap = usec_sub(v->samples[i + 1].usec, v->samples[i - 1].until_usec);
+                const uint64_t cost = gap * 1024 / (usec_sub(now, v->samples[i + 1].usec) + 1);
+
+                if (cost < least) {
+                        least = cost;
+                        drop = i;
+                }
+        }
+        v->n_samples--;
+        memmove(v->samples + drop,
+                v->samples + drop + 1,
+                (v->n_samples - drop) * sizeof(v->samples[0]));
 }
 
 bool vitals_wants_log(const struct vitals *v, usec_t now, uint64_t last_index) {
@@ -70,7 +79,7 @@ bool vitals_wants_log(const struct vitals *v, usec_t now, uint64_t last_index) {
                 return true;
         last = v->samples + v->n_samples - 1;
         return last_index < last->last_index ||
-               (last_index > last->last_index && now >= last->usec + v->interval_usec);
+               (last_index > last->last_index && now >= last->usec + VITALS_INTERVAL_USEC);
 }
 
 void vitals_on_log(struct vitals *v, usec_t now, uint64_t last_index, uint64_t n_bytes) {
@@ -86,7 +95,7 @@ void vitals_on_log(struct vitals *v, usec_t now, uint64_t last_index, uint64_t n
                 v->n_samples = 0; /* I1 */
 
         if (v->n_samples == VITALS_SAMPLES)
-                thin(v);
+                thin(v, now);
         v->samples[v->n_samples++] = (struct vitals_sample){
                 .last_index = last_index,
                 .n_bytes = n_bytes,
@@ -114,8 +123,6 @@ void vitals_forget(struct vitals *v, uint64_t index) {
                 return;
         memmove(v->samples, v->samples + n, (v->n_samples - n) * sizeof(v->samples[0]));
         v->n_samples -= n;
-        if (v->n_samples < VITALS_SAMPLES / 2)
-                v->interval_usec = VITALS_INTERVAL_USEC;
 }
 
 void vitals_lag(const struct vitals *v,

@@ -7,9 +7,9 @@
  * many bytes and so much time behind.
  *
  * What the log was is kept as samples, at most VITALS_SAMPLES of them: one whenever the log has
- * grown and the last is older than the interval. When they are full every second one goes, and the
- * interval doubles; it is short again once the followers have all. So it costs nothing by entry, is
- * exact for what is a little behind, and roughly right for what is far behind.
+ * grown and the last is older than the interval. When they are full, the one that matters least for
+ * its age is dropped. A lag is therefore exact if it is small, and roughly right if it is large, even
+ * while a dead replica keeps old samples in use.
  *
  * Invariants
  *  I1  Samples ascend in index, bytes and time; none lasts into the next.
@@ -18,6 +18,7 @@
 
 #include "base/macro.h"
 #include "base/time.h"
+#include "raft/raft.h"
 
 #define VITALS_SAMPLES 128u
 #define VITALS_INTERVAL_USEC (100 * USEC_PER_MSEC)
@@ -44,7 +45,7 @@ struct vitals {
 
         struct vitals_sample samples[VITALS_SAMPLES];
         unsigned n_samples;
-        usec_t interval_usec;
+        uint64_t elected_index; /* the commit index when the leader last changed */
 };
 
 /* @now: from here on there is no leader, until vitals_on_leader() says otherwise. */
@@ -69,6 +70,18 @@ void vitals_forget(struct vitals *v, uint64_t index);
 /* 0: there is a leader. */
 usec_t vitals_no_quorum_usec(const struct vitals *v, usec_t now);
 usec_t vitals_no_quorum_total(const struct vitals *v, usec_t now);
+
+/* Whether the leader has yet to learn how much of the log the member has. */
+static inline bool vitals_is_unknown(const struct raft_member_status *m) {
+        return m->match_index == 0 && m->state == RAFT_PROBE;
+}
+
+/* The index from which a member's lag is measured. An unknown member is assumed to have what was committed
+ * before the election. */
+static inline uint64_t vitals_match_index(const struct vitals *v,
+                                          const struct raft_member_status *m) {
+        return vitals_is_unknown(m) ? v->elected_index : m->match_index;
+}
 
 struct vitals_lag {
         uint64_t n_entries;

@@ -233,6 +233,111 @@ TEST(who_lags_is_told_whoever_is_asked) {
         cluster_fixture_done(&f);
 }
 
+static unsigned count_events(struct cluster_fixture *f, struct sim_server *s, const char *kind) {
+        _cleanup_(message_freep) Drmq__Proto__WatchResponse *w = NULL;
+        struct broker_client c;
+        unsigned n = 0;
+
+        connect_to(f, &c, s);
+        w = take_watch(&c, send_watch(&c, 0, 0, 0));
+        for (size_t i = 0; i < w->n_event; i++)
+                n += streq(w->event[i]->kind, kind);
+        broker_client_end(&c);
+        return n;
+}
+
+/* Keeps a watcher connected, without which lag is not observed. */
+static void watch_for(struct cluster_fixture *f, struct broker_client *c, unsigned seconds) {
+        const usec_t until =
+                io_now(cluster_fixture_leader(f, SHARD_FIRST)->broker->io) + seconds * USEC_PER_SEC;
+        uint64_t life = 0, last = 0;
+
+        while (io_now(cluster_fixture_leader(f, SHARD_FIRST)->broker->io) < until) {
+                _cleanup_(message_freep) Drmq__Proto__WatchResponse *w =
+                        take_watch(c, send_watch(c, life, last, 1000));
+
+                life = w->life;
+                last = w->last;
+        }
+}
+
+/* Returns a partition on SHARD_FIRST. */
+static uint64_t begin_cluster(struct cluster_fixture *f) {
+        struct broker_client c;
+        uint64_t partition_id;
+
+        cluster_fixture_init(f, 1);
+        cluster_fixture_run(f, 15 * USEC_PER_SEC);
+        connect_to(f, &c, cluster_fixture_leader(f, SHARD_METADATA));
+        partition_id = broker_client_topic(&c, "t", 1);
+        broker_client_end(&c);
+        cluster_fixture_run(f, 15 * USEC_PER_SEC);
+        return partition_id;
+}
+
+static void append(struct cluster_fixture *f, uint64_t partition_id) {
+        struct broker_client c;
+
+        connect_to(f, &c, cluster_fixture_leader(f, SHARD_FIRST));
+        ASSERT_EQ(broker_client_try(&c, partition_id, broker_batch(-1, -1, -1, 1, 100), NULL),
+                  DRMQ_ERROR_NONE);
+        broker_client_end(&c);
+}
+
+TEST(a_lost_leader_is_not_reported_as_the_whole_log_behind) {
+        Drmq__Proto__ShardsRequest q = DRMQ__PROTO__SHARDS_REQUEST__INIT;
+        _cleanup_(broker_reply_freep) struct broker_reply *reply = NULL;
+        _cleanup_(message_freep) Drmq__Proto__ShardsResponse *m = NULL;
+        struct sim_server *old, *next;
+        struct cluster_fixture f;
+        struct broker_client c;
+        const uint64_t partition_id = begin_cluster(&f);
+        uint64_t most = 0;
+
+        for (unsigned i = 0; i < 20; i++)
+                append(&f, partition_id);
+        cluster_fixture_run(&f, USEC_PER_SEC);
+        old = cluster_fixture_leader(&f, SHARD_FIRST);
+        sim_server_end(old, /* power_cut= */ false, 600 * USEC_PER_SEC);
+        cluster_fixture_run(&f, 10 * USEC_PER_SEC);
+        next = cluster_fixture_leader(&f, SHARD_FIRST);
+        ASSERT_TRUE(next && next != old);
+        connect_to(&f, &c, next);
+        watch_for(&f, &c, 5);
+
+        reply = broker_client_wait(&c, broker_client_send(&c, FRAME_SHARDS, &q, NULL, 0, NULL, 0));
+        m = broker_reply_message(reply, FRAME_SHARDS, &drmq__proto__shards_response__descriptor);
+        for (size_t i = 0; i < m->shard[SHARD_FIRST]->n_member; i++)
+                most = MAX(most, m->shard[SHARD_FIRST]->member[i]->lag_entries);
+        ASSERT_GT(most, 0);
+        ASSERT_LT(most, 10);
+        broker_client_end(&c);
+        ASSERT_EQ(count_events(&f, next, "lag"), 0);
+        cluster_fixture_done(&f);
+}
+
+TEST(a_replica_that_falls_behind_repeatedly_causes_one_pair_of_events) {
+        struct sim_server *leader, *slow;
+        struct cluster_fixture f;
+        struct broker_client c;
+        const uint64_t partition_id = begin_cluster(&f);
+
+        leader = cluster_fixture_leader(&f, SHARD_FIRST);
+        slow = f.servers;
+        while (slow == leader || slow == cluster_fixture_leader(&f, SHARD_METADATA))
+                slow++;
+        for (unsigned i = 0; i < 4; i++) {
+                sim_server_pause(slow, 4 * USEC_PER_SEC);
+                append(&f, partition_id);
+                connect_to(&f, &c, leader);
+                watch_for(&f, &c, i < 3 ? 7 : 20);
+                broker_client_end(&c);
+        }
+        ASSERT_EQ(count_events(&f, leader, "lag"), 1);
+        ASSERT_EQ(count_events(&f, leader, "caught-up"), 1);
+        cluster_fixture_done(&f);
+}
+
 TEST(a_node_alone_tells_of_itself) {
         Drmq__Proto__NodesRequest nq = DRMQ__PROTO__NODES_REQUEST__INIT;
         Drmq__Proto__ShardsRequest sq = DRMQ__PROTO__SHARDS_REQUEST__INIT;

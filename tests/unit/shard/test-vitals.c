@@ -139,10 +139,16 @@ TEST(samples_thin_out_and_come_back) {
         vitals_lag(&v, now, 50000, 100000, 1000000, &lag);
         ASSERT_EQ(lag.n_bytes, 500000);
         ASSERT_GE(lag.usec, 2500 * SECOND);
-        ASSERT_LT(lag.usec, 2600 * SECOND);
+        ASSERT_LT(lag.usec, 2900 * SECOND);
+
+        /* A replica that keeps up must not seem to lag because another one is dead. */
+        for (uint64_t i = 100001; i <= 102000; i++, now += 50 * USEC_PER_MSEC) {
+                vitals_on_log(&v, now, i, i * 10);
+                vitals_lag(&v, now, i - 1, i, i * 10, &lag);
+                ASSERT_LT(lag.usec, SECOND / 2);
+        }
 
         vitals_forget(&v, 100000);
-        ASSERT_EQ(v.interval_usec, VITALS_INTERVAL_USEC);
         vitals_lag(&v, now, 99999, 100000, 1000000, &lag);
         ASSERT_EQ(lag.n_entries, 1);
 }

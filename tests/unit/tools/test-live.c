@@ -207,5 +207,6 @@ TEST(an_event_that_several_nodes_report_is_listed_once) {
         for (int i = 0; i < 200; i++)
                 add_event(events, "lag", 1, 3000 + i);
         ASSERT_EQ(json_array_size(events), 100);
+        ASSERT_STREQ(live_string(json_array_get(events, 0), "kind"), "node-down");
         json_decref(events);
 }

@@ -10,6 +10,7 @@ const KINDS: Record<string, [Tone, IconName] | undefined> = {
   "no-leader": ["warn", "warning"],
   "node-up": ["good", "check"],
   "node-down": ["bad", "cross"],
+  "node-left": ["neutral", "check"],
   lag: ["warn", "clock"],
   "caught-up": ["good", "check"],
 };

@@ -29,6 +29,13 @@ const [LEFT, RIGHT, TOP, BOTTOM] = [72, 8, 8, 22];
 /** Points further apart than this are not joined: nothing was measured between them. */
 const GAP_MS = 3500;
 
+interface Timed {
+  time_ms: number;
+  /** The length of the period that a point of the history stands for. */
+  span_ms?: number;
+}
+const HISTORY_GAP_MS = 21_000;
+
 function gridStep(highest: number, isBytes: boolean): number {
   const least = highest / 4;
   if (isBytes) return 2 ** Math.max(0, Math.ceil(Math.log2(least)));
@@ -37,27 +44,30 @@ function gridStep(highest: number, isBytes: boolean): number {
 }
 
 function timeTicks(from: number, to: number, width: number): number[] {
-  const step = [10, 15, 30, 60, 120, 180, 300].map((s) => s * 1000).find((ms) => (ms / (to - from)) * width >= 76) ?? 600_000;
+  const step = [10, 15, 30, 60, 120, 180, 300, 600, 900].map((s) => s * 1000).find((ms) => (ms / (to - from)) * width >= 76) ?? 1_200_000;
   const first = Math.ceil(from / step) * step;
   return Array.from({ length: Math.floor((to - first) / step) + 1 }, (_, i) => first + i * step);
 }
 
 /** Splits a series into runs of [time, value] without gaps. */
-function runs<P extends { time_ms: number }>(points: P[], series: Series<P>): [number, number][][] {
+function runs<P extends Timed>(points: P[], series: Series<P>): [number, number][][] {
   const all: [number, number][][] = [];
-  let previous = -Infinity;
+  let previous: P | undefined;
   for (const point of points) {
     const value = series.value(point);
-    if (value === null || value === undefined) continue;
-    if (point.time_ms - previous > GAP_MS) all.push([]);
+    if (value === null || value === undefined) {
+      if (point.span_ms) previous = undefined;
+      continue;
+    }
+    if (!previous || point.time_ms - previous.time_ms > (point.span_ms || previous.span_ms ? HISTORY_GAP_MS : GAP_MS)) all.push([]);
     all.at(-1)?.push([point.time_ms, value]);
-    previous = point.time_ms;
+    previous = point;
   }
   return all;
 }
 
 /** A line graph over time. The legend shows the newest values, or those under the pointer or arrow keys. */
-export function Chart<P extends { time_ms: number }>({ label, points, series, format, isBytes = false, now, spanMs, height = 168, marks = [], emptyText }: Props<P>) {
+export function Chart<P extends Timed>({ label, points, series, format, isBytes = false, now, spanMs, height = 168, marks = [], emptyText }: Props<P>) {
   const [ref, { width }] = useSize<HTMLDivElement>();
   const [cursor, setCursor] = useState<number>();
   const id = useId();

@@ -24,6 +24,10 @@ interface Props<T> {
 
 const ROW_HEIGHT = 41;
 const EXTRA_ROWS = 6;
+const COLUMN_WIDTH = 84;
+const TABLE_WIDTH_MIN = 420;
+/** A stacked row has its first cell on a line of its own, and then two cells per line. See tables.css. */
+const stackedHeight = (columns: number) => 45 + 24 * Math.ceil((columns - 1) / 2);
 
 /** Arrow keys move the focus between the links of neighboring rows. */
 function moveFocus(event: KeyboardEvent) {
@@ -35,9 +39,9 @@ function moveFocus(event: KeyboardEvent) {
   target.focus();
 }
 
-/** A sortable table that renders only the rows in view, so the number of rows hardly matters. */
+/** A sortable table that renders only the rows in view, so the number of rows hardly matters. If its columns do not fit, it stacks them. */
 export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<T>) {
-  const [ref, { height }] = useSize<HTMLDivElement>();
+  const [ref, { width, height }] = useSize<HTMLDivElement>();
   const [topRow, setTopRow] = useState(0);
   const [order, setOrder] = useState<{ title: string; sign: number }>();
   const sortKey = columns.find((column) => column.title === order?.title)?.sort;
@@ -50,26 +54,28 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<
       .map(({ row }) => row);
   }, [rows, sortKey, order]);
 
-  const span = Math.ceil(height / ROW_HEIGHT) + 2 * EXTRA_ROWS;
+  const isStacked = width > 0 && columns.length > 2 && width < Math.max(columns.length * COLUMN_WIDTH, TABLE_WIDTH_MIN);
+  const rowHeight = isStacked ? stackedHeight(columns.length) : ROW_HEIGHT;
+  const span = Math.ceil(height / rowHeight) + 2 * EXTRA_ROWS;
   const first = Math.max(0, Math.min(topRow - EXTRA_ROWS, sorted.length - span));
   const visible = sorted.slice(first, first + span);
 
   const sortBy = ({ title, isNumber }: Column<T>) => setOrder({ title, sign: order?.title === title ? -order.sign : isNumber ? -1 : 1 });
-  const spacer = (n: number) => n > 0 && <tr aria-hidden="true" style={{ height: n * ROW_HEIGHT }} />;
+  const spacer = (n: number) => n > 0 && <tr aria-hidden="true" style={{ height: n * rowHeight }} />;
 
   return (
-    <div ref={ref} className={isTall ? "table tall" : "table"} onScroll={(e) => setTopRow(Math.floor(e.currentTarget.scrollTop / ROW_HEIGHT))}>
+    <div ref={ref} className={isTall ? "table tall" : "table"} onScroll={(e) => setTopRow(Math.floor(e.currentTarget.scrollTop / rowHeight))}>
       {rows.length === 0 ? (
         empty
       ) : (
-        <table aria-label={label} aria-rowcount={rows.length + 1} style={{ minWidth: columns.length * 84 }}>
+        <table aria-label={label} aria-rowcount={rows.length + 1} className={isStacked ? "stacked" : undefined}>
           <thead>
             <tr>
               {columns.map((column) => (
                 <th
                   key={column.title}
                   className={column.isNumber ? "number" : undefined}
-                  style={{ width: column.width }}
+                  style={{ width: isStacked ? undefined : column.width }}
                   aria-sort={order?.title !== column.title ? undefined : order.sign > 0 ? "ascending" : "descending"}
                 >
                   {column.sort ? <button onClick={() => sortBy(column)}>{column.title}</button> : column.title}
@@ -80,9 +86,9 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<
           <tbody onKeyDown={moveFocus}>
             {spacer(first)}
             {visible.map((row, i) => (
-              <tr key={rowKey(row)} aria-rowindex={first + i + 2} style={{ height: ROW_HEIGHT }}>
+              <tr key={rowKey(row)} aria-rowindex={first + i + 2} style={{ height: rowHeight }}>
                 {columns.map((column) => (
-                  <td key={column.title} className={column.isNumber ? "number" : undefined}>
+                  <td key={column.title} data-label={column.title} className={column.isNumber ? "number" : undefined}>
                     {column.cell(row)}
                   </td>
                 ))}

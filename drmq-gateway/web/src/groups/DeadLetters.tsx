@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useCallback, useState } from "react";
-import { listDeadLetters, redrive, type DeadLetter } from "../api";
+import { listDeadLetters, redrive } from "../api";
+import { ActionButton } from "../components/ActionButton";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Field } from "../components/Field";
@@ -8,13 +9,13 @@ import { FormDialog } from "../components/FormDialog";
 import { Icon } from "../components/Icon";
 import { Notice } from "../components/Notice";
 import { count, plural } from "../format";
-import { usePoll } from "../hooks";
+import { useParameter, usePoll } from "../hooks";
+import { deadLetterTopic } from "../permissions";
 import { MessageList } from "../topics/MessageList";
 
-const reasonOf = ({ reason, attempts }: DeadLetter) => (reason === "failed" && attempts ? `failed ${plural(attempts, "time")}` : (reason ?? "unknown"));
-
 export function DeadLetters({ group, topics }: { group: string; topics: [string, ...string[]] }) {
-  const [topic, setTopic] = useState(topics[0]);
+  const [wanted, setTopic] = useParameter("topic");
+  const topic = topics.includes(wanted) ? wanted : topics[0];
   const [cursors, setCursors] = useState<string[]>([]);
   const [isConfirming, setConfirming] = useState(false);
   const [result, setResult] = useState("");
@@ -57,10 +58,10 @@ export function DeadLetters({ group, topics }: { group: string; topics: [string,
           <button className="button" aria-label="Next page" disabled={!next || next === cursor} onClick={() => next && setCursors([...cursors, next])}>
             <Icon name="right" />
           </button>
-          <button className="button primary" disabled={!page?.total} onClick={() => setConfirming(true)}>
+          <ActionButton needs={[["read", "topic", deadLetterTopic(group, topic)], ["write", "topic", topic]]} className="button primary" disabled={!page?.total} onClick={() => setConfirming(true)}>
             <Icon name="redo" />
             Redrive
-          </button>
+          </ActionButton>
         </>
       }
     >
@@ -71,7 +72,7 @@ export function DeadLetters({ group, topics }: { group: string; topics: [string,
           A message ends up here if a member rejects it, or if all of its attempts fail.
         </Empty>
       )}
-      {!!page?.total && <MessageList messages={page.dead_letters} note={{ title: "Reason", text: reasonOf }} />}
+      {!!page?.total && <MessageList messages={page.dead_letters} />}
       {isConfirming && (
         <FormDialog title="Redrive dead letters?" action="Send back" onSubmit={send} onClose={() => setConfirming(false)}>
           <p>

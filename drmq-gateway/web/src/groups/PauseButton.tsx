@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
 import { setPaused } from "../api";
+import { ActionButton } from "../components/ActionButton";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
 import { Icon } from "../components/Icon";
@@ -24,10 +25,10 @@ export function PauseButton({ group, topics, action, onDone }: Props) {
   return (
     <>
       {topics.length > 0 && (
-        <button className={action === "Pause" ? "button" : "button primary"} onClick={() => setOpen(true)}>
+        <ActionButton needs={[["manage", "group", group]]} className={action === "Pause" ? "button" : "button primary"} onClick={() => setOpen(true)}>
           <Icon name={action === "Pause" ? "pause" : "play"} />
           {action}
-        </button>
+        </ActionButton>
       )}
       {isOpen && (
         <FormDialog title={`${action} ${group}?`} action={action} onSubmit={submit} onClose={() => setOpen(false)}>

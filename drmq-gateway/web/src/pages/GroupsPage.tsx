@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useMemo, useState } from "react";
+import { useMemo } from "react";
 import { listGroups } from "../api";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
@@ -9,11 +9,11 @@ import { SearchField } from "../components/SearchField";
 import { plural } from "../format";
 import { GroupTable } from "../groups/GroupTable";
 import { PartialNotice } from "../groups/PartialNotice";
-import { usePoll } from "../hooks";
+import { useParameter, usePoll } from "../hooks";
 
 export function GroupsPage() {
   const { data, error } = usePoll(listGroups, 2000);
-  const [search, setSearch] = useState("");
+  const [search, setSearch] = useParameter("filter");
   const rows = useMemo(() => (data?.groups ?? []).filter((row) => `${row.group} ${row.topic}`.toLowerCase().includes(search.toLowerCase())), [data, search]);
 
   function empty() {

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState, type FormEvent } from "react";
-import { logIn } from "../api";
+import { logIn, QuorumError } from "../api";
 import { Field } from "../components/Field";
 import { Notice } from "../components/Notice";
 import { isLoopback } from "../components/OpenAccessBanner";
 import { errorText } from "../hooks";
 import { restart, useSession } from "../session";
 
+const NO_QUORUM = "The cluster has no quorum, and no node that responds can check a login. Start the nodes that are down.";
+
 export function LoginPage() {
-  const { session, needsLogin } = useSession();
+  const { session, needsLogin, lacksQuorum } = useSession();
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<string>();
 
@@ -17,11 +19,12 @@ export function LoginPage() {
     const field = (name: string) => String(form.get(name) ?? "");
     event.preventDefault();
     setBusy(true);
+    setError(undefined);
     try {
       await logIn(field("user"), field("password"));
       restart();
     } catch (failure) {
-      setError(errorText(failure));
+      setError(failure instanceof QuorumError ? NO_QUORUM : errorText(failure));
       setBusy(false);
     }
   }
@@ -34,6 +37,7 @@ export function LoginPage() {
           Log in to DRMQ
         </h1>
         <Notice tone="warn">{needsLogin && session?.has_session && "Your session has ended."}</Notice>
+        <Notice>{lacksQuorum && !error && NO_QUORUM}</Notice>
         <Notice tone="warn">{location.protocol === "http:" && !isLoopback() && "This connection is not encrypted. Others on the network can read your password."}</Notice>
         <Field label="User">
           <input name="user" autoComplete="username" autoCapitalize="none" required autoFocus />
@@ -43,12 +47,12 @@ export function LoginPage() {
         </Field>
         <Notice>{error}</Notice>
         <button className="button primary" disabled={isBusy}>
-          Log in
+          {isBusy ? "Waiting for the cluster…" : "Log in"}
         </button>
         <small>
           An administrator creates a login with <code>drmqctl users add NAME</code>.
         </small>
-        {!needsLogin && <a href="#/">Back to the dashboard</a>}
+        {!needsLogin && !lacksQuorum && <a href="#/">Back to the dashboard</a>}
       </form>
     </main>
   );

@@ -14,14 +14,10 @@ import { Stat } from "../components/Stat";
 import { Table } from "../components/Table";
 import { currentSample, useFeed } from "../feed";
 import { byteRate, bytes, color, compact, latency, plural, rate } from "../format";
+import { DEFAULT_SPAN_MS, historyGaps, SPANS, useHistory, withHistory } from "../history";
 import { link } from "../hooks";
+import { Attention } from "../overview/Attention";
 import type { Point } from "../telemetry";
-
-const SPANS = [
-  [60_000, "1 min"],
-  [300_000, "5 min"],
-  [900_000, "15 min"],
-] as const;
 
 const LATENCIES = [
   ["produce_ms", "Produce"],
@@ -37,15 +33,17 @@ const THROUGHPUTS = [
 export function OverviewPage() {
   const feed = useFeed();
   const { cluster, points, now } = feed;
-  const [spanMs, setSpan] = useState<number>(60_000);
+  const [spanMs, setSpan] = useState<number>(DEFAULT_SPAN_MS);
   const [timed, setTimed] = useState<(typeof LATENCIES)[number][0]>("produce_ms");
   const [unit, setUnit] = useState<(typeof THROUGHPUTS)[number][0]>("messages");
 
+  const history = useHistory();
+  const gaps = historyGaps(history, now - spanMs);
   const sample = currentSample(feed);
   const point = sample?.point;
-  const trend = (value: (p: Point) => number) => points.slice(-30).map(value);
+  const trend = (value: (p: Point) => number | null) => points.slice(-30).map((p) => value(p) ?? 0);
   const marks = feed.events.filter((event) => event.kind === "leader").map((event) => event.time_ms);
-  const axes = { points, now, spanMs, marks };
+  const axes = { points: withHistory(points, history?.points), now, spanMs, marks };
   const busiest = sample?.topics.slice(0, 5) ?? [];
   const highest = Math.max(...busiest.map((topic) => topic.messages_in));
 
@@ -56,6 +54,7 @@ export function OverviewPage() {
       </PageHeader>
       <HealthSummary />
       <div className={feed.status === "live" ? "stack" : "stack stale"}>
+        <Attention />
         <div className="stats">
           <Stat label="Messages in" value={rate(point?.messages_in)} detail={byteRate(point?.bytes_in)} trend={trend((p) => p.messages_in)} color={color(0)} />
           <Stat label="Messages out" value={rate(point?.messages_out)} detail={byteRate(point?.bytes_out)} trend={trend((p) => p.messages_out)} color={color(1)} />
@@ -70,10 +69,11 @@ export function OverviewPage() {
             label="Work queue backlog"
             value={point?.group_lag === null ? "unknown" : compact(point?.group_lag)}
             detail={point?.group_lag === null ? "a shard is unavailable" : "messages"}
-            trend={points.slice(-30).flatMap((p) => p.group_lag ?? [])}
+            trend={points.slice(point?.group_lag === null ? points.length : -30).flatMap((p) => p.group_lag ?? [])}
             color={color(3)}
           />
         </div>
+        {gaps && <small>{gaps}</small>}
         <div className="columns">
           <Card title="Throughput" actions={<Segments label="Unit of throughput" options={THROUGHPUTS} value={unit} onChange={setUnit} />}>
             <Chart

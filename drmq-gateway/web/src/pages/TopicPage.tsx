@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useCallback, useState } from "react";
 import { getTopic, getUsage } from "../api";
+import { ActionButton } from "../components/ActionButton";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Icon } from "../components/Icon";
@@ -43,10 +44,10 @@ export function TopicPage({ name, tab: wanted }: { name: string; tab: string | u
   return (
     <>
       <PageHeader title={name} parent={{ title: "Topics", href: link("topics") }}>
-        <button className="button primary" disabled={!data} onClick={() => setSending(true)}>
+        <ActionButton needs={[["write", "topic", name]]} className="button primary" disabled={!data} onClick={() => setSending(true)}>
           <Icon name="send" />
           Send message
-        </button>
+        </ActionButton>
       </PageHeader>
       <Notice>{error}</Notice>
       {!data && !error && <Empty icon="clock" title="Loading" />}

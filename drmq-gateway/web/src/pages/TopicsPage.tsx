@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useCallback, useDeferredValue, useMemo, useRef, useState } from "react";
 import { listTopics } from "../api";
+import { ActionButton } from "../components/ActionButton";
 import { Badge } from "../components/Badge";
 import { Bar } from "../components/Bar";
 import { Card } from "../components/Card";
@@ -12,7 +13,7 @@ import { SearchField } from "../components/SearchField";
 import { Table } from "../components/Table";
 import { currentSample, useFeed } from "../feed";
 import { byteRate, bytes, count, plural, rate, sum } from "../format";
-import { link, usePoll } from "../hooks";
+import { link, useParameter, usePoll } from "../hooks";
 import { CreateTopicDialog } from "../topics/CreateTopicDialog";
 import { trafficIn } from "../topics/traffic";
 
@@ -37,7 +38,7 @@ function useTopics(intervalMs: number) {
 export function TopicsPage() {
   const feed = useFeed();
   const { data, error } = useTopics((feed.cluster?.topics ?? 0) > MANY_TOPICS ? 6000 : 2000);
-  const [search, setSearch] = useState("");
+  const [search, setSearch] = useParameter("filter");
   const [isCreating, setCreating] = useState(false);
   const wanted = useDeferredValue(search).toLowerCase();
   const rows = useMemo(() => (data ?? []).filter((topic) => topic.name.toLowerCase().includes(wanted)), [data, wanted]);
@@ -59,10 +60,10 @@ export function TopicsPage() {
     <>
       <PageHeader title="Topics">
         <SearchField label="Filter topics" value={search} onChange={setSearch} />
-        <button className="button primary" onClick={() => setCreating(true)}>
+        <ActionButton needs={[["manage", "topic"]]} className="button primary" onClick={() => setCreating(true)}>
           <Icon name="plus" />
           Create topic
-        </button>
+        </ActionButton>
       </PageHeader>
       <Notice>{error}</Notice>
       <Card title={search ? "Matching topics" : "All topics"} hint={data && `${plural(rows.length, "topic")} · ${bytes(sum(rows, (topic) => topic.live_bytes ?? 0))}`}>

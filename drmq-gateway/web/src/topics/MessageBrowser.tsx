@@ -1,20 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useCallback, useRef, useState } from "react";
-import { consume, getTopic, type Message, type Partition } from "../api";
+import { useMemo, useState } from "react";
+import type { MessageQuery, Partition } from "../api";
+import { Bar } from "../components/Bar";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Icon } from "../components/Icon";
 import { Notice } from "../components/Notice";
 import { Segments } from "../components/Segments";
-import { usePoll, useSettled } from "../hooks";
+import { count, percent, plural } from "../format";
+import { errorText, useParameter } from "../hooks";
+import { useDenial } from "../permissions";
+import { saveMessages } from "./export";
+import { GoToForm } from "./GoToForm";
 import { MessageList } from "./MessageList";
+import { DEFAULT_BOUND, filterOf, SearchForm, type Search } from "./SearchForm";
+import { PAGE, useMessages } from "./useMessages";
 
-const PAGE = 50;
-/** "All partitions" makes one request for each, so it is offered up to this number. */
-const MERGED_MAX = 16;
+/** The gateway's limit for reading all partitions together. */
+const MERGED_MAX = 512;
 
-type Start = "newest" | "oldest" | number;
-const STARTS = [
+const ORDERS = [
   ["newest", "Newest"],
   ["oldest", "Oldest"],
 ] as const;
@@ -28,105 +33,139 @@ interface Props {
 
 /** Tailing reloads the newest page every second, so a topic of any rate cannot flood the browser. */
 export function MessageBrowser({ topic, partitions, version }: Props) {
-  const [selected, setSelected] = useState(partitions.length > 1 && partitions.length <= MERGED_MAX ? -1 : 0);
-  const [start, setStart] = useState<Start>("newest");
+  const canMerge = partitions.length > 1 && partitions.length <= MERGED_MAX;
+  const [selected, setSelected] = useParameter("partition");
+  const [by, setBy] = useParameter("by");
+  const [term, setTerm] = useParameter("search");
+  const [bound, setBound] = useState(DEFAULT_BOUND);
+  const [start, setStart] = useState<MessageQuery>({ order: "newest" });
   const [isTailing, setTailing] = useState(false);
-  const from = useSettled(start, typeof start === "number" ? 200 : 0);
-  const pages = useRef(new Map<number, { key: string; messages: Message[] }>());
+  const [saving, setSaving] = useState<{ isBusy?: boolean; error?: string }>({});
+  const denial = useDenial()(["read", "topic", topic]);
 
-  const load = useCallback(
-    async (signal: AbortSignal) => {
-      async function read({ partition, first_offset, next_offset }: Partition) {
-        const wanted = from === "newest" ? next_offset - PAGE : from === "oldest" ? 0 : from;
-        const offset = Math.max(first_offset, wanted);
-        const key = `${version} ${offset} ${next_offset}`;
-        const known = pages.current.get(partition);
-        if (known?.key === key) return known.messages;
-        const messages = offset < next_offset ? await consume(topic, partition, offset, PAGE, signal) : [];
-        if (pages.current.size > MERGED_MAX) pages.current.clear();
-        pages.current.set(partition, { key, messages });
-        return messages;
-      }
-      const current = (await getTopic(topic, signal)).partitions.filter((p) => selected < 0 || p.partition === selected);
-      const all = (await Promise.all(current.map(read))).flat();
-      all.sort((a, b) => (selected < 0 ? a.timestamp - b.timestamp || a.partition - b.partition : 0) || a.offset - b.offset);
-      return (from === "newest" ? all.reverse() : all).slice(0, PAGE);
-    },
-    [topic, selected, from, version],
+  const partition = selected === "" && canMerge ? undefined : Number(selected);
+  const query = useMemo(
+    () => (denial ? undefined : { ...start, partition, ...filterOf(by, term), max_scanned: term ? bound : undefined }),
+    [denial, start, partition, by, term, bound],
   );
-  const { data: messages, error, reload } = usePoll(load, isTailing ? 1000 : Infinity);
+  const { page, error, isCurrent, isBusy, cancel } = useMessages(topic, query, isTailing, version);
+  const current = isCurrent ? page : undefined;
+  const isAtEdge = start.cursor === undefined && start.time === undefined && start.offset === undefined;
+  const rest = start.order === "newest" ? current?.older : current?.newer;
 
-  const partition = partitions.find((p) => p.partition === selected);
-  const offsets = messages?.map((message) => message.offset) ?? [];
-  const [lowest, highest] = [Math.min(...offsets), Math.max(...offsets)];
-
-  function go(to: Start) {
+  function go(to: MessageQuery) {
     setTailing(false);
     setStart(to);
   }
 
-  function select(number: number) {
-    setSelected(number);
-    if (typeof start === "number") setStart("newest");
+  function search(next: Search) {
+    setBy(next.by);
+    setTerm(next.term);
+    setBound(next.bound);
+    go({ ...start, cursor: undefined });
   }
 
+  function save() {
+    setSaving({ isBusy: true });
+    saveMessages(topic, page?.messages ?? []).then(
+      () => setSaving({}),
+      (failure: unknown) => setSaving({ error: errorText(failure) }),
+    );
+  }
+
+  function empty() {
+    if (term) return <Empty icon="search" title={rest === null ? "No message matches" : "No match so far"} />;
+    return isAtEdge ? <Empty title="No messages" command={`echo hello | drmq-send ${topic}`} /> : <Empty title={start.order === "newest" ? "No older messages" : "No messages from there on"} />;
+  }
+
+  if (denial) {
+    return (
+      <Card title="Messages">
+        <Empty title={denial} />
+      </Card>
+    );
+  }
   return (
     <Card
       title="Messages"
       hint={isTailing ? `Following the newest ${PAGE}` : undefined}
       actions={
         <>
-          <select aria-label="Partition" value={selected} onChange={(e) => select(Number(e.target.value))}>
-            {partitions.length > 1 && partitions.length <= MERGED_MAX && <option value={-1}>All partitions</option>}
+          <select
+            aria-label="Partition"
+            value={partition ?? ""}
+            onChange={(event) => {
+              setSelected(event.target.value);
+              setStart({ order: start.time === undefined ? "newest" : "oldest", time: start.time });
+            }}
+          >
+            {canMerge && <option value="">All partitions</option>}
             {partitions.map((p) => (
               <option key={p.partition} value={p.partition}>
                 Partition {p.partition}
               </option>
             ))}
           </select>
-          <Segments<Start> label="Start" options={STARTS} value={start} onChange={go} />
-          {partition && (
-            <>
-              <input
-                className="short"
-                type="number"
-                min={0}
-                aria-label="From offset"
-                placeholder="From offset"
-                value={typeof start === "number" ? start : ""}
-                onChange={(e) => go(e.target.value === "" ? "newest" : Math.max(0, Math.floor(e.target.valueAsNumber)))}
-              />
-              <button className="button" aria-label="Older messages" title="Older messages" disabled={!offsets.length || lowest <= partition.first_offset} onClick={() => go(Math.max(partition.first_offset, lowest - PAGE))}>
-                <Icon name="left" />
-              </button>
-              <button className="button" aria-label="Newer messages" title="Newer messages" disabled={!offsets.length || highest + 1 >= partition.next_offset} onClick={() => go(highest + 1)}>
-                <Icon name="right" />
-              </button>
-            </>
-          )}
-          <button className="button" aria-label="Reload" title="Reload" onClick={reload}>
+          <Segments label="Start" options={ORDERS} value={isAtEdge ? start.order : undefined} onChange={(order = "newest") => go({ order })} />
+          <div className="toolbar">
+            <button className="button" aria-label="Older messages" title="Older messages" disabled={isBusy || !current?.older} onClick={() => go({ order: "newest", cursor: current?.older ?? undefined })}>
+              <Icon name="left" />
+            </button>
+            <button className="button" aria-label="Newer messages" title="Newer messages" disabled={isBusy || !current?.newer} onClick={() => go({ order: "oldest", cursor: current?.newer ?? undefined })}>
+              <Icon name="right" />
+            </button>
+          </div>
+          <button className="button" aria-label="Reload" title="Reload" onClick={() => setStart({ ...start })}>
             <Icon name="redo" />
           </button>
           <button
             className={isTailing ? "button primary" : "button"}
             aria-pressed={isTailing}
             onClick={() => {
-              setStart("newest");
+              setStart({ order: "newest" });
               setTailing(!isTailing);
             }}
           >
             <Icon name={isTailing ? "pause" : "play"} />
             Tail
           </button>
+          <button className="button" title="Save the listed messages as JSON lines" disabled={!page?.messages.length || saving.isBusy} onClick={save}>
+            Export
+          </button>
         </>
       }
     >
-      <Notice>{error}</Notice>
-      {messages?.length === 0 && (
-        <Empty title={typeof from === "number" ? `No messages from offset ${from} on` : "No messages"} command={`echo hello | drmq-send ${topic}`} />
+      <div className="toolbars">
+        <SearchForm search={{ by, term, bound }} onSearch={search} />
+        <GoToForm hasOffset={partition !== undefined} onGo={go} />
+      </div>
+      {term && !isTailing && !error && (
+        <div className="toolbars search-status">
+          <span role="status">
+            {isBusy ? "Searching" : rest === null ? "Finished" : "Stopped"}: {count(current?.messages.length ?? 0)} found in {plural(current?.scanned ?? 0, "message")}
+          </span>
+          {isBusy && (
+            <>
+              <Bar fraction={current?.progress ?? 0} label={percent(current?.progress ?? 0)} />
+              <button className="button" onClick={cancel}>
+                Cancel
+              </button>
+            </>
+          )}
+          {!isBusy && rest !== null && (
+            <button className="button" onClick={() => go(rest ? { order: start.order, cursor: rest } : { ...start })}>
+              Search further
+            </button>
+          )}
+        </div>
       )}
-      {!!messages?.length && <MessageList messages={messages} />}
-      {!messages && !error && <Empty icon="clock" title="Loading" />}
+      <Notice>{error ?? saving.error}</Notice>
+      {!!page?.messages.length && (
+        <div className={isCurrent ? undefined : "stale"}>
+          <MessageList messages={page.messages} />
+        </div>
+      )}
+      {!page?.messages.length && !error && (isBusy ? <Empty icon="clock" title="Loading" /> : empty())}
     </Card>
   );
 }

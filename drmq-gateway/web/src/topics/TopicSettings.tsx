@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
 import { deleteTopic, purgeTopic, type Topic, type Usage } from "../api";
+import { ActionButton } from "../components/ActionButton";
 import { Card } from "../components/Card";
 import { FormDialog } from "../components/FormDialog";
 import { Icon } from "../components/Icon";
 import { bytes, count, dateTime, duration, plural } from "../format";
 import { link } from "../hooks";
+import { useDenial } from "../permissions";
 import { CLEANUPS, SettingsDialog } from "./SettingsDialog";
 
 interface Props {
@@ -19,6 +21,8 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
   const { name, retention_ms: age, retention_bytes: size } = usage;
   const pinned = usage.partitions.findIndex((p) => p.pinned_state !== null);
   const pin = usage.partitions[pinned];
+  const need = ["manage", "topic", name] as const;
+  const denial = useDenial()(need);
   const close = () => setDialog(undefined);
 
   async function purge() {
@@ -35,9 +39,9 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
       <Card
         title="Retention"
         actions={
-          <button className="button" onClick={() => setDialog("settings")}>
+          <ActionButton needs={[need]} onClick={() => setDialog("settings")}>
             Edit
-          </button>
+          </ActionButton>
         }
       >
         <div className="card-body">
@@ -75,20 +79,20 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
           </dl>
         </div>
       </Card>
-      <Card title="Delete data" hint="This cannot be undone.">
+      <Card title="Delete data" hint={denial ?? "This cannot be undone."}>
         <div className="card-body">
           <div className="choice">
             <p>Delete all messages, and keep the topic and its groups.</p>
-            <button className="button destructive" onClick={() => setDialog("purge")}>
+            <ActionButton needs={[need]} className="button destructive" onClick={() => setDialog("purge")}>
               Purge messages
-            </button>
+            </ActionButton>
           </div>
           <div className="choice">
             <p>Delete the topic, its messages and its committed offsets.</p>
-            <button className="button destructive" onClick={() => setDialog("delete")}>
+            <ActionButton needs={[need]} className="button destructive" onClick={() => setDialog("delete")}>
               <Icon name="trash" />
               Delete topic
-            </button>
+            </ActionButton>
           </div>
         </div>
       </Card>

@@ -1,19 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useMemo } from "react";
+import { useMemo, useState } from "react";
 import type { Usage } from "../api";
 import { Card } from "../components/Card";
 import { Chart } from "../components/Chart";
+import { Segments } from "../components/Segments";
 import { Stat } from "../components/Stat";
 import { currentSample, useFeed } from "../feed";
 import { byteRate, bytes, color, count, plural, rate } from "../format";
+import { DEFAULT_SPAN_MS, historyGaps, SPANS, useHistory, withHistory } from "../history";
+import type { Point } from "../telemetry";
 import { trafficIn } from "./traffic";
 
-const SPAN_SECONDS = 60;
+type TrafficPoint = Pick<Point, "time_ms" | "span_ms"> & Partial<Pick<Point, "messages_in" | "messages_out">>;
 
 export function TopicTraffic({ usage }: { usage: Usage }) {
   const feed = useFeed();
   const { name } = usage;
-  const points = useMemo(() => feed.samples.slice(-SPAN_SECONDS).map((sample) => ({ time_ms: sample.point.time_ms, ...trafficIn(sample)(name) })), [feed.samples, name]);
+  const [spanMs, setSpan] = useState<number>(DEFAULT_SPAN_MS);
+  const history = useHistory(name);
+  const points = useMemo(() => feed.samples.map((sample) => ({ time_ms: sample.point.time_ms, ...trafficIn(sample)(name) })), [feed.samples, name]);
   const current = trafficIn(currentSample(feed))(name);
 
   return (
@@ -24,12 +29,12 @@ export function TopicTraffic({ usage }: { usage: Usage }) {
         <Stat label="Messages stored" value={count(usage.live_messages)} detail={`in ${plural(usage.num_partitions, "partition")}`} />
         <Stat label="Size" value={bytes(usage.live_bytes)} detail="of one replica" />
       </div>
-      <Card title="Throughput">
+      <Card title="Throughput" hint={historyGaps(history, feed.now - spanMs)} actions={<Segments label="Time span of the graph" options={SPANS} value={spanMs} onChange={setSpan} />}>
         <Chart
           label="this topic's throughput"
-          points={points}
+          points={withHistory<TrafficPoint>(points, history?.points)}
           now={feed.now}
-          spanMs={SPAN_SECONDS * 1000}
+          spanMs={spanMs}
           height={120}
           format={rate}
           series={[

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+// Decides what needs attention.
+import type { DeadLetterSummary, GroupRow } from "../api";
+import { ago, bytes, count, plural, roughly } from "../format";
+import { link } from "../hooks";
+import { deadLetterTopic } from "../permissions";
+import type { Cluster } from "../telemetry";
+
+export interface Finding {
+  tone: "bad" | "warn";
+  subject: string;
+  text: string;
+  href: string;
+}
+
+export interface Reading {
+  time: number;
+  backlog: number;
+}
+
+export const TREND_MS = 60_000;
+const READINGS_MIN = 4;
+const GROWTH_MIN = 5;
+const DISK_FREE_MIN = 0.05;
+
+/** The messages that a worker could take now. */
+export const backlogOf = (row: GroupRow) => (row.lag === null ? null : Math.max(row.lag - (row.delayed ?? 0) - (row.leased ?? 0), 0));
+
+/**
+ * A backlog grows if all its newer readings are above all older ones. A few seconds of incoming messages are
+ * normal, and more for a group that commits offsets at intervals.
+ */
+function growth(row: GroupRow, readings: Reading[], rateIn: number): string | undefined {
+  const [first, last] = [readings[0], readings.at(-1)];
+  if (!first || !last || readings.length < READINGS_MIN) return undefined;
+  const values = readings.map((reading) => reading.backlog);
+  const third = Math.max(2, Math.floor(values.length / 3));
+  const isGrowing = Math.min(...values.slice(-third)) > Math.max(...values.slice(0, third)) && last.backlog - first.backlog >= GROWTH_MIN;
+  if (!isGrowing || last.backlog <= rateIn * (row.kind === "queue" ? 2 : 6)) return undefined;
+  return `${count(last.backlog - first.backlog)} more than ${roughly(last.time - first.time)} ago`;
+}
+
+export function groupFinding(row: GroupRow, readings: Reading[], rateIn: number): Finding | undefined {
+  const backlog = backlogOf(row) ?? 0;
+  const about = { subject: row.group, href: link("groups", row.group) };
+  const waiting = `${plural(backlog, "message")} waiting in ${row.topic}`;
+  const more = growth(row, readings, rateIn);
+  // Workers that poll over HTTP are members only while they poll.
+  const isShrinking = backlog < (readings[0]?.backlog ?? 0);
+
+  if (row.paused) return { ...about, tone: "warn", text: `is paused, with ${waiting}` };
+  if (row.kind === "queue" && row.members === 0 && backlog > 0 && !isShrinking) return { ...about, tone: more ? "bad" : "warn", text: `has no workers, and ${waiting}${more ? `, ${more}` : ""}` };
+  return more ? { ...about, tone: "bad", text: `is falling behind: ${waiting}, ${more}` } : undefined;
+}
+
+export function deadLetterFindings(summary: DeadLetterSummary | undefined, groups: GroupRow[], now: number): Finding[] {
+  return [...(summary?.queues ?? [])]
+    .sort((a, b) => b.newest_at - a.newest_at)
+    .map(({ group, topic, waiting, newest_at }) => ({
+      tone: "bad",
+      subject: group,
+      text: `has ${plural(waiting, "dead letter")} from ${topic}, the newest ${ago(newest_at, now)}`,
+      // Only the page of a work queue lists dead letters.
+      href: groups.some((row) => row.group === group && row.topic === topic && row.kind === "queue")
+        ? `${link("groups", group, "dead-letters")}?topic=${encodeURIComponent(topic)}`
+        : link("topics", deadLetterTopic(group, topic)),
+    }));
+}
+
+export function diskFindings(cluster: Cluster | null): Finding[] {
+  return (cluster?.nodes ?? []).flatMap(({ id, details }) =>
+    details && details.disk_free_bytes < details.disk_total_bytes * DISK_FREE_MIN
+      ? { tone: "warn", subject: `Node ${id}`, text: `has only ${bytes(details.disk_free_bytes)} of disk space left`, href: link("cluster") }
+      : [],
+  );
+}

@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { FormEvent } from "react";
+import type { MessageQuery } from "../api";
+
+/** An offset can be given only for one partition. */
+export function GoToForm({ hasOffset, onGo }: { hasOffset: boolean; onGo: (start: MessageQuery) => void }) {
+  function submit(event: FormEvent<HTMLFormElement>) {
+    const form = new FormData(event.currentTarget);
+    const [time, offset] = [form.get("time"), form.get("offset")];
+    event.preventDefault();
+    if (offset) onGo({ order: "oldest", offset: Number(offset) });
+    else if (time) onGo({ order: "oldest", time: new Date(String(time)).getTime() });
+  }
+
+  function clear(event: FormEvent<HTMLInputElement>, other: string) {
+    const input = event.currentTarget.form?.elements.namedItem(other);
+    if (input instanceof HTMLInputElement) input.value = "";
+  }
+
+  return (
+    <form className="toolbar" onSubmit={submit}>
+      <input name="time" type="datetime-local" step={1} min="1974-01-01T00:00" aria-label="From time" title="From this local time" onInput={(event) => clear(event, "offset")} />
+      {hasOffset && <input className="short" name="offset" type="number" min={0} aria-label="From offset" placeholder="or offset" onInput={(event) => clear(event, "time")} />}
+      <button className="button">Go to</button>
+    </form>
+  );
+}

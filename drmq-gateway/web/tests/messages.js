@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+// Finding messages: large ones, those of a compacted topic, by search and by time. Copying and exporting them.
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { button, eventually, fitsPhone, region, scenario, shell, shows } from "./browser.js";
+
+await shell(`perl -e 'printf "%02d%s\\n", $_, "x" x 900000 for 0 .. 11' | drmq-send large
+  drmqctl topics create prices --cleanup compact
+  { seq -f cold%g:1 60; seq -f hot:%g 20000; } | drmq-send prices -K :
+  drmqctl topics create orders --partitions 3
+  seq 30000 | sed 's/.*/customer-&:{"order": &}/' | drmq-send orders -K :
+  drmq-send orders --key vip -H 'trace=a b' 'A Needle'
+  drmqctl clean --wait`);
+
+await scenario("topics/large", run, { permissions: ["clipboard-read", "clipboard-write"], timezoneId: "Asia/Kolkata" });
+
+async function run(page) {
+  const messages = region(page, "Messages");
+  const offsets = async () => (await messages.locator("summary > :nth-child(3)").allInnerTexts()).map((text) => Number(text.replaceAll(",", "")));
+  const lists = (expected) => eventually(async () => assert.deepEqual(await offsets(), expected));
+  const down = (from, n) => Array.from({ length: n }, (_, i) => from - i);
+  async function search(by, term) {
+    await page.getByLabel("Search by").selectOption(by);
+    await page.getByLabel("Search for").fill(term);
+    await button(page, "Search").click();
+  }
+
+  await lists(down(11, 12));
+  await messages.locator("summary").first().click();
+  await button(page, "Copy value").click();
+  await eventually(async () => assert.equal(await page.evaluate("navigator.clipboard.readText().then((text) => text.length)"), 900_002));
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
+  const saved = (await readFile(await download.path(), "utf8")).trim().split("\n");
+  assert.deepEqual(saved.map((line) => JSON.parse(line)).map((m) => [m.offset, m.value.length]), down(11, 12).reverse().map((offset) => [offset, 900_002]));
+
+  await page.goto(`${process.env.url}/#/topics/prices`);
+  await lists([20_059, ...down(59, 49)]);
+  await button(page, "Older messages").click();
+  await lists(down(10, 11));
+  assert.ok(await button(page, "Older messages").isDisabled());
+  await button(page, "Newer messages").click();
+  await lists([20_059, ...down(59, 49)]);
+
+  await page.goto(`${process.env.url}/#/topics/orders`);
+  await search("Text", "needle");
+  await shows(messages, /Finished: 1 found in 30,001 messages.*vip\s+A Needle/s);
+  await search("Key", "customer-7");
+  await shows(messages, /Finished: 1 found.*"order": 7\}/s);
+  await page.getByLabel("Search at most").selectOption("10000");
+  await search("Header", "trace: a b");
+  await shows(messages, /Stopped: 1 found in [\d,]+ messages.*A Needle/s);
+  await messages.locator("summary").click();
+  await fitsPhone(page, "search");
+  await button(page, "Search further").click();
+  await shows(messages, /: 0 found/);
+
+  await page.route("**/messages?*", () => {}, { times: 1 }); // never responds
+  await search("Text", "order");
+  await button(page, "Cancel").click();
+  await shows(messages, /Stopped: 0 found/);
+  await button(page, "Search further").click();
+  await shows(messages, /Stopped: 50 found/);
+
+  // The form takes whole seconds, in the browser's time zone.
+  const time = Math.ceil(Date.now() / 1000) * 1000;
+  await eventually(() => assert.ok(Date.now() > time));
+  await shell("drmq-send orders late");
+  await page.getByLabel("Search for").fill("");
+  await page.getByLabel("From time").fill(new Date(time + 330 * 60_000).toISOString().slice(0, 19).replace(/:00$/, ""));
+  await button(page, "Go to").click();
+  await eventually(async () => assert.deepEqual(await messages.locator("summary > :nth-child(6)").allInnerTexts(), ["late"]));
+  await button(page, "Older messages").click();
+  await shows(messages.locator("summary").first(), /A Needle/);
+  await fitsPhone(page, "messages");
+}

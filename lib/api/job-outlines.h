@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* For DRMQ's own programs; libdrmq does not export it. */
+
+#include "drmq.h"
+
+/* Like drmq_jobs_list(), but without keys, values and errors, so that the right to describe is enough. */
+int job_outlines_list(drmq_client *c,
+                      const char *group,
+                      const char *topic,
+                      enum drmq_job_state state,
+                      struct drmq_job_cursor *cursor,
+                      size_t n_max,
+                      const struct drmq_job **ret,
+                      size_t *ret_n);

@@ -1,0 +1,23 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The dashboard's pages for topics and messages.
+
+load dashboard
+
+@test "topics: empty state, creating, sending, tailing, settings, confirmations, and markup as text" {
+        start_three
+        scenario topics
+}
+
+@test "messages: large ones, a compacted topic, searching, going to a time, copying and exporting" {
+        start_three
+        scenario messages
+}
+
+@test "10,000 topics make neither the page nor the feed large" {
+        start_drmqd
+        start_gateway
+        seq -f 'topic-%05g' 10000 | drmqctl topics create - >/dev/null
+        scenario many-topics
+}
