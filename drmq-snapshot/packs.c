@@ -190,7 +190,7 @@ static int end_manifest(struct packs *p) {
 
         if (store_has_evicted(store))
                 log_notice("Shard %" PRIu64 " has messages in cold storage, which are not in the "
-                           "archive and were not checked. A restored node needs the same bucket",
+                           "archive",
                            p->file->shard);
 
         p->n_seen = 0;

@@ -9,7 +9,7 @@ load ../lib/cluster
 load stores
 
 kind=${DRMQ_COLD_STORE:-file}
-patience=60
+export patience=60
 
 bucket_start() {
         unset "${!AWS_@}"

@@ -95,7 +95,7 @@ reports() { jq -e "$1" <<<"$output"; }
 @test "other nodes can join a cluster that was restored from the bucket" {
         flush
         restore second --from-bucket "$url"
-        start_node second
+        start_node second --set cluster.auto_join=yes
         drmqctl config set auth.anonymous admin
         start_node joiner --join "$TCP"
         wait_until drmqctl shards alter 1 --replicas 2
@@ -175,8 +175,8 @@ reports() { jq -e "$1" <<<"$output"; }
 }
 
 @test "backups are written to a bucket, rotated, listed, verified and restored" {
-        head -c 15M /dev/urandom | base64 -w 1000 >noise # for several requests
-        drmq-send noise <noise
+        head -c 15M /dev/urandom | base64 -w 1000 >input # for several requests
+        drmq-send noise <input
         use_prefix backups
         to=$url
         if [ "$kind" != file ]; then
@@ -204,7 +204,7 @@ reports() { jq -e "$1" <<<"$output"; }
 
         use_prefix "prefix$BATS_TEST_NUMBER"
         start_node copy
-        all_of noise | cmp - noise
+        all_of noise | cmp - input
         run_timeout drmq-snapshot create --to "$BUCKET-missing/backup.tar.zst"
         expect 1
 }

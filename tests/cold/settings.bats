@@ -75,10 +75,10 @@ setting() { drmqctl topics describe "$1" --json | jq -r .local_retention_ms; }
         is_rejected 'node 3: cold.url is not set'
 
         # A copy has the marker too.
-        bucket_get marker >marker
+        bucket_get marker >saved
         shared=("${cold[@]}")
         use_prefix copy
-        bucket_put marker marker
+        bucket_put marker saved
         restart_with 3 "${cold[@]}"
         is_rejected 'must share the same bucket or directory'
 

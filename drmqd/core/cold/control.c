@@ -342,12 +342,19 @@ static int job_save_marker(struct io_job *job) {
 }
 
 static bool descends_from(const struct broker *b, const struct cold_marker *m) {
-        for (size_t i = 0; i < b->n_shards; i++)
-                MAP_FOREACH(&b->shards[i]->state->cold.objects, n)
-                        if (cold_marker_lists(
-                                    m, CONTAINER_OF(n, struct cold_object, by_id)->name.cluster_id))
-                                return true;
-        return false;
+        bool found = false;
+
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct cold *cold = &b->shards[i]->state->cold;
+
+                MAP_FOREACH(&cold->objects, n)
+                        found |= cold_marker_lists(
+                                m, CONTAINER_OF(n, struct cold_object, by_id)->name.cluster_id);
+                MAP_FOREACH(&cold->garbage, n)
+                        found |= cold_marker_lists(
+                                m, CONTAINER_OF(n, struct cold_garbage, by_id)->name.cluster_id);
+        }
+        return found;
 }
 
 static bool is_named(const struct call *c, const uint8_t id[static 16]) {
