@@ -74,6 +74,14 @@ static int await_mirror(struct engine *m) {
         }
 }
 
+static bool may_delete(const struct source_topic *t) {
+        const uint64_t ms = t->settings[DRMQ_SETTING_RETENTION_MS];
+
+        return (ms > 0 && ms != DRMQ_RETENTION_FOREVER) ||
+               t->settings[DRMQ_SETTING_RETENTION_BYTES] > 0 ||
+               t->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
+}
+
 static void check_bounds(struct pair *p) {
         const int64_t start = p->source->start_offset, end = p->target->end_offset;
         const int64_t lacks_from = MAX(start, end);
@@ -94,6 +102,14 @@ static void check_bounds(struct pair *p) {
                            p->source->number,
                            end,
                            p->source->high_watermark);
+        else if (p->target->start_offset > start && !may_delete(p->target->topic) &&
+                 p->topic->state != DRMQ__PROTO__MIRROR_STATE__MIRROR_PROMOTED)
+                topic_stop(p->topic,
+                           "the target has deleted offsets %" PRId64 " to %" PRId64
+                           " of partition %" PRIu32 ", although the topic has no retention",
+                           start,
+                           p->target->start_offset - 1,
+                           p->source->number);
         else if (p->target->start_offset > start)
                 log_notice("The target has deleted offsets %" PRId64 " to %" PRId64
                            " of %s/%" PRIu32 ", which the source still has",

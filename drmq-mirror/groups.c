@@ -8,12 +8,26 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/crc32c.h"
 #include "base/logging.h"
 #include "drmq-mirror/mirror.h"
 #include "state/dead-letter.h"
 
 #define RESULT(name) DRMQ__PROTO__MIRROR_SYNC_RESULT__MIRROR_SYNC_##name
 #define SYNC_BYTES_MAX ((size_t) 2 << 20)
+
+/* Only the first few groups of a topic get a warning, and each only once. */
+static bool needs_warning(struct mirrored *t, const char *group) {
+        const uint32_t crc = crc32c(0, group, strlen(group));
+
+        for (size_t i = 0; i < t->n_warned; i++)
+                if (t->warned[i] == crc)
+                        return false;
+        if (t->n_warned == ELEMENTSOF(t->warned))
+                return false;
+        t->warned[t->n_warned++] = crc;
+        return true;
+}
 
 static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *groups) {
         struct pair *pair = p->userdata;
@@ -30,7 +44,13 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                     patterns_match(&pair->topic->mirror->groups_wanted, g->name)) {
                         groups->group[i] = groups->group[n];
                         groups->group[n++] = g;
-                }
+                } else if (p == pair->source &&
+                           p->topic->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED &&
+                           needs_warning(pair->topic, g->name))
+                        log_warning(
+                                "Group %s is not in --groups, so the target may delete messages of topic %s that it has not finished",
+                                g->name,
+                                pair->topic->name);
         }
         if (n == 0 && groups->n_cancelled == 0 && groups->n_moved == 0)
                 return 0;
@@ -87,6 +107,14 @@ static void
 take_result(struct mirrored *t, const char *group, Drmq__Proto__MirrorSyncResult result) {
         if (result == RESULT(FENCED))
                 t->is_behind = true;
+        else if ((result == RESULT(AHEAD) || result == RESULT(ACTIVE)) && needs_warning(t, group))
+                log_warning(
+                        "Group %s is %s on the target, so its offsets in topic %s are not copied. To follow the source again, stop it there and run: drmqctl groups delete %s %s",
+                        group,
+                        result == RESULT(AHEAD) ? "further" : "active",
+                        t->name,
+                        group,
+                        t->name);
         else if (result == RESULT(OTHER_MODE))
                 set_problem(t,
                             group,

@@ -74,6 +74,8 @@ struct mirrored {
         char *group_problem; /* why an offset cannot be copied */
         bool is_behind;      /* the last groups_sync() had to skip some partitions */
         bool needs_adoption, needs_stop, is_created, is_problem_logged, is_group_problem_logged;
+        uint32_t warned[16]; /* checksums of the groups that have got a warning */
+        size_t n_warned;
         uint32_t settings_crc; /* of the source's settings that were applied last */
         usec_t mark_usec, caught_up_usec;
 

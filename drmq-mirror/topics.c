@@ -473,9 +473,10 @@ static int start(struct mirrored *t) {
                 log_info("Topic %s was promoted, and is no longer copied", t->name);
                 set_phase(t, TOPIC_PROMOTED);
         } else if (!needs_adoption && !t->is_same_cluster)
-                topic_diverged(t,
-                               "the target's topic is a mirror of another cluster (%.200s)",
-                               t->origin ?: "");
+                topic_diverged(
+                        t,
+                        "the target's topic is a mirror of another cluster (%.200s). If the source was restored from a backup of that one, promote the topic with --force, and run drmq-mirror with --adopt",
+                        t->origin ?: "");
         else if (!needs_adoption && !t->is_same_topic)
                 topic_diverged(t, "the source's topic was deleted and created again");
         else if (t->target->n_partitions > t->source->n_partitions)
@@ -496,7 +497,7 @@ static int start(struct mirrored *t) {
                         return MIN(r, 0);
                 warn_of_settings(t);
                 log_info("%s topic %s (%" PRIu32 " %s)",
-                         t->state == STATE(MIRRORING) ? "Mirroring" : "Verifying",
+                         needs_adoption || t->state == STATE(STOPPED) ? "Verifying" : "Mirroring",
                          t->name,
                          t->source->n_partitions,
                          plural(t->source->n_partitions, "partition", "partitions"));

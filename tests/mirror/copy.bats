@@ -94,6 +94,8 @@ teardown() {
         mirror --check
         prints 'No differences in 3 messages of 1 topic'
         [ "$(b drmq-recv "$topic" --single -g "$topic-reader" -e)" = 3 ]
+        mirror -e
+        says "Group $topic-reader is (active|further) on the target"
         a drmq-send "$topic" 4
         mirror --check
         expect 1
@@ -103,6 +105,19 @@ teardown() {
         mirror --check
         expect 1
         says 'different messages at offset 3'
+}
+
+@test "--check finds a purge on the target, and a group of an acked topic that is left out gets a warning" {
+        a drmq-send "$topic" 1 2
+        a drmqctl topics create "$topic-acked" --cleanup acked
+        a drmqctl groups commit left-out "$topic-acked" 0
+        mirror -e --groups '!left-out'
+        expect 0
+        says 'Group left-out is not in --groups'
+        b drmqctl topics purge "$topic" --yes
+        mirror --check
+        expect 1
+        says 'has deleted offsets 0 to 1'
 }
 
 holds() { "$1" drmqctl clean >/dev/null && [ "$("$1" drmq-recv "$topic" -e -f '%k ' | xargs)" = "$2" ]; }
