@@ -300,6 +300,7 @@ static int restore_shard(struct restore *d, uint64_t shard) {
         r = load_shard(d, staging_path(d->staging), shard, &s, &saved_ms);
         if (r <= 0)
                 return r;
+        assert(s);
 
         r = shard == 0 ? close_cluster(s) : 0;
         MAP_FOREACH(&s->partitions, i)

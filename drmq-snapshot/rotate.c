@@ -76,7 +76,7 @@ struct backups {
         const char *dir; /* or the URL */
         int dir_fd;
         struct io_bucket *bucket;
-        char (*names)[BACKUP_NAME_MAX];
+        char **names;
         size_t n, n_allocated;
         bool has_new; /* the new backup has been verified */
 };
@@ -84,15 +84,21 @@ struct backups {
 static void backups_done(struct backups *b) {
         fd_close(b->dir_fd);
         s3_close(b->bucket);
-        mem_free(b->names);
+        for (size_t i = 0; i < b->n; i++)
+                mem_free(b->names[i]);
+        mem_free((void *) b->names);
 }
 
 static int note_name(struct backups *b, const char *name) {
+        _cleanup_(mem_freep) char *copy = NULL;
+
         if (fnmatch(BACKUP_PATTERN, name, 0) != 0)
                 return 0;
-        if (!grow(b->names, b->n_allocated, b->n + 1))
+        copy = mem_strdup(name);
+        if (!copy || !grow(b->names, b->n_allocated, b->n + 1))
                 return log_oom();
-        memcpy(b->names[b->n++], name, strlen(name) + 1);
+        assert(b->names);
+        b->names[b->n++] = TAKE_PTR(copy);
         return 0;
 }
 
@@ -194,6 +200,7 @@ static int delete_oldest(struct backups *b,
 
         note_shards(&check, own);
         r = backups_list(b);
+        assert(b->names || b->n == 0);
         for (size_t n = r < 0 ? 0 : b->n; n-- > 0;) {
                 const char *name = b->names[n];
                 const int is_own = r == -ECANCELED || streq(name, new_name)

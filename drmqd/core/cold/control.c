@@ -24,9 +24,9 @@
 #include "proto/message.h"
 
 #define CALLS_IN_PROGRESS_MAX 256u
-/* The three steps of a check must end before a client's default timeout does. */
-#define JOB_USEC (8 * USEC_PER_SEC)
-#define PEER_USEC (10 * USEC_PER_SEC)
+/* A bucket that hangs must be reported before a client's default timeout. */
+#define JOB_USEC (20 * USEC_PER_SEC)
+#define PEER_USEC (22 * USEC_PER_SEC)
 #define REPORT_USEC (5 * USEC_PER_SEC)
 #define PROBE_PREFIX "probe-"
 
