@@ -66,12 +66,14 @@ bucket_delete() {
 }
 bucket_objects() { bucket_keys | grep '\.pack$' || true; }
 bucket_has_text() {
-        local key
+        local keys
 
-        for key in $(bucket_keys); do
-                if bucket_get "$key" | grep -ac -- "$1" >/dev/null; then return 0; fi
-        done
-        return 1
+        if [ "$kind" = file ]; then
+                on_disk "$1" "$STORE_DIR/data/$prefix"
+                return
+        fi
+        mapfile -t keys < <(bucket_keys)
+        store_curl "${keys[@]/#/$url/}" | grep -ac -- "$1" >/dev/null
 }
 
 # lines WORD FIRST LAST prints numbered lines of about 200 bytes.

@@ -160,7 +160,7 @@ is_rejected() { # STATUS PATTERN
                                 try -u "guess$((n % 10)):wrong" && is_rejected 401 'wrong user name or password' &&
                                 try -u 'nobody:the secret of nobody' &&
                                 if [ "$without" = 403 ]; then
-                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1)'
+                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1|cold storage)'
                                 else
                                         replies "$without" && [[ ! $body =~ orders|secrets|spies ]]
                                 fi &&
