@@ -2,9 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Cold storage, on one node with MinIO on loopback. -n is the number of messages of 1,000 bytes that pass through the
-# node (default 20 million). A tenth of them is read to compare rates, and a twentieth is sent to compare requests.
+# node (default 20 million). Up to 2 million are read to compare rates, and a twentieth is sent to compare requests.
 #
-#     RATE     messages per second while they are sent (default 80000); the upload must keep up with it
+#     RATE     messages per second while they are sent (default 80000)
 #     TOPICS   the number of small topics (default 10000)
 #     PARTS    "large", "small" or both (the default)
 . "$(dirname "$0")/bench.bash"
@@ -21,7 +21,19 @@ send() { # N TOPIC [OPTION]...
 }
 flush() { drmqctl cold flush --wait --timeout 300s >/dev/null; }
 cold_node() { # NAME ENDPOINT
-        start_node "$1" --set "cold.url=$2/drmq/$1" --set "cold.credentials_file=$STORE_CREDENTIALS"
+        start_node "$1" --set "cold.url=$2/drmq/$1" --set "cold.credentials_file=$STORE_CREDENTIALS" \
+                --set log.clean_rate=1G
+}
+is_keeping_up() { drmqctl cold status --json | jq -e '.pending_bytes < 900e6' >/dev/null; }
+
+# Writes never wait for the bucket, so the sender pauses while the upload lags.
+send_events() {
+        local left
+
+        for ((left = messages; left > 0; left -= 200000)); do
+                send $((left < 200000 ? left : 200000)) events --rate "$rate"
+                wait_for is_keeping_up
+        done
 }
 has_ended() { [ ! -e "/proc/$1" ]; }
 megabytes_per_second() { # BYTES SECONDS...
@@ -65,7 +77,7 @@ curl_rate() { # BYTES
 }
 
 large() {
-        local part=$((messages / 10)) load watcher plain_kb normal uploading idle reading round
+        local part=$((messages < 2000000 ? messages : 2000000)) began load watcher plain_kb normal uploading idle reading round
         local curl_rates=() direct=() delayed=()
 
         # The same load without tiering, for the normal latency and memory.
@@ -84,12 +96,14 @@ large() {
         watcher=$!
         started+=("$watcher")
         disown
-        send "$messages" events --rate "$rate" &
+        began=$SECONDS
+        send_events &
         load=$!
         started+=("$load")
         uploading=$(probe 3600 has_ended "$load")
         wait "$load" || die "the load failed"
         flush
+        figure "sent, uploaded and evicted" - "$(calc "$messages / 1000 / ($SECONDS - $began)")" MB/s
 
         idle=$(probe "$probe_seconds")
         read_cold "$messages" &
