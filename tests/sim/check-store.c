@@ -70,7 +70,7 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
                                 store_partition(store, p->id)->compacted_offset > 0 ||
                                 p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT;
 
-        for (uint64_t offset = partition_next_live(p, 0);
+        for (uint64_t offset = partition_next_live(p, store_evicted_offset(store, p->id));
              offset < store_next_offset(store, p->id);) {
                 _cleanup_(store_result_done) struct store_result result = { 0 };
                 const struct store_query q = { p->id,      PACK_KEY_OFFSET, offset,

@@ -5,7 +5,8 @@
  * Checks the cleaner on every replica, after the faults have ended. It goes by state_batch_fate() and by
  * what reads return, not by the cleaner's own counts.
  *
- *     store   every offset that is not deleted has its batch, unless its topic is compacted
+ *     store   every offset that is not deleted has its batch, unless it is evicted or its topic is
+ *             compacted
  *
  * The run first waits until no replica has a batch that was purged or belongs to a deleted topic.
  */

@@ -40,6 +40,8 @@
  *     kafka         what a Kafka client is told besides messages (kafka.h)
  *     kafka-group   what the members of a Kafka group are told (kafka-group.h)
  *     store         every replica can read all that is not deleted (check-store.h)
+ *     listed, evicted, archived, restore
+ *                   the bucket holds what the catalogs say (check-cold.h)
  *     once          a request with an idempotency key is appended once (keyed.h)
  *     durable       what was on disk, and named durable, is there after a start, as it was
  *     (check-disk.c)

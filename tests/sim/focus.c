@@ -217,6 +217,25 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "cold",
+                .fault_usec = 25 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_ARCHIVIST | SIM_PART_KEEPER | SIM_PART_OPERATOR |
+                         SIM_PART_CLEANER | SIM_PART_SCRUBBER,
+                .acts = UINT64_MAX,
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 500,
+        },
+        {
+                .name = "cold-restarts",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_ARCHIVIST | SIM_PART_KEEPER | SIM_PART_CLEANER,
+                .acts = CRASHES | ACT(STOP) | ACT(SLOW_DISK),
+                .pause_max_usec = 6 * USEC_PER_SEC,
+                .value_bytes_max = 500,
+        },
+        {
                 .name = "kafka",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,

@@ -34,6 +34,7 @@ static usec_t arg_for = USEC_INFINITY;
 static usec_t arg_fault_usec;
 static const struct sim_focus *arg_focus; /* NULL: none */
 static const char *arg_plant;             /* NULL: none */
+static bool arg_cold;
 static bool arg_trace;
 static bool arg_hash;
 static const char *arg_disks;
@@ -56,6 +57,7 @@ static int help(void) {
                "     --seconds-simulated N    let things go wrong for so long (45)\n"
                "     --nodes N                so many brokers in each run (by the seed)\n"
                "     --requests-per-second N  clients ask for no more than that, together (70)\n"
+               "     --cold                   add a bucket that fails, and tier the topics\n"
                "     --counts                 print how often what went wrong\n"
                "     --every-kind             fail where something never went wrong, or too little\n"
                "     --twice                  run each seed twice: it must do the same\n"
@@ -116,6 +118,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 SECONDS,
                 NODES,
                 REQUESTS,
+                COLD,
                 COUNTS,
                 EVERY_KIND,
                 TWICE,
@@ -137,6 +140,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 { "seconds-simulated", required_argument, NULL, SECONDS },
                 { "nodes", required_argument, NULL, NODES },
                 { "requests-per-second", required_argument, NULL, REQUESTS },
+                { "cold", no_argument, NULL, COLD },
                 { "counts", no_argument, NULL, COUNTS },
                 { "every-kind", no_argument, NULL, EVERY_KIND },
                 { "twice", no_argument, NULL, TWICE },
@@ -187,6 +191,9 @@ static void parse_arguments(int argc, char *argv[]) {
                         arg_requests_per_sec = (unsigned) number("requests-per-second", optarg, 1);
                         if (arg_requests_per_sec > REQUESTS_PER_SEC_MAX)
                                 usage("requests-per-second", optarg);
+                        break;
+                case COLD:
+                        arg_cold = true;
                         break;
                 case COUNTS:
                         arg_counts = true;
@@ -257,6 +264,8 @@ static void write_replay(uint64_t seed, char *buf, size_t n) {
         at += (size_t) snprintf(buf, n, "drmq-sim --seed %" PRIu64, seed);
         if (arg_focus)
                 at += (size_t) snprintf(buf + at, n - at, " --focus %s", arg_focus->name);
+        if (arg_cold)
+                at += (size_t) snprintf(buf + at, n - at, " --cold");
         if (arg_nodes > 0)
                 at += (size_t) snprintf(buf + at, n - at, " --nodes %u", arg_nodes);
         if (arg_fault_usec != default_fault_usec())
@@ -422,6 +431,7 @@ static void run_seed(uint64_t seed, struct sim_run_result *ret) {
         const struct sim_run_options options = {
                 .seed = seed,
                 .focus = arg_focus,
+                .has_bucket = arg_cold,
                 .fault_usec = arg_fault_usec,
                 .requests_per_sec = arg_requests_per_sec,
                 .n_servers = arg_nodes,

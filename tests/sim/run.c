@@ -16,6 +16,7 @@
 #include "drmqd/core/node/route.h"
 #include "offline/verify.h"
 #include "tests/sim/admin.h"
+#include "tests/sim/archivist.h"
 #include "tests/sim/auditor.h"
 #include "tests/sim/check-cluster.h"
 #include "tests/sim/check-store.h"
@@ -73,6 +74,7 @@ struct run {
         struct sim_kafka_group *kafka_group;
         struct sim_transactions *transactions; /* NULL if there are none */
         struct sim_dispatcher *dispatcher;
+        struct sim_archivist *archivist;
         struct sim_keyed keyed;
         struct sim_keeper *keeper;         /* NULL if there is none */
         struct sim_updater *updater;       /* NULL if there is none */
@@ -440,6 +442,8 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         random_init(&run->random, o->seed);
         run->focus = o->focus;
         run->parts = sim_focus_parts(o->focus, o->seed);
+        if (o->has_bucket)
+                run->parts |= SIM_PART_ARCHIVIST | SIM_PART_CLEANER;
         run->least_usec = o->least_usec;
         run->n_requests_least = o->n_requests;
         (void) sim_world_new(random_u64(&run->random), run->verdict->trace, &run->world);
@@ -545,6 +549,7 @@ static void tear_down(struct run *run) {
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_done(run->servers + i);
+        sim_archivist_free(run->archivist);
         sim_topics_free(run->admin.topics);
         sim_snapshots_free(run->admin.snapshots);
         sim_messages_free(run->clients.messages);
@@ -644,6 +649,8 @@ static bool step(struct run *run, usec_t until) {
         look_at_clocks(run);
         if (run->check)
                 sim_cluster_check_look(run->check, sim_world_stepped(run->world));
+        if (run->archivist)
+                sim_archivist_look(run->archivist);
         look_at_loss(run);
         look_at_workers(run);
         sim_keyed_look(&run->keyed);
@@ -754,6 +761,10 @@ static bool transactions_are_audited(struct run *run) {
 
 static bool dispatcher_is_done(struct run *run) {
         return sim_dispatcher_is_done(run->dispatcher);
+}
+
+static bool archivist_is_done(struct run *run) {
+        return sim_archivist_is_done(run->archivist);
 }
 
 static bool keyed_is_done(struct run *run) {
@@ -1058,6 +1069,8 @@ static void end_servers(struct run *run) {
 static void run_all(struct run *run, const struct sim_run_options *o) {
         bool has_admin;
 
+        if (run->check && has(run, SIM_PART_ARCHIVIST))
+                run->archivist = sim_archivist_start(&run->clients, run->servers, o->seed);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_start(run->servers + i);
         for (unsigned i = 0; i < run->n_senders; i++)
@@ -1100,6 +1113,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         }
         if (run->n_servers > 1 && has(run, SIM_PART_OPERATOR))
                 sim_operator_start(&run->operator);
+        if (run->archivist)
+                sim_archivist_begin(run->archivist);
 
         run->has_nemesis = true;
         while (!has_suffered_enough(run, o) && !run->servers[0].is_wrecked &&
@@ -1113,6 +1128,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_shift_wall(run->servers + i, -run->servers[i].wall_shift_ms);
         sim_trace(run->verdict->trace, "no more faults");
+        if (run->archivist)
+                sim_archivist_calm(run->archivist);
         if (run->dispatcher)
                 sim_dispatcher_calm(run->dispatcher);
         if (run->keeper)
@@ -1216,6 +1233,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 return;
         sim_admin_kill(&run->admin);
         if (run->check && !run_until(run, purges_are_erased, "purged messages have left all disks"))
+                return;
+        if (run->archivist && !run_until(run, archivist_is_done, "the bucket holds what it should"))
                 return;
         if (run->operator.spreads && !run_until(
                     run, cluster_is_balanced, "the cluster is balanced"))

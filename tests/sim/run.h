@@ -20,6 +20,7 @@ struct sim_run_options {
         uint64_t n_requests;           /* that are to be answered meanwhile, at least */
         unsigned requests_per_sec;     /* that clients leave it at, on an average */
         unsigned n_servers;            /* 0: by the seed */
+        bool has_bucket;               /* adds SIM_PART_ARCHIVIST */
         bool is_hashed;                /* the trace */
         bool is_printed;               /* the trace */
         const char

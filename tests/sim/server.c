@@ -13,6 +13,8 @@
 #include "base/logging.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/core/cluster/balancer.h"
+#include "drmqd/core/cold/cache.h"
+#include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/shard/cleaner.h"
@@ -209,19 +211,27 @@ void sim_server_set_peers(struct sim_server *s, unsigned n_servers) {
 
 /* Adds what the broker has done in the background since its start to the counts of the run. */
 static void count_background_work(const struct broker *b, struct sim_trace *t) {
+        struct cold_cache_status cache = {};
         struct balancer_stats moves;
 
         balancer_stats(b->balancer, &moves);
         t->counts[SIM_COUNT_EVENING_MOVES] += moves.n_started[BALANCE_COUNT];
         t->counts[SIM_COUNT_LEADER_MOVES] += moves.n_started[BALANCE_LOAD];
         t->counts[SIM_COUNT_REPLACEMENTS] += moves.n_started[BALANCE_REPLACE];
+        if (b->cold_cache)
+                cold_cache_status(b->cold_cache, &cache);
+        t->counts[SIM_COUNT_DOWNLOADS] += cache.n_requests;
         if (b->scrubber)
                 t->counts[SIM_COUNT_SCRUB_REPAIRS] += scrubber_stats(b->scrubber).n_repaired;
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct cleaner *c = b->shards[i]->cleaner;
                 struct compactor_status compactor;
+                struct tiering_status tiering = {};
                 struct cleaner_status cleaner;
 
+                if (b->shards[i]->tiering)
+                        tiering_status(b->shards[i]->tiering, &tiering);
+                t->counts[SIM_COUNT_UPLOADS] += tiering.n_uploads;
                 if (!c)
                         continue;
                 cleaner_status(c, &cleaner);
@@ -357,6 +367,7 @@ void sim_server_start(struct sim_server *s) {
         s->had_disk_faults = s->has_disk_faults;
         sim_disk_restart(s->disk);
         (void) sim_process_new(s->world, s->name, s->disk, on_crash, s, &s->process);
+        sim_process_io(s->process)->bucket = s->bucket;
         sim_process_set_machine(s->process, s->number);
         sim_process_set_speed(s->process, &s->speed);
         sim_process_shift_wall(s->process, s->wall_shift_ms);

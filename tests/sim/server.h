@@ -23,6 +23,7 @@ struct sim_server {
         struct sim_world *world;
         struct sim_verdict *verdict;
         struct sim_disk *disk;
+        struct io_bucket *bucket; /* borrowed; may be NULL */
         struct sim_disk_check *check;
         struct sim_retention *retention;
         struct broker_config config;

@@ -24,12 +24,14 @@ found() {
 }
 
 # exercised FOCUS COUNT...: runs without a bug are clean, and go on until each of these counts has been above zero.
+# Other options may follow the name in FOCUS.
 exercised() {
-        local focus=$1 seed count seen=
+        local options seed count seen=
+        read -ra options <<<"$1"
         shift
 
         for ((seed = 1; seed <= 50; seed++)); do
-                run -0 drmq-sim --seed "$seed" --focus "$focus" --counts
+                run -0 drmq-sim --seed "$seed" --focus "${options[@]}" --counts
                 seen+=$output$'\n'
                 for count; do
                         grep -Eq "^ *[1-9][0-9]* $count\$" <<<"$seen" || continue 2
@@ -89,6 +91,13 @@ exercised() {
 @test "transactions run under faults" {
         exercised transactions 'transactions committed with offsets' 'transactions aborted' 'zombie producers fenced' \
                 'producer ids replaced' 'messages removed by compaction' 'power cut'
+}
+
+@test "cold storage runs under faults" {
+        exercised cold 'objects uploaded' 'ranges of objects downloaded' 'deletes in the bucket' 'outages of the bucket' \
+                'puts that took effect after their timeout' 'messages purged' 'messages deleted by time retention' 'power cut'
+        exercised 'transaction-races --cold' 'transactions aborted' 'ranges of objects downloaded'
+        exercised 'balance --cold' 'replicas moved to even out the nodes' 'ranges of objects downloaded'
 }
 
 @test "single jobs are controlled under faults" {
@@ -331,6 +340,18 @@ exercised() {
 
 @test "planted: an aborted value supersedes a key" {
         found aborted-supersedes transaction-races latest
+}
+
+@test "planted: data is evicted before its upload is committed" {
+        found evict-early cold-restarts evicted archived listed
+}
+
+@test "planted: the sweep deletes objects of the current term" {
+        found sweep-current cold-restarts listed archived restore
+}
+
+@test "planted: a failed cold read counts as deleted messages" {
+        found outage-as-gap cold-restarts dense deleted
 }
 
 @test "planted: what a node remembers is not freed" {

@@ -64,6 +64,12 @@ static const char *const count_names[_SIM_COUNT_MAX] = {
         [SIM_COUNT_TRANSACTIONS_COPIED] = "transactions committed with offsets",
         [SIM_COUNT_ZOMBIES_FENCED] = "zombie producers fenced",
         [SIM_COUNT_EPOCH_OVERFLOWS] = "producer ids replaced",
+        [SIM_COUNT_UPLOADS] = "objects uploaded",
+        [SIM_COUNT_DOWNLOADS] = "ranges of objects downloaded",
+        [SIM_COUNT_BUCKET_DELETES] = "deletes in the bucket",
+        [SIM_COUNT_BUCKET_FAILURES] = "requests to the bucket failed",
+        [SIM_COUNT_BUCKET_OUTAGES] = "outages of the bucket",
+        [SIM_COUNT_LATE_PUTS] = "puts that took effect after their timeout",
 };
 
 const char *sim_count_name(enum sim_count c) {

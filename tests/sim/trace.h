@@ -77,6 +77,13 @@ enum sim_count {
         SIM_COUNT_MIRRORED,
         SIM_COUNT_MIRROR_CONFLICTS,
         SIM_COUNT_MIRROR_FENCED,
+        /* In cold storage. */
+        SIM_COUNT_UPLOADS,
+        SIM_COUNT_DOWNLOADS,
+        SIM_COUNT_BUCKET_DELETES,
+        SIM_COUNT_BUCKET_FAILURES,
+        SIM_COUNT_BUCKET_OUTAGES,
+        SIM_COUNT_LATE_PUTS,
         _SIM_COUNT_MAX,
 };
 
