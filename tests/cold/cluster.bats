@@ -194,17 +194,15 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
         bucket_delete "$key"
         echo after | drmq-send "$topic"
 
-        run_timeout drmq-recv "$topic" -e --timeout 2s
-        [ "$status" -ne 0 ]
-        prints ''
-        run_timeout drmqctl cold status
-        expect 1
-        says "$key is missing"
+        drmq-recv "$topic" -g workers -n 1 >received 3>&- &
+        reader=$!
+        wait_until status_is ".failure // \"\" | contains(\"$key is missing\")"
+        [ ! -s received ]
 
         run_timeout drmqctl cold accept-loss "${key%/*}/$(printf %020d-%020d 1 1).pack" --yes
         expect 1
         says 'no such object'
         drmqctl cold accept-loss "$url/$key" --yes
-        run_timeout drmq-recv "$topic" -g workers -n 1
-        prints after
+        wait_until has_lines received 1
+        [ "$(cat received)" = after ]
 }
