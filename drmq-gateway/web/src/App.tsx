@@ -6,13 +6,18 @@ import { OpenAccessBanner } from "./components/OpenAccessBanner";
 import { ReadOnlyBanner } from "./components/ReadOnlyBanner";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
+import { AccessPage } from "./pages/AccessPage";
 import { ClusterPage } from "./pages/ClusterPage";
+import { ColdPage } from "./pages/ColdPage";
 import { GroupPage } from "./pages/GroupPage";
 import { GroupsPage } from "./pages/GroupsPage";
 import { LoginPage } from "./pages/LoginPage";
+import { MirrorsPage } from "./pages/MirrorsPage";
 import { OverviewPage } from "./pages/OverviewPage";
+import { SchedulesPage } from "./pages/SchedulesPage";
 import { TopicPage } from "./pages/TopicPage";
 import { TopicsPage } from "./pages/TopicsPage";
+import { TransactionsPage } from "./pages/TransactionsPage";
 import { useSession } from "./session";
 
 function pageFor(page: string, name: string | undefined, tab: string | undefined) {
@@ -25,6 +30,16 @@ function pageFor(page: string, name: string | undefined, tab: string | undefined
       return name ? <TopicPage key={name} name={name} tab={tab} /> : <TopicsPage />;
     case "groups":
       return name ? <GroupPage key={name} name={name} tab={tab} /> : <GroupsPage />;
+    case "schedules":
+      return <SchedulesPage />;
+    case "transactions":
+      return <TransactionsPage />;
+    case "mirrors":
+      return <MirrorsPage />;
+    case "cold":
+      return <ColdPage />;
+    case "access":
+      return <AccessPage tab={name} />;
     default:
       return <Empty icon="search" title="There is no such page" />;
   }

@@ -26,7 +26,7 @@ export async function request<T>(method: string, path: string, options: { body?:
   } catch {
     throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
   }
-  if (response.ok) return (response.status === 204 ? undefined : await response.json()) as T;
+  if (response.ok) return (response.status === 202 || response.status === 204 ? undefined : await response.json()) as T;
   const problem = (await response.json().catch(() => ({}))) as { detail?: string; no_quorum?: boolean };
   const text = problem.detail ?? `The gateway responded with status ${response.status}.`;
   if (problem.no_quorum) throw new QuorumError(text);
@@ -121,11 +121,11 @@ export const getUsage = (topic: string, signal: AbortSignal) => request<Usage>("
 export const listTopics = async (signal: AbortSignal) => (await request<{ topics: TopicRow[] }>("GET", "admin/topic-usage", { signal })).topics;
 export const changeSettings = (topic: string, body: Partial<Settings>) => request("PATCH", `${topicPath(topic)}/settings`, { body });
 export const purgeTopic = (topic: string) => request<{ purged: number }>("POST", `${topicPath(topic)}/purge`);
-export const createTopic = (topic: string, body: { num_partitions: number; replication_factor?: number; rack_awareness: boolean }) =>
+export const createTopic = (topic: string, body: { num_partitions: number; replication_factor?: number; rack_awareness: boolean } & Partial<Settings>) =>
   request("POST", topicPath(topic), { body });
 export const deleteTopic = (topic: string) => request("DELETE", topicPath(topic));
 
-export function produce(topic: string, body: { key?: string; value: string; headers: Record<string, string[]>; partition?: number }) {
+export function produce(topic: string, body: { key?: string; value: string; headers: Record<string, string[]>; partition?: number; delay_ms?: number; priority?: number }) {
   return request<{ partition: number; offset: number }>("POST", `${topicPath(topic)}/produce`, { body });
 }
 

@@ -7,6 +7,7 @@ import "./styles/theme.css";
 import "./styles/layout.css";
 import "./styles/controls.css";
 import "./styles/tables.css";
+import "./styles/entries.css";
 import "./styles/graphics.css";
 
 document.documentElement.dataset.theme = initialTheme();

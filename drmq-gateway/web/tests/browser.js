@@ -39,6 +39,18 @@ export const shows = (locator, pattern) => eventually(async () => assert.match(a
 export const region = (page, name) => page.getByRole("region", { name, exact: true });
 export const button = (parent, name) => parent.getByRole("button", { name, exact: true });
 
+export const entry = (page, name) => page.getByRole("listitem", { name, exact: true });
+
+/** Opens the dialog of an action in `parent`, fills in the fields by their labels, and submits it. */
+export async function act(page, parent, action, fields = {}) {
+  const dialog = page.getByRole("dialog");
+
+  await button(parent, action).click();
+  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label).first().fill(value);
+  await button(dialog, action).click();
+  await dialog.waitFor({ state: "detached" });
+}
+
 export async function logIn(page, user, password = `the secret of ${user}`) {
   await page.getByLabel("User").fill(user);
   await page.getByLabel("Password").fill(password);

@@ -19,6 +19,8 @@ const PATHS = {
   crown: "M4 18 3 7l5.5 4L12 5l3.5 6L21 7l-1 11z",
   inbox: "M3 13l3-8h12l3 8v6H3zM3 13h5l1.5 3h5l1.5-3h5",
   clock: "M12 3a9 9 0 1 0 .01 0M12 7v5l3.5 2",
+  link: "M4 8h15l-4-4M20 16H5l4 4",
+  lock: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3",
   right: "m9 5 7 7-7 7",
   left: "m15 5-7 7 7 7",
 };

@@ -12,6 +12,11 @@ export const PAGES = [
   { path: "cluster", title: "Cluster", icon: "cluster", key: "c" },
   { path: "topics", title: "Topics", icon: "topics", key: "t" },
   { path: "groups", title: "Groups", icon: "groups", key: "g" },
+  { path: "schedules", title: "Schedules", icon: "clock", key: "s" },
+  { path: "transactions", title: "Transactions", icon: "link", key: "x" },
+  { path: "mirrors", title: "Mirrors", icon: "redo", key: "m" },
+  { path: "cold", title: "Cold storage", icon: "inbox", key: "b" },
+  { path: "access", title: "Access", icon: "lock", key: "a" },
 ] as const;
 
 const STATUS = { connecting: "Connecting", unreachable: "Cluster unreachable", disconnected: "Disconnected" };

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useCallback, useRef, useState } from "react";
+import { deleteGroup } from "../admin-api";
 import { getGroup, type GroupPartition, type Place } from "../api";
 import { Badge } from "../components/Badge";
 import { Card } from "../components/Card";
+import { DialogButton } from "../components/DialogButton";
 import { Empty } from "../components/Empty";
 import { Notice } from "../components/Notice";
 import { PageHeader } from "../components/PageHeader";
@@ -14,11 +16,14 @@ import { LagTable } from "../groups/LagTable";
 import { LeaseTable } from "../groups/LeaseTable";
 import { MemberTable } from "../groups/MemberTable";
 import { PauseButton } from "../groups/PauseButton";
+import { ResetButton } from "../groups/ResetButton";
 import { WhyCard } from "../groups/WhyCard";
 import { link, usePoll } from "../hooks";
+import { JobList } from "../jobs/JobList";
 
 const TABS = [
   ["activity", "Activity"],
+  ["jobs", "Jobs"],
   ["dead-letters", "Dead letters"],
 ] as const;
 
@@ -41,13 +46,25 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
   const paused = queues.filter((p) => p.paused);
   const [firstQueue, ...otherQueues] = topicsOf(queues);
   const total = (field: "leased" | "acknowledged" | "redelivered" | "dead") => count(sum(queues, (p) => p[field] ?? 0));
-  const showsDead = tab === "dead-letters" && firstQueue !== undefined;
+  const current = (firstQueue && TABS.find(([id]) => id === tab)?.[0]) || "activity";
 
   return (
     <>
       <PageHeader title={name} parent={{ title: "Groups", href: link("groups") }} badge={paused.length > 0 && <Badge tone="warn">paused</Badge>}>
         <PauseButton group={name} action="Resume" topics={topicsOf(paused)} onDone={reload} />
         <PauseButton group={name} action="Pause" topics={topicsOf(queues.filter((p) => !p.paused))} onDone={reload} />
+        <ResetButton group={name} topics={topicsOf(group?.partitions ?? [])} onDone={reload} />
+        <DialogButton
+          action="Delete group"
+          title={`Delete ${name}?`}
+          className="button destructive"
+          confirmName={name}
+          needs={[["manage", "group", name]]}
+          onSubmit={() => deleteGroup(name)}
+          onDone={() => (location.hash = link("groups"))}
+        >
+          <p>Its progress is lost, so a new member starts again. Its settings and dead letters stay.</p>
+        </DialogButton>
       </PageHeader>
       <Notice>{error}</Notice>
       <Notice tone="warn">{paused[0] && `Delivery of ${topicsOf(paused).join(", ")} is paused: ${paused[0].pause_reason}.`}</Notice>
@@ -65,8 +82,10 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
               </>
             )}
           </div>
-          {firstQueue && <Tabs base={link("groups", name)} tabs={TABS} current={showsDead ? "dead-letters" : "activity"} />}
-          {showsDead ? (
+          {firstQueue && <Tabs base={link("groups", name)} tabs={TABS} current={current} />}
+          {firstQueue && current === "jobs" ? (
+            <JobList group={name} topics={[firstQueue, ...otherQueues]} />
+          ) : firstQueue && current === "dead-letters" ? (
             <DeadLetters group={name} topics={[firstQueue, ...otherQueues]} />
           ) : (
             <>

@@ -2,6 +2,7 @@
 import { produce } from "../api";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
+import { readQuantity, TIME_UNITS } from "./quantity";
 
 interface Props {
   topic: string;
@@ -28,6 +29,8 @@ export function SendDialog({ topic, partitions, onSent, onClose }: Props) {
       value: field("value"),
       headers: parseHeaders(field("headers")),
       partition: field("partition") === "" ? undefined : Number(field("partition")),
+      delay_ms: readQuantity(field("delay"), TIME_UNITS) ?? undefined,
+      priority: Number(field("priority")) || undefined,
     });
     onSent(`The message is stored at offset ${offset} of partition ${partition}.`);
   }
@@ -43,6 +46,14 @@ export function SendDialog({ topic, partitions, onSent, onClose }: Props) {
         </Field>
         <Field label="Partition">
           <input name="partition" type="number" min={0} max={partitions - 1} placeholder="Chosen by the key" />
+        </Field>
+      </div>
+      <div className="fields">
+        <Field label="Delay" hint="For work queues: 30s, 10min">
+          <input name="delay" placeholder="None" autoComplete="off" />
+        </Field>
+        <Field label="Priority" hint="0 to 3; higher goes first">
+          <input name="priority" type="number" min={0} max={3} defaultValue={0} />
         </Field>
       </div>
       <Field label="Headers" hint="One per line, as name: value">

@@ -15,7 +15,7 @@ export function SettingsDialog({ usage, onSaved, onClose }: { usage: Usage; onSa
   const [initial] = useState(usage);
 
   async function save(field: (name: string) => string) {
-    const isForever = field("time").trim() === "forever";
+    const isForever = field("time").trim().toLowerCase() === "forever";
     const settings: Settings = {
       cleanup: field("cleanup"),
       retention_ms: isForever ? null : readQuantity(field("time"), TIME_UNITS),

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { ReactNode } from "react";
+
+interface Props {
+  name: string;
+  href?: string;
+  badge?: ReactNode;
+  /** Those that are false or empty are left out. */
+  facts: (string | false | null)[];
+  problem?: string | null;
+  actions: ReactNode;
+  children?: ReactNode;
+}
+
+/** An item of a list whose text is too long for a table. */
+export function Entry({ name, href, badge, facts, problem, actions, children }: Props) {
+  return (
+    <li className="entry" aria-label={name}>
+      <header>
+        <strong>{href ? <a href={href}>{name}</a> : name}</strong>
+        {badge}
+        <div className="actions">{actions}</div>
+      </header>
+      <small>{facts.filter(Boolean).join(" · ")}</small>
+      {problem && <pre className="problem">{problem}</pre>}
+      {children}
+    </li>
+  );
+}
