@@ -608,8 +608,7 @@ static const struct verb verbs[] = {
           yes_options,
           "give up the messages in missing or corrupt objects",
           cold_run_accept_loss,
-          .example =
-                  "cold accept-loss CLUSTER/1/NAME.pack" },
+          .example = "cold accept-loss CLUSTER/1/NAME.pack" },
         { "top",
           "",
           0,

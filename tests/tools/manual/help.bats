@@ -53,7 +53,7 @@ check_verbs() {
 
 @test "the help of a verb has only its own options, as that verb uses them" {
         [ "$(drmqctl help groups reset | grep -oE '^ +--[^ ]+' | xargs)" = '--yes --to=WHERE --partition=N' ]
-        [ "$(drmq-snapshot help restore | grep -oE '^ +--[^ ]+' | xargs)" = '--data-dir=DIR --accept-split --progress' ]
+        [ "$(drmq-snapshot help restore | grep -oE '^ +--[^ ]+' | xargs)" = '--data-dir=DIR --accept-split --from-bucket=URL --progress' ]
         run_timeout drmqctl log salvage -h
         [[ $output == *'--to=DIR '* && $output != *leader* && $output != *'log dump'* ]]
 }
