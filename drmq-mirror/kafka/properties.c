@@ -365,7 +365,7 @@ int kafka_properties_parse(struct kafka_properties *p, const char *text, size_t 
 
         for (enum property i = 0; r >= 0 && i < _PROPERTY_MAX; i++) {
                 x.line = x.lines[i];
-                if (p->values[i])
+                if (x.used[i])
                         r = finish_value(&x, x.used[i], p->values + i);
         }
         return r < 0 ? r : check(&x);

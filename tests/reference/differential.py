@@ -11,6 +11,7 @@ import tempfile
 import traceback
 from pathlib import Path
 
+import mirror
 import protocol
 from accepted import ACCEPTED
 from brokers import Drmq, Kafka
@@ -83,6 +84,8 @@ def main(names):
         for name, scenario in scenarios():
             if name in names or not names:
                 report(name, comparison.problems(name, scenario))
+        if "mirror" in names or not names:
+            report("drmq-mirror copies from Kafka", mirror.problems(kafka, drmq, Path(directory)))
     if not names:
         report("every API that DRMQ serves was compared", sorted(drmq.versions.keys() - comparison.apis))
         report("every accepted difference was seen", sorted(comparison.unused))

@@ -1,0 +1,142 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmq-mirror and MirrorMaker 2 copy the same data from one Kafka broker to one DRMQ node. Both keep running, are warmed up, and
+# take turns: a tool is paused while its backlog is written, and timed from when it resumes. It has the options of bench.bash,
+# with 1,500,000 messages of 100 bytes in a turn by default, and:
+#
+#     -t SECONDS     how long the lag is measured (default 20)
+#     -P PARTITIONS  of the last part, which measures memory (default 5000)
+. "$(dirname "$0")/bench.bash"
+. "$root/tests/bench/peers/servers.bash"
+
+messages=1500000 duration=20 partitions=5000 common=()
+while getopts t:P:d:n:r:b: option; do
+        case $option in
+        t) duration=$OPTARG ;;
+        P) partitions=$OPTARG ;;
+        [dnrb]) common+=("-$option" "$OPTARG") ;;
+        *) exit 2 ;;
+        esac
+done
+OPTIND=1
+bench_begin mirror "${common[@]}"
+trap 'servers_keep; bench_end' EXIT
+cp "$bin/drmq-mirror" "$work/bin/"
+"$root/tests/lib/deps.sh" --only-check kafka
+kafka_fetch
+"$root/tests/lib/fetch-jars.sh" "$root/tests/interop/jars/mirror.pom.xml" "$root/build/interop/mirror" >&2
+declare -A pids
+
+create() { # TOPIC PARTITIONS
+        "${java[@]}" -XX:TieredStopAtLevel=1 org.apache.kafka.tools.TopicCommand --bootstrap-server "$kafka" \
+                --command-config "$root/tests/interop/client.properties" --create --topic "$1" --partitions "$2" >"$work/create.log" 2>&1 ||
+                die "$(tail "$work/create.log")"
+}
+
+# produce TOPIC [OPTION]... writes its input in batches of the Java client's default size.
+produce() { kcat -P -b "$kafka" -X batch.size=16384 -X enable.idempotence=true -t "$@"; }
+copied() { drmqctl offsets "$1" --json 2>/dev/null | jq -s 'map(.offset) | add // 0'; }
+
+wait_copied() { # TOPIC COUNT
+        local deadline=$((SECONDS + 180))
+
+        until [ "$(copied "$1")" -ge "$2" ]; do
+                [ "$SECONDS" -lt "$deadline" ] || die "topic $1 is not copied: $(tail "$work/$1.log")"
+                sleep 0.05
+        done
+}
+
+# spawn TOPIC COMMAND... starts the tool that copies the topic.
+spawn() {
+        "${@:2}" >"$work/$1.log" 2>&1 </dev/null &
+        pids[$1]=$!
+        started+=("$!")
+        disown
+}
+
+# The JVM has the options of connect-mirror-maker.sh. There is a task for each core, with larger batches than by default.
+start_mirror_maker() {
+        cat >"$work/mm2.properties" <<END
+clusters=kafka,drmq
+kafka.bootstrap.servers=$kafka
+drmq.bootstrap.servers=$node_address
+kafka->drmq.enabled=true
+topics=mm2
+replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy
+tasks.max=$(nproc)
+drmq.producer.batch.size=262144
+drmq.session.timeout.ms=120000
+drmq.plugin.discovery=service_load
+$(printf '%s.enabled=false\n' emit.heartbeats emit.checkpoints sync.topic.acls)
+$(printf '%sreplication.factor=1\n' '' {checkpoints,heartbeats,offset-syncs}.topic. {config,offset,status}.storage.)
+$(printf '%senable.metrics.push=false\n' {kafka,drmq}.{,producer.,consumer.,admin.})
+END
+        spawn mm2 java -Xms256M -Xmx2G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:-UsePerfData \
+                -Djava.net.preferIPv4Stack=true -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$root/build/interop/mirror/*" \
+                org.apache.kafka.connect.mirror.MirrorMaker "$work/mm2.properties"
+}
+
+resume() { kill -CONT "${pids[$1]}" && wait_copied "$1" "$2"; }
+
+# turn TOPIC prints the seconds that its tool takes for one backlog.
+turn() {
+        local goal=$(($(copied "$1") + messages))
+
+        kill -STOP "${pids[$1]}"
+        produce "$1" -l "$work/lines"
+        sync -f "$work"
+        seconds resume "$1" "$goal"
+}
+
+# The p99 in ms from just before a producer gets a message until a consumer of DRMQ has it.
+lag() {
+        perl -MTime::HiRes=time,sleep -e '$| = 1; my $start = time;
+                for my $tick (1 .. 200 * shift) {
+                        my $left = $start + $tick / 200 - time;
+                        sleep $left if $left > 0;
+                        print sprintf("%-100.6f\n", $start + $tick / 200) x 100;
+                }' "$duration" | produce lag &
+        timeout $((duration + 120)) drmq-recv lag -n $((duration * 20000)) |
+                perl -MTime::HiRes=time -ne 'push @lags, time - $_;
+                        END { printf "%.0f\n", 1000 * (sort { $a <=> $b } @lags)[0.99 * $#lags] }' || die "the lag topic is not copied"
+        wait "$!"
+}
+
+start_node node
+server_start kafka-1
+kafka=$(server_address kafka-1)
+lines "$messages" "$work/lines"
+for topic in mirror mm2 lag; do create "$topic" 8; done
+spawn mirror drmq-mirror --from "$kafka" --topics mirror,lag
+start_mirror_maker
+for topic in mirror mm2; do
+        produce "$topic" -l "$work/lines"
+        wait_copied "$topic" "$messages"
+        turn "$topic" >/dev/null
+done
+
+ours=() theirs=()
+for ((i = 0; i < rounds; i++)); do
+        if ((i % 2)); then theirs+=("$(turn mm2)") ours+=("$(turn mirror)"); else ours+=("$(turn mirror)") theirs+=("$(turn mm2)"); fi
+done
+note "seconds per turn: drmq-mirror ${ours[*]}; MirrorMaker 2 ${theirs[*]}"
+our_kib=$(memory "${pids[mirror]}" VmHWM) their_kib=$(memory "${pids[mm2]}" VmHWM)
+figure "messages: drmq-mirror" - "$(per_second "$messages" "${ours[@]}")" /s
+figure "messages: MirrorMaker 2" - "$(per_second "$messages" "${theirs[@]}")" /s
+figure "messages: ratio" ">=2" "$(calc "$(median "${theirs[@]}") / $(median "${ours[@]}")")"
+figure "peak memory: drmq-mirror" - $((our_kib / 1024)) MiB
+figure "peak memory: MirrorMaker 2" - $((their_kib / 1024)) MiB
+figure "peak memory: ratio" "<=0.1" "$(calc "$our_kib / $their_kib")"
+kill -KILL "${pids[mm2]}"
+
+p99=$(lag)
+figure "p99 from producer to consumer at 20,000 messages/s" "<1000" "$p99" ms
+kill "${pids[mirror]}"
+
+create wide "$partitions"
+produce wide -X sticky.partitioning.linger.ms=0 -X enable.idempotence=false -l "$work/lines"
+spawn wide drmq-mirror --from "$kafka" --topics wide --groups '*'
+wait_copied wide "$messages"
+figure "peak memory with $partitions partitions" "<=200" $(($(memory "${pids[wide]}" VmHWM) * 1024 / 1000000)) MB
+note_load "after $SECONDS s"
