@@ -40,6 +40,7 @@ const char *policy_change(const struct broker *b,
                           struct topic_draft *d,
                           Drmq__Proto__TopicSetting *const *settings,
                           size_t n) {
+        const bool was_tiered = policy_is_tiered(&d->policy);
         uint64_t *values = d->policy.values;
         bool is_compacted;
 
@@ -57,6 +58,12 @@ const char *policy_change(const struct broker *b,
                                : "a topic with cleanup acked cannot have a local retention, because it deletes messages one by one";
         if (d->was_tiered && values[POLICY_CLEANUP] == CLEANUP_COMPACT)
                 return "a topic that has had a local retention cannot be compacted, because compaction does not reach messages in the bucket";
+
+        /* Otherwise the node's limits, which are sized for its disk, would delete the cold messages. */
+        if (was_tiered && !policy_is_set(&d->policy)) {
+                values[POLICY_RETENTION_MS] = RETENTION_FOREVER;
+                config_text_forget(d->configs, POLICY_RETENTION_MS);
+        }
 
         is_compacted = values[POLICY_CLEANUP] == CLEANUP_COMPACT;
         for (size_t i = 0; !is_compacted && i < n; i++)
