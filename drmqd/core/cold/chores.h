@@ -206,6 +206,8 @@ bool checkpoint_upload_begin(struct tiering *t);
 size_t merge_choose(struct tiering *t, struct cold_object *ret[static COPY_SOURCES_MAX]);
 /* Whether the store still has all messages of a live extent. */
 bool rewrite_is_local(const struct tiering *t, const struct cold_extent *e);
+/* Whether the object was declared lost, or this node has found it missing or corrupt. */
+bool object_is_bad(const struct tiering *t, const struct cold_object *o);
 /* An object may have been left in the bucket without being listed. */
 void sweep_soon(struct tiering *t);
 /* Whether the bucket is known to hold purged messages. */

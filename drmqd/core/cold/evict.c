@@ -75,7 +75,7 @@ static uint64_t evictable_offset(struct tiering *t, const struct partition *p) {
         for (; i < p->cold.n_extents && p->cold.extents[i]->last_time_ms < cutoff_ms; i++) {
                 const struct cold_object *o = p->cold.extents[i]->object;
 
-                if (o->is_lost || tiering_now(t) < o->retry_usec)
+                if (object_is_bad(t, o) || tiering_now(t) < o->retry_usec)
                         break;
                 if (tiering_has_waited(t, o->seen_usec, SEEN_TICKS) && !BUG(EVICT_EARLY)) {
                         want_check(t, o);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Walks the catalog in short slices. It drops the objects without live messages, and chooses those to
- * rewrite: for erasure, for their dead space, or to merge their extents. */
+ * rewrite: for erasure, for repair, for their dead space, or to merge their extents. */
 #include "drmqd/core/cold/chores.h"
+
+#include "drmqd/core/cold/sample.h"
 
 #define EXTENTS_PER_SLICE 8192u
 /* Between surveys if something has changed, and if nothing has. */
@@ -18,9 +20,19 @@ static uint64_t count_changes(const struct state *s) {
         return s->cold.n_changes + s->policies.n_deletions;
 }
 
+bool object_is_bad(const struct tiering *t, const struct cold_object *o) {
+        const struct cold_sampler_status status = cold_sampler_status(t->broker->cold_sampler);
+
+        for (size_t i = 0; i < status.n_findings; i++)
+                if (status.findings[i].id == o->name.id)
+                        return true;
+        return o->is_lost;
+}
+
 /* Returns whether the object is to be rewritten. */
 static bool examine(struct tiering *t, struct cold_object *o) {
         const struct state *s = t->shard->state;
+        const bool is_bad = object_is_bad(t, o);
         bool is_live = false, must_erase = false, has_local = false;
         uint64_t live_bytes = 0;
 
@@ -30,7 +42,7 @@ static bool examine(struct tiering *t, struct cold_object *o) {
                         continue;
                 is_live = true;
                 live_bytes += e->n_bytes;
-                has_local |= o->is_lost && rewrite_is_local(t, e);
+                has_local |= is_bad && rewrite_is_local(t, e);
         }
         if (must_erase && t->notes.erase_usec == 0)
                 t->notes.erase_usec = tiering_now(t);

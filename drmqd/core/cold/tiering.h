@@ -17,7 +17,7 @@
  *
  *  I1  Nothing is written to the bucket or deleted from it unless its marker names this cluster.
  *  I2  An object is listed only after it has been read back, and its messages are evicted only if it has
- *      just been seen in the bucket.
+ *      just been seen in the bucket and is not known to be corrupt.
  *  I3  A range that this replica cannot read is never skipped. It waits for repair, and is uploaded as a
  *      lost range only if no replica has it.
  *  I4  Garbage is deleted only after a checkpoint that no longer lists it has been uploaded.

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The writing side of cold data, on one node with a simulated bucket. */
+#include "drmqd/core/cold/sample.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/route.h"
 #include "log/cold-marker.h"
@@ -37,9 +38,10 @@ static void run(struct node *n, unsigned seconds) {
 }
 
 static void check_unlisted(void *userdata, const char *key) {
+        const char *slash = strrchr(key, '/');
         uint64_t term, id;
 
-        if (cold_object_name_parse(strrchr(key, '/') + 1, &term, &id))
+        if (slash && cold_object_name_parse(slash + 1, &term, &id))
                 ASSERT_NULL(cold_object(shard_of(userdata)->state, id));
 }
 
@@ -352,6 +354,52 @@ TEST(an_object_that_vanishes_before_eviction_is_uploaded_again) {
         ASSERT_OK(io_bucket_delete(sim_bucket_io(n.bucket), key, &error));
         run(&n, 40);
         assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(an_object_that_is_found_corrupt_before_eviction_is_uploaded_again) {
+        char key[COLD_KEY_MAX];
+        struct node n;
+        uint64_t id;
+        size_t size;
+
+        prepare(&n);
+        n.f.config.tiering.upload_usec = USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 1, 30000);
+        produce(&n, id, 'T', 10);
+        run(&n, 15);
+        cold_object_key(key, &partition_of(&n, id)->cold.extents[0]->object->name, 1);
+        sim_bucket_peek(n.bucket, key, &size)[500] ^= 1;
+        cold_sampler_start(n.f.broker->cold_sampler, /* is_requested= */ true);
+        run(&n, 40);
+        ASSERT_EQ(cold_sampler_status(n.f.broker->cold_sampler).n_found, 1);
+        ASSERT_EQ(cold_sampler_status(n.f.broker->cold_sampler).n_findings, 0);
+        assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(switching_tiering_off_keeps_cold_messages_from_the_limit_of_the_log) {
+        uint64_t id, plain;
+        struct node n;
+
+        prepare(&n);
+        n.f.config.log_max_bytes = 4 * SEGMENT_BYTES_MIN;
+        start(&n);
+        plain = broker_client_topic(&n.c, "plain", 1);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'T', 10);
+        flush(&n);
+        set(&n, "t", POLICY_LOCAL_RETENTION_MS, 0);
+        run(&n, 5);
+        produce(&n, id, 'N', 1);
+        produce(&n, plain, 'L', 1);
+        for (unsigned i = 0; partition_of(&n, plain)->first_offset < 1000; i++) {
+                ASSERT_LT(i, 1000);
+                produce(&n, plain, 'L', 50);
+                run(&n, 1);
+        }
+        ASSERT_EQ(count_messages(&n, id), 11);
         end(&n);
 }
 
