@@ -148,7 +148,7 @@ int cold_run_takeover(char **args, _unused_ size_t n_args, void *userdata) {
 
         r = view_confirm(
                 v,
-                "Take the bucket over? Cluster %.32s can then no longer upload, and may lose its cold data.",
+                "Take the bucket over? Cluster %.32s can then no longer upload, and whatever it has uploaded since this copy was made will be deleted.",
                 args[0]);
         if (r != 0)
                 return r;
