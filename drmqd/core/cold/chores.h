@@ -85,6 +85,9 @@ struct tiering_notes {
         int64_t checkpoint_ms;
         usec_t sweep_usec, sweep_gap_usec;
         int64_t swept_erased_ms;
+        uint64_t aged_index;  /* the garbage up to here has waited for a whole grace period */
+        uint64_t aging_index; /* and that up to here has been waiting since @aging_usec */
+        usec_t aging_usec;
 };
 
 struct tiering {

@@ -36,18 +36,32 @@ static void on_deleted(struct tiering *t, _unused_ int r) {
         tiering_log(t, on_forgotten);
 }
 
+/* A due time that was set while the wall clock was ahead may be years away, so the leader also measures the
+ * grace period itself. */
+static void age_garbage(struct tiering *t) {
+        struct tiering_notes *notes = &t->notes;
+
+        if (notes->aging_usec > 0 &&
+            tiering_now(t) < usec_add(notes->aging_usec, tiering_config(t).grace_usec))
+                return;
+        notes->aged_index = notes->aging_index;
+        notes->aging_index = t->shard->state->index;
+        notes->aging_usec = tiering_now(t);
+}
+
 bool delete_begin(struct tiering *t) {
         const int64_t now_ms = shard_now_ms(t->shard);
         struct tiering_notes *notes = &t->notes;
         bool is_waiting = false;
 
+        age_garbage(t);
         t->n_names = t->n_done = 0;
         MAP_FOREACH(&t->shard->state->cold.garbage, n) {
                 const struct cold_garbage *g = CONTAINER_OF(n, struct cold_garbage, by_id);
 
                 if (g->due_ms == 0 && notes->erase_usec == 0)
                         notes->erase_usec = tiering_now(t);
-                if (g->due_ms > now_ms)
+                if (g->due_ms > now_ms && g->index > notes->aged_index)
                         continue;
                 if (g->index > notes->checkpoint_index) { /* I4 */
                         notes->wanted_index = MAX(notes->wanted_index, g->index);
