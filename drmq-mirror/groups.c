@@ -59,6 +59,7 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
 }
 
 static int on_offset(const char *name,
+                     bool is_share,
                      struct source_partition *p,
                      int64_t offset,
                      const char *metadata,
@@ -69,6 +70,7 @@ static int on_offset(const char *name,
         (void) userdata;
         group.name = (char *) name;
         group.offset = (uint64_t) offset;
+        group.has_leases = group.is_share = is_share;
         group.metadata = (char *) (metadata ?: "");
         one.group = &pointer;
         one.n_group = 1;

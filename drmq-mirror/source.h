@@ -92,6 +92,7 @@ struct source_fetch {
 
 /* The next offset that a group reads. */
 typedef int (*source_group_offset_t)(const char *group,
+                                     bool is_share,
                                      struct source_partition *p,
                                      int64_t offset,
                                      const char *metadata, /* NULL: none */

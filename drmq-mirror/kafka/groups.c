@@ -156,6 +156,7 @@ read_group(struct kafka_source *k, struct group *g, usec_t deadline, const struc
 
                         if (p && x->offset >= 0)
                                 r = l->on_offset(g->name,
+                                                 g->is_share,
                                                  &p->partition,
                                                  x->offset,
                                                  x->metadata && x->metadata[0] ? x->metadata : NULL,

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""drmq-mirror logs in to Kafka with SCRAM, and copies transactions, a first offset above zero, configs and a group."""
+"""drmq-mirror logs in to Kafka with SCRAM, and copies transactions, a first offset above zero, configs and groups."""
 import hashlib
 import subprocess
 import traceback
@@ -21,7 +21,7 @@ def add_user(kafka):
         Name="mirror", Mechanism=2, Iterations=4096, Salt=salt,
         SaltedPassword=hashlib.pbkdf2_hmac("sha512", b"secret", salt, 4096))])
     kafka.control.call("CreateAcls", 3, Creations=[
-        dict(ResourceType=kind, ResourceName="mirrored", ResourcePatternType=3, Principal="User:mirror", Host="*",
+        dict(ResourceType=kind, ResourceName="mirrored", ResourcePatternType=4, Principal="User:mirror", Host="*",
              Operation=operation, PermissionType=3) for kind, operation in ((2, 3), (2, 10), (3, 8))])
 
 
@@ -46,6 +46,8 @@ def fill(kafka):
         dict(Name="mirrored", Partitions=[dict(PartitionIndex=0, Offset=1)])])
     kafka.control.call("OffsetCommit", 8, GroupId="mirrored", Topics=[
         dict(Name="mirrored", Partitions=[dict(PartitionIndex=0, CommittedOffset=9, CommittedMetadata="note")])])
+    kafka.control.call("AlterShareGroupOffsets", 0, GroupId="mirrored-share", Topics=[
+        dict(TopicName="mirrored", Partitions=[dict(PartitionIndex=1, StartOffset=8)])])
 
 
 def contents(broker):
@@ -55,7 +57,9 @@ def contents(broker):
     group = broker.control.call("OffsetFetch", 7, GroupId="mirrored", Topics=None)["Topics"][0]["Partitions"][0]
     configs = broker.control.call("DescribeConfigs", 4, Resources=[dict(
         ResourceType=2, ResourceName="mirrored", ConfigurationKeys=["retention.bytes", "retention.ms"])])
-    return (sorted(messages.splitlines()), group["CommittedOffset"], group["Metadata"],
+    share = broker.control.call("DescribeShareGroupOffsets", 0, Groups=[dict(GroupId="mirrored-share", Topics=[
+        dict(TopicName="mirrored", Partitions=[1])])])["Groups"][0]["Topics"][0]["Partitions"][0]
+    return (sorted(messages.splitlines()), share["StartOffset"], group["CommittedOffset"], group["Metadata"],
             {c["Name"]: c["Value"] for c in configs["Results"][0]["Configs"]})
 
 
@@ -66,11 +70,11 @@ def check(kafka, drmq, directory):
     properties.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n"
                           "sasl.username=mirror\nsasl.password=secret\n")
     command = ["drmq-mirror", "-b", f"127.0.0.1:{drmq.port}", "--from", f"127.0.0.1:{kafka.sasl_port}",
-               "-F", properties, "--topics", "mirrored", "--groups", "mirrored", "--timeout", "60s"]
+               "-F", properties, "--topics", "mirrored", "--groups", "mirrored*", "--timeout", "60s"]
     assert "unclean.leader.election.enable=true" in run(*command, "-e").stderr
     run(*command, "--check")
     source, target = contents(kafka), contents(drmq)
-    assert len(source[0]) == 11 and source == target, (source, target)
+    assert len(source[0]) == 11 and source[1] == 8 and source == target, (source, target)
 
 
 def problems(kafka, drmq, directory):
