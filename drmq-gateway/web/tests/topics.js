@@ -47,7 +47,7 @@ await scenario("topics", async (page) => {
 
   await page.getByRole("link", { name: "Settings" }).click();
   await button(page, "Edit").click();
-  await dialog.getByLabel("Maximum age").fill("7 weeks");
+  await dialog.getByLabel("Maximum age").fill("7 moons");
   await dialog.getByLabel("to confirm").fill("notes");
   await button(dialog, "Save").click();
   await shows(dialog, /not a positive number/);
