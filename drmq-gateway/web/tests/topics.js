@@ -75,10 +75,10 @@ await scenario("topics", async (page) => {
   await button(page, "Create topic").click();
   await dialog.getByLabel("Name").fill("pair");
   await dialog.getByRole("spinbutton", { name: /^Replicas/ }).fill("2");
-  await dialog.getByRole("combobox").selectOption("distinct");
+  await dialog.getByRole("combobox", { name: /^Racks/ }).selectOption("distinct");
   await button(dialog, "Create").click();
   await shows(dialog, /needs as many racks/);
-  await dialog.getByRole("combobox").selectOption("any");
+  await dialog.getByRole("combobox", { name: /^Racks/ }).selectOption("any");
   await button(dialog, "Create").click();
   await page.getByRole("link", { name: "Partitions" }).click();
   await shows(region(page, "Partitions"), /2 of 2/);
