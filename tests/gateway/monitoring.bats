@@ -25,6 +25,7 @@ setup() {
 }
 
 teardown() {
+        [ ! -e "$(drmqd_dir source)/pid" ] || stop_drmqd source
         local pid
 
         for pid in "${pids[@]}"; do
@@ -134,7 +135,13 @@ has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
 }
 
 @test "every panel, variable and alert finds its data in a loaded cluster, and a killed node is noticed" {
+        local source=unix:$BATS_FILE_TMPDIR/source/socket
+
+        start_drmqd_as source
+        drmq-send -b "$source" mirrored message
         cluster_start 3 --set log.checkpoint_size=1M
+        drmq-mirror --from "drmq://$source" --topics mirrored >/dev/null 2>&1 3>&- &
+        pids+=($!)
         drmqctl topics create orders --partitions 3
         start_prometheus
         drmq-recv orders -g workers >/dev/null 2>&1 3>&- &
