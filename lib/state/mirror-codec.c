@@ -20,7 +20,8 @@ void mirror_record_write(struct byte_writer *w, const struct mirror *m) {
 static const char *store(char **at, const char *text) {
         const char *copy = *at;
 
-        *at = stpcpy(*at, text) + 1;
+        memcpy(*at, text, strlen(text) + 1);
+        *at += strlen(text) + 1;
         return copy;
 }
 

@@ -312,6 +312,6 @@ has_messages() { # TOPIC N
                 grep -qx "\.Nm $name\( ,\)\?" "$page"
         done
         [ "$(find "$man3" -name 'drmq_*.3' -printf '%f\n' | sed 's/\.3$//' |
-                grep -vxE 'drmq_(access|admin|client|cold|consumer|jobs|member|message|operation|ordered|producer|schedule|transaction)' |
+                grep -vxE 'drmq_(access|admin|client|cold|consumer|jobs|member|message|mirrors|operation|ordered|producer|schedule|transaction)' |
                 sort)" = "$(functions)" ]
 }
