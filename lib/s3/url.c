@@ -88,13 +88,14 @@ static const char *parse_service(char *text, struct s3_url *ret) {
                         return "the bucket is missing, as in https://HOST/BUCKET/PREFIX";
         }
 
-        (void) snprintf(ret->bucket,
-                        sizeof(ret->bucket),
-                        "%s%s%.*s",
-                        text,
-                        n_bucket > 0 ? "/" : "",
-                        (int) n_bucket,
-                        path);
+        if (snprintf(ret->bucket,
+                     sizeof(ret->bucket),
+                     "%s%s%.*s",
+                     text,
+                     n_bucket > 0 ? "/" : "",
+                     (int) n_bucket,
+                     path) >= (int) sizeof(ret->bucket))
+                return "it is too long";
         path += n_bucket + (path[n_bucket] == '/');
         if (*path)
                 (void) snprintf(ret->prefix, sizeof(ret->prefix), "%s/", path);
