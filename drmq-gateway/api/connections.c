@@ -63,7 +63,11 @@ static int list_connections(struct http_request *q, drmq_client *c) {
         const struct drmq_cluster_info *info = NULL;
         int r;
 
-        r = http_query_allow(q, "user") ?: add_node(&l, c) ?: drmq_nodes(c, &info);
+        if (http_query_allow(q, "user") < 0)
+                return -EINVAL;
+        r = add_node(&l, c);
+        if (r >= 0)
+                r = drmq_nodes(c, &info);
         if (r < 0)
                 return r;
         for (size_t i = 0; i < info->n_nodes; i++) {

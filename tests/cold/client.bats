@@ -10,20 +10,24 @@ teardown() {
 }
 
 meets_contract() { # STORE
-        [[ " ${DRMQ_COLD_STORES:-$1} " == *" $1 "* ]] || skip "not in DRMQ_COLD_STORES"
-        if [ "$1" = minio ]; then
-                store_start_tls "$BATS_TEST_TMPDIR/store"
+        unset DRMQ_TEST_BUCKET_CA
+        case $1 in
+        file)
+                "$DRMQ_BUILD/tests/unit/io/test-bucket"
+                return
+                ;;
+        minio)
+                store_start_tls "$BATS_TEST_TMPDIR/$1"
                 export DRMQ_TEST_BUCKET_CA=$STORE_CA
-        else
-                store_start "$1" "$BATS_TEST_TMPDIR/store"
-        fi
+                ;;
+        *) store_start "$1" "$BATS_TEST_TMPDIR/$1" ;;
+        esac
         DRMQ_TEST_BUCKET=$STORE_URL DRMQ_TEST_BUCKET_CREDENTIALS=$STORE_CREDENTIALS "$DRMQ_BUILD/tests/unit/io/test-bucket"
+        store_stop
 }
 
-@test "the S3 client works with MinIO, over TLS" {
-        meets_contract minio
-}
-
-@test "the S3 client works with SeaweedFS" {
-        meets_contract seaweedfs
+@test "the client works with each store in DRMQ_COLD_STORES, and with MinIO over TLS" {
+        for store in ${DRMQ_COLD_STORES:-minio seaweedfs}; do
+                meets_contract "$store"
+        done
 }

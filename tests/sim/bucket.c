@@ -219,8 +219,8 @@ struct sim_bucket *sim_bucket_free(struct sim_bucket *b) {
         if (!b)
                 return NULL;
 
-        for (struct object *o; (o = list_pop(&b->deferred, struct object, link));)
-                free(o);
+        while (sim_bucket_land(b))
+                ;
         for (size_t i = 0; i < b->n_objects; i++)
                 free(b->objects[i]);
         free(b->objects);

@@ -264,10 +264,11 @@ static void assert_all_fail(const struct s3_config *config, enum io_bucket_cause
                 ASSERT_FAILS(io_bucket_put_bytes(b, "a", "x", 1, &error), cause);
 }
 
-TEST(a_missing_bucket_is_reported) {
+TEST(a_wrong_configuration_is_reported) {
         const char *service = getenv("DRMQ_TEST_BUCKET");
         _cleanup_(mem_freep) char *url = service ? mem_asprintf("%s-missing", service)
                                                  : mem_asprintf("file://%s/missing", directory());
+        struct s3_config config = { .url = service };
 
         assert_all_fail(
                 &(struct s3_config){
@@ -276,24 +277,15 @@ TEST(a_missing_bucket_is_reported) {
                         .ca_file = getenv("DRMQ_TEST_BUCKET_CA"),
                 },
                 IO_BUCKET_NO_BUCKET);
-}
+        if (!service)
+                return;
 
-TEST(wrong_credentials_are_reported) {
-        struct s3_config config = {
-                .url = getenv("DRMQ_TEST_BUCKET"),
-                .ca_file = getenv("DRMQ_TEST_BUCKET_CA"),
-        };
-
-        if (!config.url)
-                test_skip("needs a service");
+        /* Only a service has credentials and a certificate. */
+        config.ca_file = getenv("DRMQ_TEST_BUCKET_CA");
         assert_all_fail(&config, IO_BUCKET_DENIED);
         config.access_key = "test-access-key";
         config.secret_key = "wrong";
         assert_all_fail(&config, IO_BUCKET_DENIED);
-}
-
-TEST(an_unknown_certificate_is_rejected) {
-        if (!getenv("DRMQ_TEST_BUCKET_CA"))
-                test_skip("needs a service with TLS");
-        assert_all_fail(&(struct s3_config){ .url = getenv("DRMQ_TEST_BUCKET") }, IO_BUCKET_TLS);
+        if (config.ca_file)
+                assert_all_fail(&(struct s3_config){ .url = service }, IO_BUCKET_TLS);
 }
