@@ -219,6 +219,8 @@ struct sim_bucket *sim_bucket_free(struct sim_bucket *b) {
         if (!b)
                 return NULL;
 
+        b->clock = NULL;
+        b->trace = NULL;
         while (sim_bucket_land(b))
                 ;
         for (size_t i = 0; i < b->n_objects; i++)

@@ -197,7 +197,7 @@ TEST(gaps_of_any_size_are_filled_and_are_no_lag) {
 
                 ASSERT_EQ(partition()->first_offset, first);
                 expect_batch(first, first, first + 3, 3);
-                expect_batch(first + 3, first + 3, first + 3 + FILLER_MESSAGES_MAX, 0);
+                expect_batch(first + 3, first + 3, first + 3 + (int64_t) FILLER_MESSAGES_MAX, 0);
                 expect_batch(far, far, far + 2, 2);
                 expect_batch(far + 2, far + 2, far + 4, 0);
                 ASSERT_LE(partition_live_messages(partition()), 5);
