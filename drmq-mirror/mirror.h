@@ -123,11 +123,13 @@ struct engine {
         uint64_t n_compared; /* offsets of either side */
 };
 
+// NOLINTBEGIN(bugprone-macro-parentheses): t and p are declarators
 #define TOPICS_FOREACH(m, t)                                                                       \
         for (struct mirrored *t = topic_of_node(map_first(&(m)->topics)); t;                       \
              t = topic_of_node(map_next(&t->by_name)))
 #define PAIRS_FOREACH(t, p)                                                                        \
         for (struct pair *p = topic_pair(t, 0); p; p = topic_pair(t, p->source->number + 1))
+// NOLINTEND(bugprone-macro-parentheses)
 
 static inline struct mirrored *topic_of_node(struct map_node *n) {
         return n ? CONTAINER_OF(n, struct mirrored, by_name) : NULL;

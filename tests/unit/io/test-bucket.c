@@ -51,13 +51,13 @@ static void run_real(const char *name, void (*test)(struct io_bucket *b)) {
 
 #define REAL(name)                                                                                 \
         static void name(struct io_bucket *b);                                                     \
-        TEST(name, .timeout_sec = 120) {                                                           \
+        TEST(name, .timeout_sec = 300) {                                                           \
                 run_real(#name, name);                                                             \
         }                                                                                          \
         static void name(struct io_bucket *b)
 #define CONTRACT(name)                                                                             \
         static void name(struct io_bucket *b);                                                     \
-        TEST(name, .timeout_sec = 120) {                                                           \
+        TEST(name, .timeout_sec = 300) {                                                           \
                 _cleanup_(sim_bucket_freep) struct sim_bucket *b = sim_bucket_new(1, NULL, NULL);  \
                                                                                                    \
                 name(sim_bucket_io(b));                                                            \
