@@ -44,7 +44,8 @@ int settings_map(struct source_topic *t, const struct wire_config *configs, size
                                         ignored[SOURCE_TEXT_MAX] = "";
         struct policy policy;
 
-        for (const struct wire_config *c = configs; c < configs + n; c++) {
+        for (size_t i = 0; i < n; i++) {
+                const struct wire_config *c = configs + i;
                 const size_t used = strlen(ignored);
 
                 if (c->value && ((is_setting(c->name) && !add_config(effective, c)) ||
