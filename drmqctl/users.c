@@ -250,6 +250,8 @@ static unsigned parse_rights(const char *list) {
 
         if (word_is(list, "all"))
                 return DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE | DRMQ_RIGHT_MANAGE;
+        if (strstr(list, ",,"))
+                return 0;
         while (*(list += strspn(list, RIGHT_SEPARATORS))) {
                 const size_t n = strcspn(list, RIGHT_SEPARATORS);
                 unsigned right = 0;
