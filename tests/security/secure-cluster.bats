@@ -19,14 +19,14 @@ teardown() {
         cluster_teardown
 }
 
-# block PAGE N - prints the page's N-th ```sh block.
+# block PAGE START - prints the page's first code block after the line that begins with START.
 block() {
-        awk -v wanted="$2" '/^```/ { inside = $0 == "```sh" && ++n == wanted; next } inside' "$docs/$1" | grep .
+        awk -v start="$2" 'index($0, start) == 1 { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$docs/$1" | grep .
 }
 step() { # NUMBER
         local commands
 
-        commands=$(block security.md $(($1 - 1)))
+        commands=$(block security.md "**$1. ")
         eval "$commands"
 }
 
@@ -74,7 +74,7 @@ has_no_anonymous_client() {
 }
 
 @test "an open cluster gets TLS, users and auth.anonymous=none under load, and no client fails" {
-        block tls.md 1 | bash -e
+        block tls.md '## Make a private CA' | bash -e
         (umask 077 && for file in secret ops.password billing.password; do openssl rand -base64 32 >"$file"; done)
         mapfile -t ports < <(cluster_ports 6)
         for node in 1 2 3; do
