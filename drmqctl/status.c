@@ -21,6 +21,8 @@
 /* A cluster that is settling gets one second, so that a routine leader change does not show as degraded. */
 #define SETTLE_TRIES 20u
 #define SETTLE_PAUSE_USEC (50 * USEC_PER_MSEC)
+/* A leader that has just lost its majority still seems healthy, but answers no request that needs one. */
+#define LEADERS_WAIT_USEC (5 * USEC_PER_SEC)
 
 static const struct output_column shard_columns[] = {
         { "SHARD", "shard", OUTPUT_NUMBER },
@@ -413,8 +415,10 @@ int status_show(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         find_corrupt_nodes(v->client, &s.findings);
+        (void) drmq_client_set_timeout(v->client, MIN(v->timeout_usec, LEADERS_WAIT_USEC));
         find_stuck_schedules(v->client, &s.findings);
         find_failing_mirrors(v->client, &s.findings);
+        (void) drmq_client_set_timeout(v->client, v->timeout_usec);
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");

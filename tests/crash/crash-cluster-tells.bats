@@ -212,4 +212,5 @@ is_deposed() { # NODE
         timeout 5 drmqctl -b "$(cluster_address "$1")" leader 1 --timeout 2s || r=$?
         [ "$r" -eq 5 ]
 }
-below_majority() { drmqctl -b "$(cluster_address "$leader")" status --json | jq .below_majority; }
+# The status must not wait for a majority until its timeout.
+below_majority() { timeout 25 drmqctl -b "$(cluster_address "$leader")" status --json --timeout 60s | jq -e .below_majority; }
