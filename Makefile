@@ -485,6 +485,7 @@ check-containers: deps-check product $(if $(DRMQ_PREBUILT),dashboard)
 
 # CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
 check-long: deps-more all
+	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory lint TESTS=tests/lint/check-tidy.sh
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-sim
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-crash
 	$(quiet)$(B)/bin/drmq-sim --first 1 --count 430 --jobs $(PROVE_JOBS) --twice --counts --every-kind --quiet
