@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What users type for drmq-mirror: the file that --config names, and the lists of --topics and --groups. */
+/* Parses the configuration file (--config), and the patterns of --topics and --groups. */
 
 #include "cli/options.h"
 
@@ -20,7 +20,7 @@ struct config_file {
         unsigned error_line;
 };
 
-/* @f must be zeroed. Return: 0; -EINVAL, with the first mistake in @f->error; -ENOMEM. */
+/* @f must be zeroed. Return: 0; -EINVAL, with the first error in @f->error; -ENOMEM. */
 int config_file_parse(struct config_file *f,
                       const char *text,
                       size_t n,

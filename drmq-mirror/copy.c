@@ -14,8 +14,8 @@
 #include "drmq-mirror/mirror.h"
 
 #define CHUNK_BYTES ((size_t) 4 << 20)
-/* A lane is full at its maximum, or at its minimum if all lanes together have reached theirs. The fetches in
- * flight come on top of that. */
+/* A lane is full at LANE_BYTES_MAX, or at LANE_BYTES_MIN while all lanes together hold LANES_BYTES_MAX.
+ * Fetches in flight are not counted. */
 #define LANE_BYTES_MIN ((size_t) 256 << 10)
 #define LANE_BYTES_MAX (3 * CHUNK_BYTES)
 #define LANES_BYTES_MAX ((size_t) 32 << 20)
@@ -40,7 +40,7 @@ struct lane {
         struct list pairs, chunks;
         size_t n_bytes;
         bool is_paused;
-        bool is_isolating; /* a request was rejected as a whole, so each has only one topic for now */
+        bool is_isolating; /* after a rejected request: send one topic per request to find the cause */
         struct call call;
         struct io_timer retry;
         bool is_retrying; /* the first chunk has been sent, and must not change */
@@ -248,7 +248,7 @@ static void lane_complete(struct lane *l, const struct mirror_result *results) {
         lane_update(l);
 }
 
-/* Stops the topic of a rejected request. If it had several, the next requests find the one to blame. */
+/* Stops the topic of a rejected request. If it had several, the next requests find the one that caused it. */
 static void lane_reject(struct lane *l, const char *text) {
         const struct chunk *c = list_first(&l->chunks, struct chunk, link);
         struct mirrored *t = c->pairs[0]->topic;
@@ -277,7 +277,7 @@ static void on_appended(
                 text = "invalid response from the node";
         }
         if (r < 0 && c->code != DRMQ_ERROR_NONE) {
-                /* A deleted topic is left to the main loop. */
+                /* The main loop handles a deleted topic. */
                 if (c->code != DRMQ_ERROR_UNKNOWN_PARTITION)
                         lane_reject(l, text);
                 l->mirror->needs_refresh = true;
@@ -391,7 +391,7 @@ static void trim_to(struct pair *p, int64_t offset) {
 }
 
 void copy_trim(struct pair *p) {
-        /* A start beyond the copied messages is for copy_is_overtaken() to judge. */
+        /* copy_is_overtaken() handles a start beyond the copied messages. */
         if (p->state == PAIR_COPYING && !p->is_rewinding &&
             p->source->start_offset <= p->source->offset)
                 trim_to(p, p->source->start_offset);

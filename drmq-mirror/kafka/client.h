@@ -38,12 +38,12 @@ struct kafka_broker {
         bool is_listed;
         struct connection lanes[_LANE_MAX];
         enum bound asked[_LANE_MAX];
-        struct list partitions;            /* that it leads; the last one had data most recently */
+        struct list partitions;            /* led by this broker; most recently fetched last */
         int32_t session_id, session_epoch; /* epoch 0: the next fetch lists all partitions */
         enum wire_request session_request;
         bool must_reset;            /* it has lost a partition that the session may have */
-        bool must_pause;            /* before the next fetch */
-        bool is_holding;            /* a fetch response, so that no new fetch can start */
+        bool must_pause;            /* delay the next fetch */
+        bool is_holding;            /* a response is still in use, so no fetch can start */
         struct connection verifier; /* checks the topic ids after a fetch by name */
         bool is_failing;
 };
@@ -61,17 +61,17 @@ struct kafka_partition {
         struct list link;
         struct kafka_broker *leader; /* NULL: none */
         int32_t leader_epoch;
-        bool is_suspended; /* until the next metadata */
+        bool is_suspended; /* not fetched until the next metadata response */
         bool was_fetched;  /* since refresh_offsets() began */
         enum bound bounds[_LANE_MAX];
         enum kafka_error error; /* of the last ListOffsets */
-        unsigned n_errors;      /* unexpected ones, in consecutive fetches */
+        unsigned n_errors;      /* consecutive fetches with an unexpected error */
 
-        /* The leader epoch of the batch that ends at epoch_offset. It is valid if that is above 0. */
+        /* The leader epoch of the batch that ends at epoch_offset. Valid only if epoch_offset > 0. */
         int32_t epoch;
         int64_t epoch_offset;
 
-        /* What the leader's fetch session has. */
+        /* The partition's state in the leader's fetch session. */
         bool is_in_session;
         int64_t sent_offset;
         int32_t sent_leader_epoch, sent_epoch;

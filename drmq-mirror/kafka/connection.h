@@ -13,7 +13,7 @@
 #include "drmq-mirror/kafka/wire.h"
 #include "loop/io-loop.h"
 
-/* What the connections to one cluster share. */
+/* The settings and state that all connections to one cluster share. */
 struct kafka_dialer {
         struct io_loop *loop;
         struct kafka_properties properties;
@@ -53,7 +53,7 @@ struct connection {
 void connection_init(struct connection *c,
                      struct kafka_dialer *dialer,
                      const struct address *address);
-/* Starts a call after at least @delay_usec. @body is borrowed until return; NULL stands for a lack of memory. */
+/* Starts a call after at least @delay_usec. @body is borrowed until return; NULL means out of memory. */
 void connection_call(struct connection *c,
                      enum wire_request request,
                      const struct wire_message *body,
