@@ -6,14 +6,17 @@
 # with 1,500,000 messages of 100 bytes in a turn by default, and:
 #
 #     -t SECONDS     how long the lag is measured (default 20)
+#     -w SECONDS     how long the same load runs before that (default 5)
 #     -P PARTITIONS  of the last part, which measures memory (default 5000)
 . "$(dirname "$0")/bench.bash"
 . "$root/tests/bench/peers/servers.bash"
+shopt -s inherit_errexit
 
-messages=1500000 duration=20 partitions=5000 common=()
-while getopts t:P:d:n:r:b: option; do
+messages=1500000 duration=20 warm_up=5 partitions=5000 common=()
+while getopts t:w:P:d:n:r:b: option; do
         case $option in
         t) duration=$OPTARG ;;
+        w) warm_up=$OPTARG ;;
         P) partitions=$OPTARG ;;
         [dnrb]) common+=("-$option" "$OPTARG") ;;
         *) exit 2 ;;
@@ -33,6 +36,9 @@ create() { # TOPIC PARTITIONS
                 --command-config "$root/tests/interop/client.properties" --create --topic "$1" --partitions "$2" >"$work/create.log" 2>&1 ||
                 die "$(tail "$work/create.log")"
 }
+
+# Kafka confirms a topic before it has made the logs.
+has_logs() { [ "$(find "$server/1/data" -maxdepth 1 -name "$1-*" | wc -l)" -ge "$2" ]; } # TOPIC PARTITIONS
 
 # produce TOPIC [OPTION]... writes its input in batches of the Java client's default size.
 produce() { kcat -P -b "$kafka" -X batch.size=16384 -X enable.idempotence=true -t "$@"; }
@@ -89,17 +95,22 @@ turn() {
         seconds resume "$1" "$goal"
 }
 
-# The p99 in ms from just before a producer gets a message until a consumer of DRMQ has it.
+# Prints the median, the p99 and the maximum in ms from when a message is due at Kafka's producer until a consumer of DRMQ has
+# it. A message holds that time, so a stall counts for all messages that it delays. Those of the warm-up hold 0.
 lag() {
-        perl -MTime::HiRes=time,sleep -e '$| = 1; my $start = time;
-                for my $tick (1 .. 200 * shift) {
-                        my $left = $start + $tick / 200 - time;
+        local total=$((warm_up + duration))
+
+        perl -MTime::HiRes=time,sleep -e '$| = 1; my ($warm_up, $total, $start) = (@ARGV, time);
+                for my $tick (1 .. 200 * $total) {
+                        my $due = $start + $tick / 200;
+                        my $left = $due - time;
                         sleep $left if $left > 0;
-                        print sprintf("%-100.6f\n", $start + $tick / 200) x 100;
-                }' "$duration" | produce lag &
-        timeout $((duration + 120)) drmq-recv lag -n $((duration * 20000)) |
-                perl -MTime::HiRes=time -ne 'push @lags, time - $_;
-                        END { printf "%.0f\n", 1000 * (sort { $a <=> $b } @lags)[0.99 * $#lags] }' || die "the lag topic is not copied"
+                        print sprintf("%-100.6f\n", $tick > 200 * $warm_up ? $due : 0) x 100;
+                }' "$warm_up" "$total" | produce lag &
+        timeout $((total + 60)) drmq-recv lag -n $((total * 20000)) |
+                perl -MTime::HiRes=time -ne 'push @lags, 1000 * (time - $_) if $_ > 0;
+                        END { printf "%.0f %.0f %.0f\n", (sort { $a <=> $b } @lags)[map { $_ * $#lags } 0.5, 0.99, 1] }' ||
+                die "the lag topic is not copied: $(tail "$work/mirror.log")"
         wait "$!"
 }
 
@@ -115,10 +126,13 @@ for topic in mirror mm2; do
         wait_copied "$topic" "$messages"
         turn "$topic" >/dev/null
 done
+note "warmed up after $SECONDS s"
 
 ours=() theirs=()
 for ((i = 0; i < rounds; i++)); do
-        if ((i % 2)); then theirs+=("$(turn mm2)") ours+=("$(turn mirror)"); else ours+=("$(turn mirror)") theirs+=("$(turn mm2)"); fi
+        ((i % 2)) || ours+=("$(turn mirror)")
+        theirs+=("$(turn mm2)")
+        ((i % 2 == 0)) || ours+=("$(turn mirror)")
 done
 note "seconds per turn: drmq-mirror ${ours[*]}; MirrorMaker 2 ${theirs[*]}"
 our_kib=$(memory "${pids[mirror]}" VmHWM) their_kib=$(memory "${pids[mm2]}" VmHWM)
@@ -130,12 +144,21 @@ figure "peak memory: MirrorMaker 2" - $((their_kib / 1024)) MiB
 figure "peak memory: ratio" "<=0.1" "$(calc "$our_kib / $their_kib")"
 kill -KILL "${pids[mm2]}"
 
-p99=$(lag)
-figure "p99 from producer to consumer at 20,000 messages/s" "<1000" "$p99" ms
+sync -f "$work"
+lags=$(lag)
+read -r p50 p99 longest <<<"$lags"
+figure "lag at 20,000 messages/s: median" - "$p50" ms
+figure "lag at 20,000 messages/s: p99" "<1000" "$p99" ms
+figure "lag at 20,000 messages/s: maximum" - "$longest" ms
 kill "${pids[mirror]}"
+note_load "after $SECONDS s"
 
+# librdkafka sends a request for each partition, so it has to linger for its batches to fill.
 create wide "$partitions"
-produce wide -X sticky.partitioning.linger.ms=0 -X enable.idempotence=false -l "$work/lines"
+server_wait has_logs wide "$partitions"
+produce wide -X sticky.partitioning.linger.ms=0 -X enable.idempotence=false -X linger.ms=2000 \
+        -X queue.buffering.max.messages=1000000 -l "$work/lines"
+note "Kafka has the $partitions partitions after $SECONDS s"
 spawn wide drmq-mirror --from "$kafka" --topics wide --groups '*'
 wait_copied wide "$messages"
 figure "peak memory with $partitions partitions" "<=200" $(($(memory "${pids[wide]}" VmHWM) * 1024 / 1000000)) MB
