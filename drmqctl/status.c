@@ -162,13 +162,27 @@ static void find_corrupt_nodes(drmq_client *client, struct findings *f) {
                              info->corrupt_nodes[i]);
 }
 
+/* Returns whether a listing has succeeded. An older cluster, or a user without the right, is not a problem. */
+static bool is_listed(drmq_client *client, int r, const char *what, struct findings *f) {
+        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "the %s cannot be listed (%s)",
+                             what,
+                             drmq_client_error(client));
+        return r >= 0;
+}
+
 /* Only the leaders know this, so it is asked only of a cluster that is otherwise healthy. */
 static void find_stuck_schedules(drmq_client *client, struct findings *f) {
         const struct drmq_schedule_info *infos;
         size_t n, n_stuck = 0;
 
         if (f->health != CLUSTER_HEALTHY ||
-            drmq_schedules_list(client, /* name= */ NULL, &infos, &n) < 0)
+            !is_listed(client,
+                       drmq_schedules_list(client, /* name= */ NULL, &infos, &n),
+                       "schedules",
+                       f))
                 return;
         for (size_t i = 0; i < n; i++)
                 n_stuck += infos[i].state == DRMQ_SCHEDULE_BLOCKED ||
@@ -185,7 +199,8 @@ static void find_failing_mirrors(drmq_client *client, struct findings *f) {
         const struct drmq_mirror *all;
         size_t n, n_failing = 0;
 
-        if (f->health != CLUSTER_HEALTHY || drmq_mirrors_list(client, &all, &n) < 0)
+        if (f->health != CLUSTER_HEALTHY ||
+            !is_listed(client, drmq_mirrors_list(client, &all, &n), "mirrors", f))
                 return;
         for (size_t i = 0; i < n; i++)
                 n_failing += all[i].problem[0] != '\0';

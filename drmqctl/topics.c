@@ -12,6 +12,7 @@
 #include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/mirror-of.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
 #include "cli/topic-list.h"
@@ -166,12 +167,15 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
                 TOPIC_SETTINGS_COLUMNS("Policy"),
                 { "Pinned", "pinned", OUTPUT_TEXT, "Pinned by" },
                 { "Transaction", "transaction", OUTPUT_TEXT, "Open transaction" },
+                { "Mirror of", "mirror_source", OUTPUT_TEXT },
+                { "Mirror state", "mirror_state", OUTPUT_TEXT },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
         _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
         _cleanup_(output_freep) struct output *o = NULL, *partitions = NULL;
         const struct view *v = userdata;
         char transaction[BLOCKING_TEXT_MAX] = "";
+        const struct drmq_mirror *mirror = NULL;
         const struct drmq_topic_usage *u;
         struct drmq_topic_usage copy; /* without what it points to */
         uint64_t n_bytes = 0;
@@ -213,6 +217,11 @@ int topics_describe(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         output_text(o, transaction[0] ? transaction : NULL);
+        r = copy.is_complete ? mirror_of(v->client, args[0], &mirror) : 0;
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", args[0]);
+        output_text(o, mirror ? mirror->source : NULL);
+        output_text(o, mirror ? mirror->state : NULL);
         output_list(o, TAKE_PTR(partitions));
         return show_usage(v, o, &copy, 1);
 }

@@ -2,6 +2,7 @@
 
 /* The routes that create, describe and delete topics. */
 
+#include "cli/mirror-of.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/api/replicas.h"
 #include "drmq-gateway/api/topic-usage.h"
@@ -87,11 +88,16 @@ static int describe(struct http_request *q,
 static int
 reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const char *warning) {
         const struct drmq_topic_info *t;
-        json_auto_t *shards = NULL;
+        const struct drmq_mirror *m = NULL;
+        json_auto_t *shards = NULL, *mirror = NULL;
         struct writer w;
         int r;
 
-        r = describe(q, c, &shards, &t);
+        r = status == 201 ? 0 : mirror_of(c, q->topic, &m);
+        if (r < 0)
+                return r;
+        mirror = m ? json_pack("{ss ss}", "source", m->source, "state", m->state) : json_null();
+        r = mirror ? describe(q, c, &shards, &t) : -ENOMEM;
         if (r < 0)
                 return r;
 
@@ -101,6 +107,8 @@ reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const 
                 writer_put_string(&w, ",\"warning\":");
                 writer_put_json(&w, warning, strlen(warning));
         }
+        writer_put_string(&w, ",\"mirror\":");
+        writer_put_tree(&w, json_incref(mirror));
         writer_put_string(&w, ",\"partitions\":[");
         for (size_t i = 0; i < t->n_partitions; i++) {
                 if (i > 0)

@@ -7,6 +7,7 @@
 #     empty=N   creates the empty topics TOPIC-1 to TOPIC-N
 #     exit=LAG  reports that lag, as a mirror that exits
 #     run=LAG   reports that lag until the topic is promoted
+#     fail=CODE relays one client from the socket ./relay, and answers its requests for mirrors with that error
 use strict;
 use warnings;
 use IO::Socket::UNIX;
@@ -33,6 +34,13 @@ sub take {
         return $bytes;
 }
 
+sub frame {
+        my ($type, $flags, $id, $header, $table, $body) = (@_, '', '');
+        my $prelude = pack 'V V V v v Q< V', 32 + length($header . $table . $body), length $header, length $table, $type, $flags, $id, 0;
+
+        return $prelude . pack('V', crc32c($prelude . $header . $table)) . $header . $table . $body;
+}
+
 sub varint { my ($n) = @_; return $n < 128 ? chr $n : chr($n & 127 | 128) . varint($n >> 7) }
 sub number { my ($tag, $n) = @_; return chr($tag << 3) . varint($n) }
 sub string { my ($tag, $s) = @_; return chr($tag << 3 | 2) . varint(length $s) . $s }
@@ -56,10 +64,9 @@ sub decode {
 }
 
 sub call {
-        my ($type, $header, $table, $body) = (@_, '', '');
-        my $prelude = pack 'V V V v v Q< V', 32 + length($header . $table . $body), length $header, length $table, $type, 0, 1, 0;
+        my ($type, @parts) = @_;
 
-        print $socket $prelude, pack('V', crc32c($prelude . $header . $table)), $header, $table, $body;
+        print $socket frame($type, 0, 1, @parts);
         my ($length, $header_bytes, undef, $answered) = unpack 'V V V v', take(32);
         my $response = take($length - 32);
         $answered == $type or die "Request $type failed: $response\n";
@@ -100,6 +107,30 @@ sub report {
         return decode(call(REPORT, string(1, $report . ($check ? chr(7 << 3 | 1) . $check : '')))->{2});
 }
 
+sub relay {
+        my ($code) = @_;
+        my $listener = IO::Socket::UNIX->new(Local => 'relay.new', Listen => 1) or die "Cannot listen: $!\n";
+
+        rename 'relay.new', 'relay';
+        my $client = $listener->accept;
+        read($client, my $greeting, 8);
+        print $client "DRMQ\x01\x01\x00\x00";
+        while (read $client, my $request, 32) {
+                my ($length, $type, $id) = unpack 'V x8 v x2 Q<', $request;
+
+                read $client, $request, $length - 32, 32;
+                if ($type == MIRRORS) {
+                        print $client frame(0, 1, $id, string(1, number(1, $code) . string(2, 'mock failure')));
+                        next;
+                }
+                print $socket $request;
+                my $prelude = take(32);
+                print $client $prelude, take(unpack('V', $prelude) - 32);
+        }
+        unlink 'relay';
+        return;
+}
+
 alarm 120;
 print $socket "DRMQ\x01\x01\x00\x00";
 take(8);
@@ -109,6 +140,7 @@ for (@steps) {
         create() if $step eq 'create';
         create_topics(map { "$topic-$_" } 1 .. $n) if $step eq 'empty';
         report($n, 1) if $step eq 'exit';
+        relay($n) if $step eq 'fail';
         next if $step ne 'run';
         for (my $mirror = report($n, 0); $mirror->{2} == MIRRORING; $mirror = report($n, 0, $mirror->{10})) {
                 select undef, undef, undef, 0.2;
