@@ -8,6 +8,7 @@
 
 #include "api/api.h"
 #include "api/job-outlines.h"
+#include "api/letter-copy.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/dead-letter-name.h"
@@ -231,10 +232,17 @@ int job_outlines_list(drmq_client *c,
 
 /* ---- Changes ---- */
 
+/* A dead letter that is on another shard than its job's partition (api/letter-copy.h). */
+struct stray {
+        uint64_t offset;
+        struct drmq_job_id id;
+        uint32_t partition;
+};
+
 struct change {
         drmq_client *client;
         Drmq__Proto__JobAction action;
-        const char *group;
+        const char *group, *topic;
         drmq_job_handler_t handler;
         void *userdata;
         bool is_stopped; /* by the handler */
@@ -247,11 +255,16 @@ struct change {
         uint64_t offsets[JOB_CHANGE_MAX];
         struct drmq_job_id ids[JOB_CHANGE_MAX];
         size_t n, n_handled;
+
+        struct stray *strays; /* of the last request */
+        size_t n_strays, n_strays_allocated;
+        bool is_copy; /* the request is for the copy of one */
 };
 
 static void change_done(struct change *x) {
         mem_free(x->wanted);
         mem_free(x->is_found);
+        mem_free(x->strays);
 }
 
 static int id_compare(const void *a, const void *b) {
@@ -326,6 +339,13 @@ static int on_changed(int r, const ProtobufCMessage *answer, void *userdata) {
                         at++;
                 if (at == x->n_handled)
                         return client_no_sense(x->client);
+                if (streq(row->outcome, "no-partition") && !x->is_copy) {
+                        if (!grow(x->strays, x->n_strays_allocated, x->n_strays + 1))
+                                return client_no_memory(x->client);
+                        x->strays[x->n_strays++] =
+                                (struct stray){ row->offset, x->ids[at], row->new_partition };
+                        continue;
+                }
                 report(x,
                        (struct drmq_job_result){
                                .id = x->ids[at],
@@ -366,6 +386,47 @@ static int change_jobs(struct change *x, const struct drmq_topic_info *t) {
                     x->wanted[i + 1].partition != id.partition)
                         r = change_send(x, t->partitions + id.partition);
         }
+        return r;
+}
+
+static int on_deleted(int r, _unused_ const ProtobufCMessage *answer, _unused_ void *userdata) {
+        return r;
+}
+
+/* The letter is deleted only after it has been copied, so a failure at any step loses nothing. */
+static int retry_stray(struct change *x, struct letter_copier *copier, struct stray *stray) {
+        Drmq__Proto__JobChangeRequest q = DRMQ__PROTO__JOB_CHANGE_REQUEST__INIT;
+        int r;
+
+        r = letter_copy(copier, stray->offset, stray->partition, x->offsets);
+        if (r == 0)
+                report(x,
+                       (struct drmq_job_result){
+                               .id = stray->id, .group = x->group, .outcome = "no-partition" });
+        if (r <= 0)
+                return r;
+
+        q.action = DRMQ__PROTO__JOB_ACTION__JOB_DELETE;
+        q.group = (char *) x->group;
+        q.partition_id = copier->from->id;
+        q.offset = &stray->offset;
+        q.n_offset = 1;
+        r = call_leader(x->client, copier->from, FRAME_JOB_CHANGE, &q, on_deleted, NULL);
+        if (r < 0)
+                return r;
+        x->ids[x->n++] = stray->id;
+        return change_send(x, copier->targets + stray->partition);
+}
+
+static int retry_strays(struct change *x, const struct drmq_partition_info *p) {
+        _cleanup_(letter_copier_done) struct letter_copier copier = {};
+        int r = letter_copier_init(&copier, x->client, x->group, x->topic, p);
+
+        x->is_copy = true;
+        for (size_t i = 0; r >= 0 && !x->is_stopped && i < x->n_strays; i++)
+                r = retry_stray(x, &copier, x->strays + i);
+        x->is_copy = false;
+        x->n_strays = 0;
         return r;
 }
 
@@ -426,32 +487,43 @@ static int change_letters_of(struct change *x, const struct drmq_partition_info 
                 r = call_leader(x->client, p, FRAME_JOB_LIST, &q, on_letters, &s);
                 if (r >= 0)
                         r = change_send(x, p);
+                if (r >= 0 && x->n_strays > 0)
+                        r = retry_strays(x, p);
         }
         return r;
 }
 
 /* Returns the outcome for a job that has no dead letter. */
-static const char *why_not_dead(struct change *x, const char *topic, struct drmq_job_id id) {
+static const char *why_not_dead(struct change *x, struct drmq_job_id id) {
         struct drmq_group_why why;
-        const int r = drmq_group_why(x->client, x->group, topic, id.partition, id.offset, &why);
+        const int r = drmq_group_why(x->client, x->group, x->topic, id.partition, id.offset, &why);
 
         return r >= 0 && streq(why.state, "moved") ? "moved" : "not-dead";
 }
 
-static int change_letters(struct change *x, const char *topic) {
+static int change_letters(struct change *x) {
+        _cleanup_(mem_freep) struct drmq_partition_info *partitions = NULL;
         const struct drmq_topic_info *t;
+        size_t n = 0;
         int r;
 
-        r = find_letters(x->client, x->group, topic, /* with_offsets= */ true, &t);
-        for (size_t i = 0; r >= 0 && t && i < t->n_partitions; i++)
-                r = change_letters_of(x, t->partitions + i);
+        r = find_letters(x->client, x->group, x->topic, /* with_offsets= */ true, &t);
+        if (r >= 0 && t) {
+                /* retry_strays() makes calls that free @t. */
+                n = t->n_partitions;
+                partitions = mem_dup(t->partitions, n * sizeof(*partitions));
+                if (!partitions)
+                        return client_no_memory(x->client);
+        }
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                r = change_letters_of(x, partitions + i);
         for (size_t i = 0; r >= 0 && !x->is_stopped && i < x->n_wanted; i++)
                 if (!x->is_found[i])
                         report(x,
-                               (struct drmq_job_result){
-                                       .id = x->wanted[i],
-                                       .group = x->group,
-                                       .outcome = why_not_dead(x, topic, x->wanted[i]) });
+                               (struct drmq_job_result){ .id = x->wanted[i],
+                                                         .group = x->group,
+                                                         .outcome =
+                                                                 why_not_dead(x, x->wanted[i]) });
         return r;
 }
 
@@ -468,6 +540,7 @@ static int change(drmq_client *c,
                 .client = c,
                 .action = action,
                 .group = group ?: "",
+                .topic = topic,
                 .handler = handler,
                 .userdata = userdata,
         };
@@ -484,7 +557,7 @@ static int change(drmq_client *c,
         if (r >= 0)
                 r = change_set_jobs(&x, t, jobs, n);
         if (r >= 0)
-                r = action >= DRMQ__PROTO__JOB_ACTION__JOB_RETRY ? change_letters(&x, topic)
+                r = action >= DRMQ__PROTO__JOB_ACTION__JOB_RETRY ? change_letters(&x)
                                                                  : change_jobs(&x, t);
         return r < 0 ? r : x.is_stopped;
 }

@@ -93,7 +93,7 @@ const char *job_outcome_text(const char *outcome) {
                 { "unreadable",
                   "the dead letter is corrupt, or holds a batch that cannot be decoded" },
                 { "no-partition",
-                  "its topic was re-created or mirrored on other shards; use dlq redrive" },
+                  "its partition no longer exists, or the dead letter cannot be copied to its shard" },
                 { "limit",
                   "the shard has too many cancelled, advanced or retried jobs; purge old messages" },
         };

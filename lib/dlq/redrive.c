@@ -139,6 +139,29 @@ ack_with_reference(struct redrive *d, const struct drmq_lease *lease, struct drm
         return drmq_member_ack_with(d->member, lease, &out, 1);
 }
 
+/* In a mirror, or in a topic that was created again, the partition may be on another shard than the letter. One
+ * entry cannot hold both changes then, so a de-duplication id keeps the message from being sent twice. */
+static int send_then_ack(struct redrive *d, const struct drmq_outgoing *out, unsigned priority) {
+        drmq_operation *op = NULL;
+        char id[80];
+        int r;
+
+        (void) snprintf(id,
+                        sizeof(id),
+                        "drmq-redrive-%" PRIu64 "-%" PRIu64 "-%" PRIu32,
+                        d->lease.partition_id,
+                        d->lease.offset,
+                        d->lease.n_resets);
+        r = drmq_send_with_id(d->client, id, DRMQ_PARTITIONER_MURMUR2, out, priority, &op);
+        if (r >= 0)
+                r = drmq_operation_wait(op);
+        drmq_operation_free(op);
+        if (r < 0)
+                return r == -EOPNOTSUPP ? -EXDEV : r;
+        r = drmq_member_ack(d->member, &d->lease, 1);
+        return r < 0 ? r : drmq_member_flush(d->member);
+}
+
 /* Whether the error concerns only this message or its partition, so that other letters can still be sent. */
 static bool is_unsendable(int r) {
         return r == -EMSGSIZE || r == -EINVAL || r == -ENXIO || r == -EXDEV;
@@ -177,8 +200,8 @@ int redrive_send(struct redrive *d) {
                 out.expires_at_ms = now_wall_ms() + (int64_t) MIN(ttl_ms, (uint64_t) INT64_MAX / 2);
         if (is_kept || !dead_header_number(m, DEAD_HEADER_PRIORITY, &priority))
                 priority = 0;
-        (void) drmq_member_set_priority(d->member,
-                                        (unsigned) MIN(priority, (uint64_t) DRMQ_PRIORITY_MAX));
+        priority = MIN(priority, (uint64_t) DRMQ_PRIORITY_MAX);
+        (void) drmq_member_set_priority(d->member, (unsigned) priority);
         out.key = drmq_message_key(m, &out.key_size);
         out.value = drmq_message_value(m, &out.value_size);
         r = redrive_copy_headers(d, m, is_kept, &out);
@@ -186,6 +209,8 @@ int redrive_send(struct redrive *d) {
                 return skip(d, "the name of a header contains a NUL byte");
         if (r >= 0)
                 r = drmq_member_ack_with(d->member, &d->lease, &out, 1);
+        if (r == -EXDEV)
+                r = send_then_ack(d, &out, (unsigned) priority);
         if (r == -EMSGSIZE && is_kept)
                 r = ack_with_reference(d, &d->lease, out);
         if (is_unsendable(r))

@@ -8,7 +8,10 @@ load ../lib/mirror
 load ../lib/transactions
 
 setup_file() { start_sides; }
-teardown_file() { stop_sides; }
+teardown_file() {
+        stop_sides
+        [ ! -e "$(drmqd_dir sharded)/pid" ] || stop_drmqd sharded
+}
 setup() { cd "$BATS_TEST_TMPDIR"; }
 teardown() {
         end_transaction KILL
@@ -249,4 +252,33 @@ holds() { "$1" drmqctl clean >/dev/null && [ "$("$1" drmq-recv "$topic" -e -f '%
         run_timeout drmq-mirror -c mirror.conf
         expect 2
         says 'mirror.conf:5: --adopt can be given only on the command line'
+}
+
+fail_job() { # PARTITION VALUE
+        a drmq-send "$topic" --partition "$1" -K : "key:$2" -H own=1
+        a drmq-recv "$topic" -g workers -n 1 --tries 1 --exec false || true
+        wait_until eval "a drmqctl dlq show workers $topic | grep -q $2"
+}
+
+# The source keeps all dead letters in one partition, because the topic grew later on the same shard.
+@test "dead letters are retried and redriven although the target has their partition on another shard" {
+        a drmqctl topics create "$topic"
+        fail_job 0 near
+        a drmqctl topics alter "$topic" --partitions 2
+        fail_job 1 retried
+        fail_job 1 redriven
+        start_drmqd_as sharded
+        B=unix:$(drmqd_dir sharded)/socket
+        b drmqctl shards add
+        mirror -e
+        expect 0
+        mirror --promote
+        expect 0
+        b drmqctl topics describe "$topic" --json | jq -e '.partitions[0].shard != .partitions[1].shard'
+
+        b drmqctl dlq retry workers "$topic" 0:0 1:0
+        [ "$(b drmq-recv "$topic" -g workers -n 2 -f '%p %k %v %h\n' | sort | xargs)" = '0 key near own=1 1 key retried own=1' ]
+        b drmqctl dlq redrive workers "$topic"
+        [ "$(b drmq-recv "$topic" -g workers -n 1 -f '%p %o %k %v %h')" = '1 3 key redriven own=1' ]
+        b drmqctl dlq list workers "$topic" --json | jq -e '.messages == 0'
 }
