@@ -159,7 +159,7 @@ static int check(struct engine *m) {
 
         r = await_mirror(m) ?: m->source->ops->refresh_offsets(m->source) ?: groups_compare(m, /* is_final= */ true, &n_groups);
         m->n_differences += n_groups;
-        return r ?: compare_messages(m);
+        return r ?: group_settings_sync(m) ?: compare_messages(m);
 }
 
 int check_run(struct engine *m) {
@@ -169,6 +169,7 @@ int check_run(struct engine *m) {
         m->n_differences += mirror_log_missing(m, LOG_ERR);
         if (n_topics == 0)
                 return EXIT_NOTHING;
+        omissions_warn(m);
         r = check(m);
         progress_clear(&m->progress);
         if (r < 0) {

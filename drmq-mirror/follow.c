@@ -419,6 +419,7 @@ int follow_run(struct engine *m) {
         m->source->timeout_usec = m->target->timeout_usec = MIN(m->timeout_usec, STEP_USEC);
         m->needs_refresh = true;
         notify_ready();
+        omissions_warn(m);
 
         r = run_loop(&f);
         notify_stopping();

@@ -44,6 +44,10 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                     patterns_match(&pair->topic->mirror->groups_wanted, g->name)) {
                         groups->group[i] = groups->group[n];
                         groups->group[n++] = g;
+                        if (p == pair->source && g->has_leases && !streq(g->name, REDRIVE_GROUP) &&
+                            (pair->state == PAIR_COPYING || pair->topic->mirror->is_check) &&
+                            group_settings_want(pair->topic, g->name) < 0)
+                                return -ENOMEM;
                 } else if (p == pair->source &&
                            p->topic->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED &&
                            needs_warning(pair->topic, g->name))
@@ -107,6 +111,8 @@ static void set_problem(struct mirrored *t, const char *group, const char *why) 
 /* RESULT(BEHIND) needs no handling: the topic lags, or the group has committed past the source's end. */
 static void
 take_result(struct mirrored *t, const char *group, Drmq__Proto__MirrorSyncResult result) {
+        if (result == RESULT(ACTIVE) || result == RESULT(FENCED))
+                group_settings_skip(t->mirror, group);
         if (result == RESULT(FENCED))
                 t->is_behind = true;
         else if ((result == RESULT(AHEAD) || result == RESULT(ACTIVE)) && needs_warning(t, group))
@@ -206,7 +212,7 @@ int groups_sync(struct engine *m) {
         }
         r = native_visit(m->target, has_groups, sync_shard, /* userdata= */ NULL);
         forget(m, /* is_source= */ true);
-        return r;
+        return r ?: group_settings_sync(m);
 }
 
 /* ---- Comparing ---- */

@@ -142,6 +142,7 @@ static int topic_compare(const void *key, const struct map_node *n) {
 
 void mirror_init(struct engine *m) {
         map_init(&m->topics, topic_compare);
+        group_settings_init(m);
         list_init(&m->lanes);
         list_init(&m->compare_queue);
         m->kick = (struct io_timer){ .on_timer = on_kick, .userdata = m };
@@ -175,6 +176,7 @@ void mirror_done(struct engine *m) {
                 m->source->ops->free(m->source);
         }
         copy_done(m);
+        group_settings_done(m);
         MAP_FOREACH(&m->topics, n) {
                 struct mirrored *t = topic_of_node(n);
 

@@ -4,12 +4,14 @@
 /*
  * The engine of drmq-mirror. It keeps no state outside the two clusters.
  *
- *     follow.c   the main loop: runs the other steps once a second, and reports to the target
- *     topics.c   creates, adopts, alters and stops topics on the target
- *     compare.c  compares a partition on both sides
- *     copy.c     appends fetched batches to the target
- *     groups.c   copies and compares the offsets of groups
- *     check.c    --check
+ *     follow.c          the main loop: runs the other steps once a second, and reports to the target
+ *     topics.c          creates, adopts, alters and stops topics on the target
+ *     compare.c         compares a partition on both sides
+ *     copy.c            appends fetched batches to the target
+ *     groups.c          copies and compares the offsets of groups
+ *     group-settings.c  copies and compares the settings of lease groups
+ *     omissions.c       warns about state that is not copied
+ *     check.c           --check
  *
  *  M1  A partition is copied only after its last message on the target has been found in the source. That is
  *      checked again whenever the source may have been truncated.
@@ -71,7 +73,7 @@ struct mirrored {
         struct source_topic *source, *target; /* NULL: the topic does not exist there */
         enum topic_phase phase;
         char *error;         /* TOPIC_STOPPED */
-        char *group_problem; /* why an offset cannot be copied */
+        char *group_problem; /* why a group's offsets or settings cannot be copied */
         bool is_behind;      /* the last groups_sync() had to skip some partitions */
         bool needs_adoption, needs_stop, is_created, is_problem_logged, is_group_problem_logged;
         uint32_t warned[16]; /* checksums of the groups that have got a warning */
@@ -115,6 +117,9 @@ struct engine {
         struct list lanes;
         size_t queued_bytes;
         unsigned n_paused;
+
+        /* group-settings.c */
+        struct map lease_groups;
 
         /* compare.c */
         struct list compare_queue;
@@ -204,6 +209,18 @@ int groups_read(struct engine *m);
 int groups_sync(struct engine *m);
 /* Counts the offsets from groups_read() that the target has not reached. Logs them if @is_final. */
 int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n);
+
+/* group-settings.c */
+void group_settings_init(struct engine *m);
+void group_settings_done(struct engine *m);
+/* These two add a lease group to the next group_settings_sync(), and take it out again. */
+int group_settings_want(struct mirrored *t, const char *name);
+void group_settings_skip(struct engine *m, const char *name);
+/* With --check, it counts the differences instead. */
+int group_settings_sync(struct engine *m);
+
+/* omissions.c. It blocks, and logs its errors. */
+void omissions_warn(struct engine *m);
 
 /* follow.c and check.c. They log their errors, and return an exit status. */
 int follow_run(struct engine *m);

@@ -61,6 +61,7 @@ static int no_memory(struct source *s) {
 /* ---- Blocking requests ---- */
 
 struct outcome {
+        struct call call;
         struct source *source;
         void *response;
         int result;
@@ -83,26 +84,58 @@ static void on_response(
                 o->result = no_memory(o->source);
 }
 
+int native_calls(struct source *s,
+                 uint64_t shard,
+                 enum frame_type type,
+                 const void *const *requests,
+                 size_t n,
+                 const ProtobufCMessageDescriptor *descriptor,
+                 void **ret_responses) {
+        const usec_t deadline_usec = usec_add(now_monotonic_usec(), s->timeout_usec);
+        _cleanup_(mem_freep) struct outcome *all = new0(struct outcome, n);
+        int r = 0;
+
+        memset((void *) ret_responses, 0, n * sizeof(void *));
+        if (!all)
+                return no_memory(s);
+        for (size_t i = 0; i < n; i++) {
+                all[i].source = s;
+                call_init(&all[i].call, on_response, all + i);
+                if (r >= 0)
+                        r = call_start(&all[i].call,
+                                       native_roster(s),
+                                       shard,
+                                       type,
+                                       requests[i],
+                                       descriptor,
+                                       deadline_usec);
+        }
+        for (size_t i = 0; i < n; i++)
+                while (r >= 0 && call_is_pending(&all[i].call))
+                        r = source_wait(USEC_INFINITY);
+        r = r < 0 ? source_set_error(s, r, "%s", strerror(-r)) : 0;
+        for (size_t i = 0; i < n; i++) {
+                call_done(&all[i].call);
+                ret_responses[i] = all[i].response;
+                r = r ?: all[i].result;
+        }
+        return r;
+}
+
 int native_call(struct source *s,
                 uint64_t shard,
                 enum frame_type type,
                 const void *request,
                 const ProtobufCMessageDescriptor *descriptor,
                 void *ret_response) {
-        const usec_t deadline_usec = usec_add(now_monotonic_usec(), s->timeout_usec);
-        struct outcome o = { .source = s };
-        struct call c;
-        int r;
+        void *response;
+        const int r = native_calls(s, shard, type, &request, 1, descriptor, &response);
 
-        call_init(&c, on_response, &o);
-        r = call_start(&c, native_roster(s), shard, type, request, descriptor, deadline_usec);
-        while (r >= 0 && call_is_pending(&c))
-                r = source_wait(USEC_INFINITY);
-        call_done(&c);
+        assert(r < 0 || response);
         if (ret_response)
-                *(void **) ret_response = TAKE_PTR(o.response);
-        message_free(o.response);
-        return r < 0 ? source_set_error(s, r, "%s", strerror(-r)) : o.result;
+                *(void **) ret_response = TAKE_PTR(response);
+        message_free(response);
+        return r;
 }
 
 int native_visit(

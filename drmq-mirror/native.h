@@ -35,6 +35,16 @@ int native_call(struct source *s,
                 const void *request,
                 const ProtobufCMessageDescriptor *descriptor,
                 void *ret_response);
+/* Like native_call(), with up to NATIVE_CALLS_MAX requests at once. The caller frees all responses, also after a
+ * failure. */
+#define NATIVE_CALLS_MAX 128u
+int native_calls(struct source *s,
+                 uint64_t shard,
+                 enum frame_type type,
+                 const void *const *requests,
+                 size_t n,
+                 const ProtobufCMessageDescriptor *descriptor,
+                 void **ret_responses);
 
 /* Calls @visit with the partitions of each shard that @selects accepts, at most MIRROR_ROWS_MAX at a time. It goes
  * on after an error, and returns the last one. */

@@ -83,6 +83,56 @@ teardown() {
         [ "$(b drmq-recv "$topic" -g workers -n 1)" = bad ]
 }
 
+settings() { "$1" drmqctl groups alter "$topic" --json; }
+has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
+
+@test "a lease group's settings follow, and hold after the promotion" {
+        a drmq-send "$topic" first bad
+        a drmq-recv "$topic" -g "$topic" -n 1 --take 1 --concurrency 7
+        a drmqctl groups alter "$topic" --tries 9 --backoff 2s:1h
+        mirror -e
+        expect 0
+        has_settings
+        a drmqctl groups alter "$topic" --tries 1
+        mirror --check
+        expect 1
+        says "Group $topic differs: it has other settings"
+        follow
+        patience=30 wait_until has_settings
+        a drmqctl groups alter "$topic" --backoff default
+        b drmqctl mirrors promote "$topic"
+        has_settings
+        b drmq-recv "$topic" -g "$topic" -n 1 --exec false || true
+        wait_until b drmqctl dlq show "$topic" "$topic"
+}
+
+@test "schedules, pauses and de-duplication ids get a warning, but only if the source has any" {
+        a drmq-send "$topic" 1
+        a drmq-recv "$topic" -g "$topic" -n 1
+        a drmq-send other-"$topic" 1
+        a drmqctl schedules add other other-"$topic" --every 1d
+        mirror -e
+        expect 0
+        [[ $stderr != *'not copied'* ]]
+        a drmqctl schedules add nightly "$topic" --every 1d
+        a drmqctl groups pause "$topic"
+        a drmq-send "$topic" 2 --id two
+        mirror -e
+        expect 0
+        says 'Schedules are not copied, and the source has 1 for these topics .nightly'
+        says "group $topic is paused in the source"
+        says 'De-duplication ids .* are not copied'
+}
+
+@test "on a terminal, the progress line shows the lag while following, and a bar with -e" {
+        local terminal=(perl "$BATS_TEST_DIRNAME/../lib/terminal.pl" drmq-mirror --from "drmq://$A" -b "$B" --topics "$topic")
+
+        a drmq-send "$topic" 1 2 3
+        printf '%s\n' 'see 3 messages, [^\n]*, lag 0' 'signal INT' 'end 0' | patience=30 "${terminal[@]}"
+        a drmq-send "$topic" 4 5
+        printf '%s\n' 'see \[#{20}\] 100% 2 messages' 'end 0' | patience=30 "${terminal[@]}" -e
+}
+
 @test "--check finds missing messages, missing offsets and other messages" {
         a drmq-send "$topic" 1 2 3
         mirror --check

@@ -84,6 +84,17 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         mirror --check
         expect 0
 
+        a drmq-recv "$topic" -g "$topic" -n 1
+        a drmqctl groups alter "$topic" --tries 2
+        a drmqctl acl allow out read --group "$topic"
+        b drmqctl acl allow in read --group "$topic"
+        A=$from B=$target mirror "${options[@]}"
+        expect 7
+        says "the settings of group $topic cannot be copied"
+        b drmqctl acl allow in manage --group "$topic"
+        A=$from B=$target mirror "${options[@]}"
+        expect 0
+
         a drmq-send "$topic" more
         a drmq-send "$topic-free" more
         a drmqctl acl allow out read --topic "$topic-free"

@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * The stored settings of lease groups (drmqctl groups alter) in a DRMQ source. They belong to a group's name, not to
+ * a topic. Like the settings of a topic, they are written at the start and whenever they change in the source.
+ */
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/parse.h"
+#include "drmq-mirror/mirror.h"
+#include "state/cluster.h"
+#include "state/group-stored.h"
+
+struct lease_group {
+        struct map_node by_name;
+        struct mirrored *topic; /* one that it reads; NULL: it is left out of this round */
+        struct stored copied[_STORED_KEY_MAX];
+        bool is_copied, has_warning;
+        char name[];
+};
+
+static struct lease_group *group_of(struct map_node *n) {
+        return n ? CONTAINER_OF(n, struct lease_group, by_name) : NULL;
+}
+
+static int group_compare(const void *key, const struct map_node *n) {
+        return strcmp(key, CONTAINER_OF(n, struct lease_group, by_name)->name);
+}
+
+void group_settings_init(struct engine *m) {
+        map_init(&m->lease_groups, group_compare);
+}
+
+static void group_free(struct engine *m, struct lease_group *g) {
+        map_remove(&m->lease_groups, &g->by_name);
+        mem_free(g);
+}
+
+void group_settings_done(struct engine *m) {
+        MAP_FOREACH(&m->lease_groups, n)
+                group_free(m, group_of(n));
+}
+
+int group_settings_want(struct mirrored *t, const char *name) {
+        struct engine *m = t->mirror;
+        struct lease_group *g = group_of(map_find(&m->lease_groups, name));
+
+        if (!m->is_native || t->state >= DRMQ__PROTO__MIRROR_STATE__MIRROR_PROMOTING ||
+            !group_name_is_valid(name) ||
+            roster_feature_level(native_roster(m->source)) < FEATURE_LEVEL_GROUP_LIMITS)
+                return 0;
+        if (!g) {
+                g = mem_alloc0(sizeof(*g) + strlen(name) + 1);
+                if (!g)
+                        return -ENOMEM;
+                memcpy(g->name, name, strlen(name));
+                (void) map_insert(&m->lease_groups, name, &g->by_name, /* ret_existing= */ NULL);
+        }
+        g->topic = t;
+        return 0;
+}
+
+void group_settings_skip(struct engine *m, const char *name) {
+        struct lease_group *g = group_of(map_find(&m->lease_groups, name));
+
+        if (g)
+                g->topic = NULL;
+}
+
+/* Returns whether Kafka's group configs give some of the settings. Those are left out. */
+static bool unpack(const Drmq__Proto__GroupAlterResponse *response,
+                   struct stored ret[static _STORED_KEY_MAX]) {
+        bool has_configs = false;
+
+        memset(ret, 0, _STORED_KEY_MAX * sizeof(*ret));
+        for (size_t i = 0; i < response->n_setting; i++) {
+                const Drmq__Proto__GroupStoredSetting *v = response->setting[i];
+
+                if (v->source == STORED_BY_KAFKA)
+                        has_configs = true;
+                else if (v->key < _STORED_KEY_MAX)
+                        ret[v->key] = (struct stored){ v->value, v->second, v->source };
+        }
+        return has_configs;
+}
+
+static int call_target(const struct lease_group *g,
+                       Drmq__Proto__GroupAlterRequest *q,
+                       Drmq__Proto__GroupAlterResponse **ret) {
+        q->group = (char *) g->name;
+        return native_call(g->topic->mirror->target,
+                           ROSTER_SHARD_METADATA,
+                           FRAME_GROUP_ALTER,
+                           q,
+                           &drmq__proto__group_alter_response__descriptor,
+                           ret);
+}
+
+/* Writes the settings that differ. An administrator's request that removes a setting removes a worker's too, so it
+ * has to go first. */
+static int write_changes(const struct lease_group *g,
+                         const struct stored *wanted,
+                         const struct stored *present,
+                         enum stored_source source) {
+        Drmq__Proto__GroupStoredSetting rows[_STORED_KEY_MAX], *pointers[_STORED_KEY_MAX];
+        Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+
+        q.setting = pointers;
+        q.is_worker = source == STORED_BY_WORKER;
+        for (enum stored_key key = 0; key < _STORED_KEY_MAX; key++) {
+                const struct stored v =
+                        wanted[key].source == source ? wanted[key] : (struct stored){};
+
+                if (memcmp(wanted + key, present + key, sizeof(*wanted)) == 0 ||
+                    (q.is_worker && v.value == 0))
+                        continue;
+                drmq__proto__group_stored_setting__init(rows + key);
+                rows[key].key = key;
+                rows[key].value = v.value;
+                rows[key].second = v.second;
+                pointers[q.n_setting++] = rows + key;
+        }
+        return q.n_setting > 0 ? call_target(g, &q, /* ret= */ NULL) : 0;
+}
+
+static int update_target(const struct lease_group *g, const struct stored *wanted) {
+        _cleanup_(message_freep) Drmq__Proto__GroupAlterResponse *response = NULL;
+        Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        struct engine *m = g->topic->mirror;
+        struct stored present[_STORED_KEY_MAX];
+        int r;
+
+        r = call_target(g, &q, &response);
+        if (r < 0)
+                return r;
+        (void) unpack(response, present);
+        if (memcmp(wanted, present, sizeof(present)) == 0)
+                return 0;
+        if (m->is_check) {
+                log_error("Group %s differs: it has other settings on the target", g->name);
+                m->n_differences++;
+                return 0;
+        }
+        r = write_changes(g, wanted, present, STORED_BY_ADMIN)
+                    ?: write_changes(g, wanted, present, STORED_BY_WORKER);
+        if (r >= 0)
+                log_info("Group %s now has the source's settings", g->name);
+        return r;
+}
+
+static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterResponse *response) {
+        struct source *target = g->topic->mirror->target;
+        struct stored wanted[_STORED_KEY_MAX];
+        int r;
+
+        if (unpack(response, wanted) && !g->has_warning) {
+                log_warning(
+                        "Group %s has Kafka group configs, which are not copied. Set them on the target too",
+                        g->name);
+                g->has_warning = true;
+        }
+        if (g->is_copied && memcmp(wanted, g->copied, sizeof(wanted)) == 0)
+                return 0;
+        r = update_target(g, wanted);
+        g->is_copied = r >= 0;
+        memcpy(g->copied, wanted, sizeof(wanted));
+        if (g->topic->mirror->is_check || (r != -EPERM && r != -ENOBUFS && r != -EINVAL))
+                return r;
+        if (!g->topic->group_problem)
+                g->topic->group_problem = mem_asprintf(
+                        "the settings of group %s cannot be copied: %s", g->name, target->error);
+        target->error[0] = '\0';
+        return 0;
+}
+
+static int sync_some(struct engine *m, struct lease_group **groups, size_t n) {
+        Drmq__Proto__GroupAlterRequest requests[NATIVE_CALLS_MAX];
+        const void *pointers[NATIVE_CALLS_MAX] = {};
+        void *responses[NATIVE_CALLS_MAX];
+        int r;
+
+        for (size_t i = 0; i < n; i++) {
+                drmq__proto__group_alter_request__init(requests + i);
+                requests[i].group = groups[i]->name;
+                pointers[i] = requests + i;
+        }
+        r = native_calls(m->source,
+                         ROSTER_SHARD_METADATA,
+                         FRAME_GROUP_ALTER,
+                         pointers,
+                         n,
+                         &drmq__proto__group_alter_response__descriptor,
+                         responses);
+        for (size_t i = 0; i < n; i++) {
+                if (r >= 0)
+                        r = take_settings(groups[i], responses[i]);
+                message_free(responses[i]);
+                groups[i]->topic = NULL;
+        }
+        return r;
+}
+
+int group_settings_sync(struct engine *m) {
+        struct lease_group *groups[NATIVE_CALLS_MAX];
+        size_t n = 0;
+        int r = 0;
+
+        MAP_FOREACH(&m->lease_groups, node) {
+                struct lease_group *g = group_of(node);
+
+                if (!g->topic || g->topic->phase != TOPIC_ACTIVE)
+                        group_free(m, g);
+                else if (r >= 0)
+                        groups[n++] = g;
+                if (n == NATIVE_CALLS_MAX) {
+                        r = sync_some(m, groups, n);
+                        n = 0;
+                }
+        }
+        return n > 0 ? sync_some(m, groups, n) : r;
+}
