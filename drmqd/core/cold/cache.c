@@ -55,6 +55,8 @@ struct cold_cache {
         struct map ranges;
         struct pool pools[_COLD_REGION_MAX];
         struct list queue;
+        /* A buffer of RANGE_BYTES_MAX for the next download. A new one would fault in every page. */
+        uint8_t *spare;
         unsigned n_loading;
         unsigned n_recent_failures; /* in a row */
         usec_t failed_usec;
@@ -108,7 +110,10 @@ static void range_free(struct range *r) {
         c->pools[r->region].used_bytes -= range_bytes(r);
         map_remove(&c->ranges, &r->node);
         list_remove(&r->link);
-        mem_free(r->data);
+        if (!c->spare && range_bytes(r) == RANGE_BYTES_MAX)
+                c->spare = r->data;
+        else
+                mem_free(r->data);
         mem_free(r);
 }
 
@@ -178,7 +183,8 @@ static void start_downloads(struct cold_cache *c) {
                 if (!r)
                         return;
                 r->state = RANGE_LOADING;
-                r->data = mem_alloc(range_bytes(r));
+                r->data = c->spare && range_bytes(r) == RANGE_BYTES_MAX ? TAKE_PTR(c->spare)
+                                                                        : mem_alloc(range_bytes(r));
                 c->n_loading++;
                 c->status.n_requests++;
                 io_submit(c->io, IO_LANE_DOWNLOAD, &r->job);
@@ -283,7 +289,9 @@ static void read_ahead(struct cold_file *f, const struct range *last, uint64_t p
                 return;
         for (uint64_t at = last->end; at < MIN(pos + window_bytes, end);) {
                 const struct range *r = range_at(f->cache, f->id, at);
-                const uint64_t n = MIN(chunk_bytes, end - at);
+                /* Stores read and verify whole blocks, so aligned requests cost them less. */
+                const uint64_t n =
+                        MIN(MIN(chunk_bytes, RANGE_BYTES_MAX - at % RANGE_BYTES_MAX), end - at);
 
                 if (!r && make_room(f->cache, p, n + p->unit_bytes, /* is_ahead= */ true))
                         r = request(f, region, at, at + n, /* is_ahead= */ true);
@@ -432,6 +440,8 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         if (c->has_news || now >= c->woken_usec + TICK_USEC)
                 wake_waiters(c);
         start_downloads(c);
+        if (list_is_empty(&c->queue))
+                c->spare = mem_free(c->spare);
         if (!list_is_empty(&c->waiters) || !list_is_empty(&c->queue))
                 wake_at(c, c->woken_usec + TICK_USEC);
         else if (c->ranges.n_nodes > 0)
@@ -449,6 +459,7 @@ void cold_cache_drop(struct cold_cache *c, uint64_t id) {
                 if (r->state == RANGE_READY || r->state == RANGE_FAILED)
                         range_free(r);
         }
+        c->spare = mem_free(c->spare);
 }
 
 void cold_cache_status(const struct cold_cache *c, struct cold_cache_status *ret) {
@@ -504,5 +515,6 @@ struct cold_cache *cold_cache_free(struct cold_cache *c) {
                 range_free(r);
         }
         io_timer_cancel(c->io, &c->timer);
+        mem_free(c->spare);
         return mem_free(c);
 }
