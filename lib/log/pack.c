@@ -9,6 +9,7 @@
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/format.h"
+#include "log/pack-scratch.h"
 #include "log/segment.h"
 
 #define PACK_MAGIC UINT32_C(0x4b505244) /* "DRPK" */
@@ -20,6 +21,8 @@
 /* Batches that are no further apart than this are read together. */
 #define READ_GAP_BYTES 4096u
 #define WRITE_BUFFER_BYTES ((size_t) 1 << 20)
+/* io_pwrite() starts to write larger pieces to the disk at once. */
+#define SCRATCH_PIECE_BYTES ((size_t) 128 << 10)
 
 /* ---- Encoding ---- */
 
@@ -741,6 +744,7 @@ struct pack_writer {
         struct byte_writer rows;
         uint64_t pos; /* of the next write */
         uint64_t synced_pos;
+        bool is_scratch;
 };
 
 int pack_writer_new(struct io *io,
@@ -786,16 +790,24 @@ struct pack_writer *pack_writer_free(struct pack_writer *w) {
         return mem_free(w);
 }
 
+void pack_writer_make_scratch(struct pack_writer *w) {
+        w->is_scratch = true;
+}
+
 /* Writes and empties a buffer. The first write creates the file. */
 static int writer_flush(struct pack_writer *w, struct byte_writer *buffer) {
+        const size_t piece_bytes = w->is_scratch ? SCRATCH_PIECE_BYTES : buffer->size;
         int r = 0;
 
         if (buffer->size == 0)
                 return 0;
         if (!w->file)
                 r = io_open(w->io, w->pack->path, IO_OPEN_WRITE | IO_OPEN_CREATE, &w->file);
-        if (r >= 0)
-                r = io_pwrite(w->file, buffer->data, buffer->size, w->pos);
+        for (size_t at = 0; r >= 0 && at < buffer->size; at += piece_bytes)
+                r = io_pwrite(w->file,
+                              buffer->data + at,
+                              MIN(buffer->size - at, piece_bytes),
+                              w->pos + at);
         if (r < 0)
                 return r;
 
@@ -855,7 +867,7 @@ int pack_writer_sync(struct pack_writer *w) {
         int r;
 
         r = writer_flush(w, &w->data);
-        if (r < 0 || w->synced_pos == w->pos)
+        if (r < 0 || w->is_scratch || w->synced_pos == w->pos)
                 return r;
 
         w->synced_pos = w->pos;

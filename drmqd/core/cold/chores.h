@@ -7,7 +7,7 @@
  *
  * A chore is a chain of steps on the event loop. Each step ends with exactly one of tiering_run(),
  * tiering_log(), tiering_pause() and tiering_end(). The chain is cut off if the replica stops leading, so a
- * step runs only in the term in which its chore began, and all that it owns is in struct tiering.
+ * step runs only in the term in which its chore began, and struct tiering holds all of its resources.
  */
 
 #include "drmqd/core/cold/copy.h"
@@ -35,16 +35,16 @@ enum chore {
         _CHORE_MAX,
 };
 
-/* @r: the result of what the step has waited for. */
+/* @r: the result of the job, proposal or pause before the step. */
 typedef void (*tiering_step_t)(struct tiering *t, int r);
 
 struct chore_failure {
-        unsigned n; /* in a row */
+        unsigned n; /* consecutive failures */
         usec_t retry_usec;
         char text[TIERING_ERROR_MAX];
 };
 
-/* What a leader remembers. It is zeroed for each term. */
+/* The leader's in-memory progress. It is zeroed for each term. */
 struct tiering_notes {
         struct chore_failure failures[_CHORE_MAX];
         bool is_flushing;
@@ -58,8 +58,8 @@ struct tiering_notes {
         usec_t round_usec;     /* when the last round began */
         uint64_t passed_index; /* the last pass took the packs up to here */
         usec_t passed_usec;
-        bool is_behind; /* it has left some for the next one */
-        bool is_stuck;  /* it has left messages that it could not read */
+        bool is_behind; /* the last pass left packs for the next one */
+        bool is_stuck;  /* the last pass left unreadable messages */
         char stuck_text[TIERING_ERROR_MAX];
 
         /* evict.c */
@@ -70,7 +70,7 @@ struct tiering_notes {
         uint64_t unreadable_id; /* the last object that could not be rewritten, and why */
         char unreadable_text[TIERING_ERROR_MAX];
         uint64_t survey_id;   /* the survey continues at this object; 0: none is under way */
-        usec_t surveyed_usec; /* when the last one began, and what the state had counted by then */
+        usec_t surveyed_usec; /* when the last survey began, and the state's counters then */
         uint64_t surveyed_changes, survey_erasures;
         uint64_t surveyed_erasures;      /* survey_erasures of the last complete survey */
         bool has_rewritten;              /* in this survey */
@@ -99,6 +99,7 @@ struct tiering {
         struct tiering_notes notes;
         uint64_t n_errors, n_uploads, uploaded_bytes;
         bool wants_stager;
+        usec_t send_usec; /* how long it took to send the last object and to read it back */
 
         /* The current chore. */
         bool is_busy;
@@ -120,6 +121,7 @@ struct tiering {
         struct copy copy;
         size_t first_range, end_range; /* of the current object */
         bool ends_round;
+        uint64_t inflow; /* bytes per second at which the messages of the pass have arrived */
         enum space space;
         tiering_step_t on_transferred;
         struct cold_object *object; /* NULL if there was nothing to copy */
@@ -135,7 +137,7 @@ struct tiering {
         struct cold_name names[TIERING_BATCH_MAX];
         uint64_t sizes[TIERING_BATCH_MAX];
         size_t n_names, n_done;
-        bool is_missing; /* the one after those that are done */
+        bool is_missing; /* names[n_done] is not in the bucket */
         int64_t space_cutoff_ms;
 
         uint64_t index; /* of the checkpoint, or the end of the store when the pass began */
@@ -159,11 +161,11 @@ void tiering_pause(struct tiering *t, usec_t usec, tiering_step_t then);
 void tiering_end(struct tiering *t, int r);
 #define tiering_fail(t, ...)                                                                       \
         tiering_end(t, io_bucket_fail(&(t)->error, IO_BUCKET_LOCAL, __VA_ARGS__))
-/* Records a failure that does not end the chore. @text: where status finds it. */
+/* Records a failure that does not end the chore. @text receives the message, for the status. */
 void tiering_report(struct tiering *t, char text[static TIERING_ERROR_MAX], const char *format, ...)
         _printf_(3, 4);
 
-/* Whether a flush waits for @chore, and the call that lets it go on. */
+/* Whether a flush waits for @chore. tiering_flushed() advances the flush to the next chore. */
 bool tiering_is_flushing(const struct tiering *t, enum chore chore);
 void tiering_flushed(struct tiering *t, enum chore chore);
 /* I5. If another shard is staging, it returns false, and the chores are examined again afterwards. */
@@ -172,9 +174,9 @@ bool tiering_take_stager(struct tiering *t);
 /* The configuration, with its defaults. */
 struct tiering_config tiering_config(const struct tiering *t);
 usec_t tiering_now(const struct tiering *t);
-/* Whether @n_ticks have passed since @usec, or that is 0. */
+/* Whether @usec is 0, or @n_ticks have passed since then. */
 bool tiering_has_waited(const struct tiering *t, usec_t usec, unsigned n_ticks);
-/* When an object that becomes garbage now is due. */
+/* The time from which an object that becomes garbage now may be deleted. */
 int64_t tiering_due_ms(const struct tiering *t);
 const uint8_t *tiering_cluster_id(const struct tiering *t);
 /* I1. Blocks, and fills in t->marker. */

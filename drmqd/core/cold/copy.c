@@ -2,13 +2,14 @@
 #include "drmqd/core/cold/copy.h"
 
 #include "base/alloc.h"
+#include "log/pack-scratch.h"
 #include "log/store-rewrite.h"
 
 #define AHEAD_BYTES ((size_t) 256 << 10)
-/* What a row or a range counts for, so that a step is short even if it copies little. */
+/* The minimum cost of a row or a range, so that a step is short even if it copies little. */
 #define WORK_BYTES 512u
 
-/* What the helpers return, besides errors. */
+/* The results of the functions below, besides errors. */
 enum progress {
         GO_ON,
         RANGE_ENDED,
@@ -218,6 +219,8 @@ int copy_step(struct copy *c, uint64_t *io_bytes) {
 
         if (!c->writer)
                 r = pack_writer_new(c->io, c->dir, c->shard, NULL, 0, &c->writer);
+        if (r >= 0 && c->is_scratch)
+                pack_writer_make_scratch(c->writer);
 
         while (r >= 0 && r != PACK_FULL && c->at < c->n_ranges) {
                 const struct pack_cursor *cursor = c->cursor;

@@ -32,7 +32,7 @@ struct copy_range {
 };
 
 struct copy {
-        /* The order. */
+        /* Set by the caller. */
         struct io *io;
         const char *dir;
         uint64_t shard;
@@ -41,6 +41,7 @@ struct copy {
         int64_t expiry_horizon_ms;
         uint64_t max_bytes;
         size_t max_extents;
+        bool is_scratch; /* log/pack-scratch.h */
         struct copy_range *ranges;
         size_t n_ranges;
 
@@ -58,13 +59,13 @@ struct copy {
         size_t n_extents, n_firsts_allocated;
 };
 
-/* Does about STORE_STEP_BYTES of work, and adds what it has read to @io_bytes.
+/* Does about STORE_STEP_BYTES of work, and adds the bytes read to @io_bytes.
  * Return: 1 more is left; 0 the pack is complete; -EILSEQ an object is corrupt; IO_BUCKET_FAILED; -ENOSPC,
  * -EIO, -ENOMEM. */
 int copy_step(struct copy *c, uint64_t *io_bytes);
 /* Describes the result. Returns NULL without memory. */
 struct cold_object *copy_describe(const struct copy *c, const struct cold_name *name);
-/* Releases the store, and all that only the steps need. */
+/* Releases the store, the cursors and the writer. */
 void copy_close(struct copy *c);
 /* Releases the result too. The next step begins another pack with the range @at. */
 void copy_reset(struct copy *c);

@@ -239,6 +239,7 @@ static void release_chore(struct tiering *t) {
         for (; t->n_outputs > 0; t->n_outputs--)
                 mem_free(t->outputs[t->n_outputs - 1]);
         t->n_sources = t->n_names = t->n_done = 0;
+        t->inflow = 0;
         io_bucket_page_done(&t->page);
         t->page = (struct io_bucket_page){ 0 };
         byte_writer_done(&t->ops);

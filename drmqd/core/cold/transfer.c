@@ -7,6 +7,11 @@
 
 #define READ_BACK_BYTES ((size_t) 8 << 20)
 #define READ_AHEAD_BYTES ((size_t) 256 << 10)
+/* An object is staged this many times as fast as it was written, which leaves the time to send it. */
+#define INFLOW_FACTOR 8u
+/* A staged object stays in the page cache. After 30 seconds the kernel would write all of it at once and delay
+ * commits, so it is synced in steps if the bucket is slower than this. */
+#define SEND_USEC_MAX (20 * USEC_PER_SEC)
 
 static int on_bad_row(_unused_ void *userdata, const struct pack_row *row) {
         return row->n_bytes > 0 ? -EILSEQ : 0;
@@ -52,6 +57,7 @@ static int send_run(struct tiering *t) {
 }
 
 static void on_sent(struct tiering *t, int r) {
+        t->send_usec = tiering_now(t) - t->step_usec;
         if (r < 0 && !BUG(EVICT_EARLY)) {
                 sweep_soon(t);
                 tiering_end(t, r);
@@ -75,17 +81,19 @@ static void stage(struct tiering *t, _unused_ int r) {
         tiering_run(t, t->n_sources > 0 ? IO_LANE_UPLOAD : IO_LANE_LOG, stage_run, on_staged);
 }
 
-/* Staging competes with commits for the disk. It runs at log.clean_rate, and for half of the time if someone
- * is waiting for it. Only a lack of space lifts that limit. */
+/* Staging competes with commits for the machine. It runs at log.clean_rate, or faster if the writes require it,
+ * and for half of the time if it is urgent. Only a lack of space lifts that limit. */
 static usec_t pause_usec(const struct tiering *t) {
-        const uint64_t rate = t->broker->shard_config.cleaner.bytes_per_second;
+        const uint64_t clean_rate = t->broker->shard_config.cleaner.bytes_per_second;
         const usec_t took_usec = tiering_now(t) - t->step_usec;
+        usec_t usec;
 
-        if (t->space != SPACE_AMPLE || rate == 0)
+        if (t->space != SPACE_AMPLE || clean_rate == 0)
                 return 0;
+        usec = t->step_bytes * USEC_PER_SEC / MAX(clean_rate, INFLOW_FACTOR * t->inflow);
         if (t->notes.is_behind || t->notes.is_flushing || t->notes.erase_usec > 0)
-                return MIN(took_usec, t->step_bytes * USEC_PER_SEC / rate);
-        return usec_sub(t->step_bytes * USEC_PER_SEC / rate, took_usec);
+                return MIN(took_usec, usec);
+        return usec_sub(usec, took_usec);
 }
 
 static void on_staged(struct tiering *t, int r) {
@@ -104,6 +112,7 @@ static void on_staged(struct tiering *t, int r) {
         memcpy(name.cluster_id, tiering_cluster_id(t), sizeof(name.cluster_id));
         name.id = t->copy.result->info.id;
         t->object = copy_describe(&t->copy, &name);
+        t->step_usec = tiering_now(t);
         if (t->object)
                 tiering_run(t, IO_LANE_UPLOAD, send_run, on_sent);
         else
@@ -134,6 +143,7 @@ static void on_prepared(struct tiering *t, int r) {
         c->store = store_ref(shard_log_store(t->shard->log));
         c->expiry_horizon_ms = t->shard->state->policies.expiry_horizon_ms;
         c->max_bytes = tiering_object_bytes(t);
+        c->is_scratch = t->send_usec < SEND_USEC_MAX && t->n_sources == 0;
         t->space = tiering_space(t);
         t->has_staged = true;
         stage(t, 0);

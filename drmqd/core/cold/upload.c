@@ -22,6 +22,8 @@
 /* What waits for upload below the last stable offsets. */
 struct backlog {
         uint64_t stored_bytes; /* in the store */
+        uint64_t total_bytes;  /* there and in the Raft log */
+        int64_t age_ms;        /* of the oldest message */
         size_t n_stored;       /* partitions that have something there */
         bool has_unstored;     /* something is still in the Raft log */
         bool is_overdue;
@@ -62,11 +64,18 @@ static struct backlog count_backlog(const struct tiering *t) {
                         continue;
                 end = stored_end(t, p);
                 b.stored_bytes += partition_bytes_between(p, from, end);
+                b.total_bytes += partition_bytes_between(p, from, partition_stable_offset(p));
+                b.age_ms = MAX(b.age_ms, now_ms - partition_waiting_ms(p));
                 b.n_stored += from < end;
                 b.has_unstored |= end < partition_stable_offset(p);
                 b.is_overdue = b.is_overdue || is_overdue(t, p, now_ms);
         }
         return b;
+}
+
+static uint64_t pass_bytes(const struct tiering *t, const struct backlog *b) {
+        return MIN(1 + b->n_stored / PARTITIONS_PER_OBJECT, (size_t) OBJECTS_PER_PASS_MAX) *
+               tiering_object_bytes(t);
 }
 
 /* ---- A pass ---- */
@@ -227,8 +236,7 @@ static void next_object(struct tiering *t) {
  * passes, the oldest packs first. Returns the last entry of this one. */
 static uint64_t bound_pass(const struct tiering *t, const struct backlog *b) {
         const struct store *store = shard_log_store(t->shard->log);
-        const uint64_t n_passes =
-                b->stored_bytes / (OBJECTS_PER_PASS_MAX * tiering_object_bytes(t));
+        const uint64_t n_passes = b->stored_bytes / pass_bytes(t, b);
         size_t first = store->n_packs;
 
         if (n_passes < 2)
@@ -266,6 +274,7 @@ static void begin_pass(struct tiering *t, const struct backlog *b) {
         }
         t->index = shard_log_store(t->shard->log)->last_index;
         c->max_index = bound_pass(t, b);
+        t->inflow = b->total_bytes / (uint64_t) MAX(b->age_ms, INT64_C(1)) * 1000;
         t->notes.is_stuck = false;
         next_object(t);
 }
@@ -304,14 +313,11 @@ static bool await_store(struct tiering *t, enum space space) {
 }
 
 static bool has_enough(const struct tiering *t, const struct backlog *b, enum space space) {
-        const uint64_t n_objects = space == SPACE_AMPLE
-                                           ? MIN(1 + b->n_stored / PARTITIONS_PER_OBJECT,
-                                                 (size_t) OBJECTS_PER_PASS_MAX)
-                                           : 1;
+        const uint64_t n_bytes = space == SPACE_AMPLE ? pass_bytes(t, b) : tiering_object_bytes(t);
 
         return b->n_stored > 0 &&
                shard_log_store(t->shard->log)->last_index > t->notes.passed_index &&
-               (space == SPACE_EXHAUSTED || b->stored_bytes >= n_objects * tiering_object_bytes(t));
+               (space == SPACE_EXHAUSTED || b->stored_bytes >= n_bytes);
 }
 
 bool upload_begin(struct tiering *t) {

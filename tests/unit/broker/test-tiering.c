@@ -228,6 +228,35 @@ TEST(a_flush_moves_tiered_topics_into_shared_objects) {
         end(&n);
 }
 
+TEST(a_staged_object_is_not_synced) {
+        struct node n;
+
+        begin(&n);
+        produce(&n, tiered(&n, "t", 1, HOUR_MS), 'T', 100);
+        sim_disk_fail(n.f.disk, SIM_DISK_SYNC, "cold-upload/", 1, EIO);
+        flush(&n);
+        ASSERT_EQ(sim_disk_fail_clear(n.f.disk), 1);
+        end(&n);
+}
+
+TEST(uploads_keep_up_with_writes_that_exceed_the_rate_of_the_cleaner) {
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.tiering.object_bytes = 8 << 20;
+        n.f.config.clean_bytes_per_second = 128 << 10;
+        n.f.config.checkpoint_bytes = SEGMENT_BYTES_MIN;
+        start(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        for (unsigned i = 0; i < 80; i++) {
+                produce(&n, id, 'T', 100);
+                broker_fixture_run(&n.f, 50 * USEC_PER_MSEC);
+        }
+        ASSERT_GT(partition_of(&n, id)->cold.cold_offset, 0);
+        end(&n);
+}
+
 TEST(messages_are_uploaded_evicted_and_deleted_by_age) {
         struct node n;
         uint64_t id;
