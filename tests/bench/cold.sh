@@ -1,43 +1,78 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Cold storage, on one node with MinIO on loopback. -n is the number of messages of 1,000 bytes that pass through the
-# node (default 20 million). Up to 2 million are read to compare rates, and a twentieth is sent to compare requests.
+# Cold storage, on one node with default settings. -n is the number of messages of 1,000 bytes in the part "pass"
+# (default 20 million).
 #
-#     RATE     messages per second while they are sent (default 80000)
-#     TOPICS   the number of small topics (default 10000)
-#     PARTS    "large", "small" or both (the default)
+#     read     a twentieth of them, on MinIO: commit latency during uploads and reads, and the rate of a sequential read
+#     topics   a fortieth of them, on MinIO: the requests and the memory for many small topics
+#     pass     all of them are sent, uploaded, evicted and read back: the size of the data directory, and memory
+#
+#     PARTS        the parts to run (default: all)
+#     UPLOAD_RATE  messages per second in "read" (default 30000)
+#     PROBE        seconds for each latency in "read" that is not measured while sending (default 8)
+#     TOPICS       the number of small topics (default 10000)
+#     PASS_RATE    messages per second in "pass" (default 100000)
+#     PASS_STORE   "file" (the default) or "minio", which takes much longer on a CPU without SHA-256 instructions
 . "$(dirname "$0")/bench.bash"
 # shellcheck source=tests/cold/stores.bash
 . "$root/tests/cold/stores.bash"
+
+# Each part runs by itself, so that its data goes before the next begins, and its failure spares the others.
+read -ra parts <<<"${PARTS:-read topics pass}"
+if [ "${#parts[@]}" -gt 1 ]; then
+        status=0
+        for part in "${parts[@]}"; do
+                PARTS=$part "$0" "$@" || status=1
+        done
+        exit "$status"
+fi
+[[ ${parts[0]} =~ ^(read|topics|pass)$ ]] ||
+        die "unknown part \"${parts[0]}\": use read, topics or pass"
 bench_begin cold -n 20000000 "$@"
 
-rate=${RATE:-80000} topics=${TOPICS:-10000} parts=${PARTS:-large small}
-line=$(head -c 1000 /dev/zero | tr '\0' x)
-probe_seconds=$((messages / rate / 12 + 2))
+upload_rate=${UPLOAD_RATE:-30000} probe_seconds=${PROBE:-8} topics=${TOPICS:-10000}
+pass_rate=${PASS_RATE:-100000} pass_store=${PASS_STORE:-file}
 
-send() { # N TOPIC [OPTION]...
-        { yes "$line" || true; } | head -n "$1" | drmq-send "${@:2}" --timeout 300s
+start_minio() {
+        store_start minio "$work/store" || die "MinIO does not start"
+        started+=("$(cat "$STORE_DIR/pid")")
+}
+cold_node() { # NAME ENDPOINT
+        start_node "$1" --set "cold.url=$2/drmq/$1" ${STORE_CREDENTIALS:+--set "cold.credentials_file=$STORE_CREDENTIALS"}
 }
 flush() { drmqctl cold flush --wait --timeout 300s >/dev/null; }
-cold_node() { # NAME ENDPOINT
-        start_node "$1" --set "cold.url=$2/drmq/$1" --set "cold.credentials_file=$STORE_CREDENTIALS" \
-                --set log.clean_rate=1G
+send() { # TOPIC N RATE
+        drmq-bench send "$1" -n "$2" --rate "$3/s" --size 1000 --linger 5ms --json --no-progress >"$work/sent.json" &&
+                grep -q "\"messages\":$2," "$work/sent.json"
 }
-is_keeping_up() { drmqctl cold status --json | jq -e '.pending_bytes < 900e6' >/dev/null; }
+receive() { # TOPIC N
+        drmq-bench recv "$1" --json --no-progress >"$work/received.json" &&
+                grep -q "\"messages\":$2,\"bytes\":$(($2 * 1000))," "$work/received.json"
+}
+receive_for() { # SECONDS TOPIC N
+        local deadline=$((SECONDS + $1))
 
-# Writes never wait for the bucket, so the sender pauses while the upload lags.
-send_events() {
-        local left
-
-        for ((left = messages; left > 0; left -= 200000)); do
-                send $((left < 200000 ? left : 200000)) events --rate "$rate"
-                wait_for is_keeping_up
+        while [ "$SECONDS" -lt "$deadline" ]; do
+                receive "$2" "$3" || return
         done
 }
-has_ended() { [ ! -e "/proc/$1" ]; }
 megabytes_per_second() { # BYTES SECONDS...
         calc "$1 / 1e6 / $(median "${@:2}")"
+}
+peak_megabytes() { calc "$(memory "$node_pid" VmHWM) * 1024 / 1e6"; }
+
+# commit_p99 COMMAND...: sets $p99 to that of 200 small messages per second while the command runs, in microseconds.
+commit_p99() {
+        local pid
+
+        drmq-bench send probe --rate 200/s --duration 1h --json --no-progress >"$work/probe.json" &
+        pid=$!
+        started+=("$pid")
+        "$@" || die "failed: $*"
+        kill "$pid"
+        wait "$pid" || true
+        p99=$(jq -e .p99_usec "$work/probe.json") || die "the probe failed"
 }
 
 # start_proxy MILLISECONDS: sets $proxy to its endpoint, and $requests to the file that lists its requests.
@@ -50,149 +85,153 @@ start_proxy() {
         proxy=http://127.0.0.1:$(head -n 1 "$requests")
 }
 
-# Appends the size of a directory to a file, twice a second.
-watch_size() { # DIRECTORY FILE
+# Prints the size of a directory, four times a second.
+watch_size() { # DIRECTORY
         while :; do
-                { du -sB1 "$1" 2>/dev/null || true; } | cut -f1 >>"$2"
-                sleep 0.5
+                du -sB1 "$1" 2>/dev/null || true
+                sleep 0.25
         done
 }
 
-read_cold() { # N
-        [ "$(figures messages drmq-bench recv events -n "$1")" -ge "$1" ]
+is_keeping_up() { drmqctl cold status --json | jq -e '.pending_bytes < 800e6' >/dev/null; }
+
+part_pass() {
+        local chunk=$((messages < 400000 ? messages : 400000)) endpoint left began paused=0 plain_mb
+
+        case $pass_store in
+        file) endpoint=file://$work/bucket && mkdir -p "$work/bucket/drmq/"{plain,pass} ;;
+        minio) start_minio && endpoint=$STORE_ENDPOINT ;;
+        *) die "unknown PASS_STORE \"$pass_store\": use file or minio" ;;
+        esac
+
+        cold_node plain "$endpoint"
+        drmqctl topics create events >/dev/null
+        { send events "$chunk" "$pass_rate" && receive events "$chunk"; } || die "the load without tiering failed"
+        plain_mb=$(peak_megabytes)
+        kill_node
+        rm -rf "$work/plain"
+
+        cold_node pass "$endpoint"
+        drmqctl topics create events --local-retention 1s >/dev/null
+        watch_size "$work/pass" >"$work/sizes" &
+        started+=("$!")
+        disown
+        began=$EPOCHREALTIME
+        # Writes never wait for the bucket, so the sender does if the uploads fall behind.
+        for ((left = messages; left > 0; left -= chunk)); do
+                is_keeping_up || paused=$(calc "$paused + $(seconds wait_for is_keeping_up)")
+                send events $((left < chunk ? left : chunk)) "$pass_rate" || die "cannot send"
+        done
+        flush
+        figure "pass: sent, uploaded and evicted ($pass_store)" - "$(calc "$messages / 1000 / ($EPOCHREALTIME - $began)")" MB/s
+        figure "pass: the sender waited for uploads" - "$paused" s
+
+        began=$EPOCHREALTIME
+        receive events "$messages" || die "not all messages were read back"
+        figure "pass: read back" - "$(calc "$messages / 1000 / ($EPOCHREALTIME - $began)")" MB/s
+        figure "pass: passed through the node, and read back" ">=20" "$(calc "$messages / 1e6")" GB
+        figure "pass: the directory at its largest" "<2000" "$(sort -n "$work/sizes" | awk 'END { print int($1 / 1e6) }')" MB
+        figure "pass: peak memory above that without tiering" "<=64" "$(calc "$(peak_megabytes) - $plain_mb")" MB
 }
 
-# Fetches whole objects with one curl, until it has at least that many bytes. Prints MB/s.
-curl_rate() { # BYTES
-        local key urls=() n=0 size took
+part_read() {
+        local n=$((messages / 20)) key urls=() normal idle local_p99 cold_p99 round ratios=() by_curl=() direct=() delayed=()
 
-        for key in $(store_keys large/ | grep '\.pack$'); do
-                [ "$n" -lt "$1" ] || break
-                size=$(store_curl --head "$STORE_URL/$key" | tr -d '\r' | awk 'tolower($1) == "content-length:" { print $2 }')
-                n=$((n + size))
+        start_minio
+        cold_node plain "$STORE_ENDPOINT"
+        drmqctl topics create events probe >/dev/null
+        commit_p99 send events $((n / 2)) "$upload_rate"
+        normal=$p99
+        commit_p99 receive_for "$probe_seconds" events $((n / 2))
+        local_p99=$p99
+        kill_node
+        rm -rf "$work/plain"
+        sync -f "$work"
+
+        cold_node read "$STORE_ENDPOINT"
+        drmqctl topics create probe >/dev/null
+        drmqctl topics create events --local-retention 1s >/dev/null
+        commit_p99 send events "$n" "$upload_rate"
+        figure "read: commit p99 beside $((upload_rate / 1000)) MB/s, without tiering" - "$normal" us
+        figure "read: commit p99 beside $((upload_rate / 1000)) MB/s, with uploads" - "$p99" us
+        figure "read: commit p99 with uploads / without" "<=1.5" "$(calc "$p99 / $normal")"
+
+        flush
+        for key in $(store_keys read/ | grep '\.pack$'); do
                 urls+=(--output /dev/null "$STORE_URL/$key")
         done
-        took=$(seconds store_curl --max-time 300 "${urls[@]}")
-        megabytes_per_second "$n" "$took"
-}
+        sync -f "$work"
+        receive events "$n" || die "not all messages were read back"
 
-large() {
-        local part=$((messages < 2000000 ? messages : 2000000)) began load watcher plain_kb normal uploading idle reading round
-        local curl_rates=() direct=() delayed=()
-
-        # The same load without tiering, for the normal latency and memory.
-        cold_node large "$STORE_ENDPOINT"
-        drmqctl topics create plain probe --retention 3s >/dev/null
-        send $((rate * (probe_seconds + 1))) plain --rate "$rate" &
-        load=$!
-        normal=$(probe "$probe_seconds")
-        wait "$load" || die "the load failed"
-        plain_kb=$(memory "$node_pid" VmHWM)
-        drmqctl topics delete plain --yes >/dev/null
-        drmqctl clean --wait >/dev/null
-
-        drmqctl topics create events --local-retention 1s >/dev/null
-        watch_size "$work/large" "$work/sizes" &
-        watcher=$!
-        started+=("$watcher")
-        disown
-        began=$SECONDS
-        send_events &
-        load=$!
-        started+=("$load")
-        uploading=$(probe 3600 has_ended "$load")
-        wait "$load" || die "the load failed"
-        flush
-        figure "sent, uploaded and evicted" - "$(calc "$messages / 1000 / ($SECONDS - $began)")" MB/s
-
-        idle=$(probe "$probe_seconds")
-        read_cold "$messages" &
-        load=$!
-        started+=("$load")
-        reading=$(probe 3600 has_ended "$load")
-        wait "$load" || die "not all messages were read back"
-        kill "$watcher"
-
-        figure "passed through the node, and read back" - "$(calc "$messages * 1000 / 1e9")" GB
-        figure "the directory at its largest" "<2000" "$(($(sort -n "$work/sizes" | tail -n 1) / 1000000))" MB
-        figure "commit p99 beside $((rate / 1000)) MB/s: without tiering" - "$normal" us
-        figure "commit p99 beside $((rate / 1000)) MB/s: with uploads" - "$uploading" us
-        figure "commit p99: with uploads / without" "<=1.5" "$(calc "$uploading / $normal")"
-        figure "commit p99: idle" - "$idle" us
-        figure "commit p99: during a cold read at full speed" - "$reading" us
-        figure "commit p99: during a cold read / idle" "<=1.5" "$(calc "$reading / $idle")"
-        figure "peak memory above that without tiering" "<=64" \
-                "$(calc "($(memory "$node_pid" VmHWM) - $plain_kb) * 1024 / 1e6")" MB
-
-        for ((round = 0; round < rounds; round++)); do
-                curl_rates+=("$(curl_rate $((part * 1000)))")
-                direct+=("$(seconds read_cold "$part")")
+        for ((round = 0; round < 2 * rounds - 1; round++)); do
+                by_curl+=("$(seconds store_curl --max-time 300 "${urls[@]}")")
+                direct+=("$(seconds receive events "$n")")
+                ratios+=("$(calc "${by_curl[-1]} / ${direct[-1]}")")
         done
-        kill_node TERM
+        figure "read: curl" - "$(megabytes_per_second $((n * 1000)) "${by_curl[@]}")" MB/s
+        figure "read: cold" - "$(megabytes_per_second $((n * 1000)) "${direct[@]}")" MB/s
+        figure "read: cold / curl" ">=0.7" "$(median "${ratios[@]}")"
+
+        commit_p99 sleep "$probe_seconds"
+        idle=$p99
+        commit_p99 receive_for "$probe_seconds" events "$n"
+        cold_p99=$p99
+        figure "read: commit p99, idle" - "$idle" us
+        figure "read: commit p99 during a local read at full speed" - "$local_p99" us
+        figure "read: commit p99 during a cold read at full speed" - "$cold_p99" us
+        figure "read: commit p99 during a cold read / a local read" "<=1.5" "$(calc "$cold_p99 / $local_p99")"
+        figure "read: commit p99 during a cold read / idle" "<=1.5" "$(calc "$cold_p99 / $idle")"
+
+        kill_node
         start_proxy 30
-        cold_node large "$proxy"
+        cold_node read "$proxy"
         for ((round = 0; round < rounds; round++)); do
-                delayed+=("$(seconds read_cold "$part")")
+                delayed+=("$(seconds receive events "$n")")
         done
-        kill_node TERM
-
-        set -- "$(median "${curl_rates[@]}")" "$(megabytes_per_second $((part * 1000)) "${direct[@]}")" \
-                "$(megabytes_per_second $((part * 1000)) "${delayed[@]}")"
-        figure "sequential read: curl" - "$1" MB/s
-        figure "sequential read: cold" - "$2" MB/s
-        figure "sequential read: cold / curl" ">=0.7" "$(calc "$2 / $1")"
-        figure "sequential read: cold, with 30 ms per request" ">=100" "$3" MB/s
+        figure "read: cold, with 30 ms per request" ">=100" "$(megabytes_per_second $((n * 1000)) "${delayed[@]}")" MB/s
 }
 
-# Sends the same bytes to that many topics, evicts them and reads them back. Sets the requests that the upload and the
-# read took, and the growth of the node's peak memory meanwhile.
-count_requests() { # TOPICS
-        local each=$((messages / 20 / topics * topics / $1)) before_kb names
+# spread NAME TOPICS [OPTION]...: sends to the topics in turn, ten messages at a time, flushes them if they have options,
+# and reads them back. Sets $n_uploads and $n_reads to the requests that this took, and $peak_mb.
+spread() {
+        local name=$1 n_topics=$2 names
 
-        mapfile -t names < <(seq -f topic-%.0f "$1")
+        mapfile -t names < <(seq -f topic-%.0f "$n_topics")
         start_proxy 0
-        cold_node "topics-$1" "$proxy"
-        drmqctl topics create "${names[@]}" --local-retention 1d >/dev/null
-        awk -v topics="$1" -v each="$each" -v line="$line" 'BEGIN {
-                for (t = 1; t <= topics; t++)
-                        for (i = 0; i < each; i++)
-                                printf "{\"topic\":\"topic-%d\",\"value\":\"%s\"}\n", t, line
+        cold_node "$name" "$proxy"
+        drmqctl topics create "${names[@]}" "${@:3}" >/dev/null
+        awk -v n="$messages" -v topics="$n_topics" 'BEGIN {
+                value = sprintf("%1000s", ""); gsub(/ /, "x", value)
+                for (i = 0; i < n; i++)
+                        printf "{\"topic\":\"topic-%d\",\"value\":\"%s\"}\n", int(i / 10) % topics + 1, value
         }' | drmq-send --json topic-1 --timeout 300s
-        drmq-recv "${names[@]}" -e -f '' --timeout 300s
-        before_kb=$(memory "$node_pid" VmHWM)
-
-        flush
-        n_uploads=$(wc -l <"$requests")
-        [ "$(drmq-recv "${names[@]}" -e -f '\n' --timeout 300s | wc -l)" -eq $((each * $1)) ] || die "messages are missing"
-        n_reads=$(($(wc -l <"$requests") - n_uploads))
-        grown_kb=$(($(memory "$node_pid" VmHWM) - before_kb))
-        kill_node TERM
-        rm -rf "${work:?}/topics-$1"
+        [ $# -eq 2 ] || flush
+        n_uploads=$(($(wc -l <"$requests") - 1))
+        [ "$(drmq-recv "${names[@]}" -e -f '\n' --timeout 300s | wc -l)" -eq "$messages" ] || die "messages are missing"
+        n_reads=$(($(wc -l <"$requests") - 1 - n_uploads))
+        peak_mb=$(peak_megabytes)
+        kill_node
+        rm -rf "${work:?}/$name"
 }
 
-small() {
-        local gigabytes one_uploads one_reads
+part_topics() {
+        local plain_mb one_uploads one_reads
 
-        [ $((messages / 20)) -ge "$topics" ] || die "each topic needs a message: use a larger -n, or fewer TOPICS"
-        gigabytes=$(calc "$((messages / 20 / topics * topics)) / 1e6")
-        count_requests 1
+        messages=$((messages / 40))
+        [ "$messages" -ge $((10 * topics)) ] || die "each topic needs ten messages: use a larger -n, or fewer TOPICS"
+        start_minio
+        spread one 1 --local-retention 1d
         one_uploads=$n_uploads one_reads=$n_reads
-        count_requests "$topics"
-        figure "requests per GB to upload: one topic" - "$(calc "$one_uploads / $gigabytes")"
-        figure "requests per GB to upload: $topics topics" - "$(calc "$n_uploads / $gigabytes")"
-        figure "requests per GB to read: one topic" - "$(calc "$one_reads / $gigabytes")"
-        figure "requests per GB to read: $topics topics" - "$(calc "$n_reads / $gigabytes")"
-        figure "requests: $topics topics / one topic" "<=2" "$(calc "($n_uploads + $n_reads) / ($one_uploads + $one_reads)")"
-        figure "peak memory of $topics topics: growth by tiering" "<=64" "$(calc "$grown_kb * 1024 / 1e6")" MB
+        spread plain "$topics"
+        plain_mb=$peak_mb
+        spread many "$topics" --local-retention 1d
+        figure "topics: requests per GB to upload one topic" - "$(calc "$one_uploads * 1e6 / $messages")"
+        figure "topics: requests per GB to upload $topics topics" - "$(calc "$n_uploads * 1e6 / $messages")"
+        figure "topics: requests per GB to read one topic" - "$(calc "$one_reads * 1e6 / $messages")"
+        figure "topics: requests per GB to read $topics topics" - "$(calc "$n_reads * 1e6 / $messages")"
+        figure "topics: requests of $topics topics / one topic" "<=2" "$(calc "($n_uploads + $n_reads) / ($one_uploads + $one_reads)")"
+        figure "topics: peak memory above that without tiering" "<=64" "$(calc "$peak_mb - $plain_mb")" MB
 }
 
-mkfifo "$work/pause"
-store_start minio "$work/store" || die "MinIO does not start"
-started+=("$(cat "$STORE_DIR/pid")")
-for part in $parts; do
-        case $part in
-        large) large ;;
-        small) small ;;
-        *) die "unknown part \"$part\": use large or small" ;;
-        esac
-done
+"part_${parts[0]}"
+note "${parts[0]} took $SECONDS s"
