@@ -108,7 +108,7 @@ part_pass() {
         drmqctl topics create events >/dev/null
         { send events "$chunk" "$pass_rate" && receive events "$chunk"; } || die "the load without tiering failed"
         plain_mb=$(peak_megabytes)
-        kill_node
+        kill_node TERM
         rm -rf "$work/plain"
 
         cold_node pass "$endpoint"
@@ -144,7 +144,7 @@ part_read() {
         normal=$p99
         commit_p99 receive_for "$probe_seconds" events $((n / 2))
         local_p99=$p99
-        kill_node
+        kill_node TERM
         rm -rf "$work/plain"
         sync -f "$work"
 
@@ -182,7 +182,7 @@ part_read() {
         figure "read: commit p99 during a cold read / a local read" "<=1.5" "$(calc "$cold_p99 / $local_p99")"
         figure "read: commit p99 during a cold read / idle" "<=1.5" "$(calc "$cold_p99 / $idle")"
 
-        kill_node
+        kill_node TERM
         start_proxy 30
         cold_node read "$proxy"
         for ((round = 0; round < rounds; round++)); do
@@ -210,7 +210,7 @@ spread() {
         [ "$(drmq-recv "${names[@]}" -e -f '\n' --timeout 300s | wc -l)" -eq "$messages" ] || die "messages are missing"
         n_reads=$(($(wc -l <"$requests") - 1 - n_uploads))
         peak_mb=$(peak_megabytes)
-        kill_node
+        kill_node TERM
         rm -rf "${work:?}/$name"
 }
 
