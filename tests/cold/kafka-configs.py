@@ -45,12 +45,14 @@ for configs, setting, shown in [
 subprocess.check_call(["drmqctl", "topics", "alter", "kafka", "--local-retention", "1h"])
 assert described() == ("true", "3600000")
 
-for name, value, reason in [
-    ("cleanup.policy", "compact", "compaction does not reach"),
-    ("local.retention.bytes", "1000", "use local.retention.ms"),
+for enable, name, value, reason in [
+    ("true", "cleanup.policy", "compact", "compaction does not reach"),
+    ("true", "local.retention.bytes", "1000", "use local.retention.ms"),
+    ("true", "remote.log.delete.on.disable", "true", "is not supported"),
+    ("false", "remote.log.delete.on.disable", "true", "is not supported"),
 ]:
     try:
-        alter({ENABLE: "true", name: value})
+        alter({ENABLE: enable, name: value})
         raise AssertionError(f"{name} was accepted")
     except KafkaException as e:
         assert e.args[0].code() == KafkaError.INVALID_CONFIG and reason in e.args[0].str(), e

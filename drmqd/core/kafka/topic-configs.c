@@ -221,10 +221,14 @@ static bool is_enabled(const char *configs, const char *name) {
         return streq(config_get(configs, name, buffer) ?: "", "true");
 }
 
-/* These configs have no effect in Kafka either, unless remote storage is enabled. */
-static const char *check_remote_storage(const char *configs) {
+/* These configs have no effect in Kafka either, unless remote storage is or was enabled. @t may be NULL. */
+static const char *check_remote_storage(const struct topic *t, const char *configs) {
         char buffer[CONFIG_TEXT_MAX + 1];
 
+        if (is_enabled(configs, "remote.log.delete.on.disable") &&
+            (is_enabled(configs, REMOTE_ENABLE) || (t && t->policy.was_tiered)))
+                return "remote.log.delete.on.disable is not supported; uploaded messages stay until "
+                       "retention, DeleteRecords or the topic's deletion removes them";
         if (!is_enabled(configs, REMOTE_ENABLE))
                 return NULL;
         if ((config_get(configs, "local.retention.bytes", buffer) ?: "-")[0] != '-')
@@ -325,7 +329,7 @@ int kafka_change_topic_configs(struct kafka_call *call,
                         d.configs, REMOTE_ENABLE, current_value(&t->policy, REMOTE_ENABLE, buffer));
         for (size_t i = 0; i < n && item->error == KAFKA_NONE; i++)
                 apply_config(call, item, t, configs + i, d.configs);
-        problem = problem ?: check_remote_storage(d.configs);
+        problem = problem ?: check_remote_storage(t, d.configs);
         if (config_setting(d.configs, POLICY_MIN_LAG_MS) >
             (config_setting(d.configs, POLICY_MAX_LAG_MS) ?: UINT64_MAX))
                 problem = "min.compaction.lag.ms exceeds max.compaction.lag.ms";
