@@ -472,6 +472,7 @@ systemd_suites := $(filter-out $(if $(from_build),%/packages.bats),$(sort $(wild
 deps-systemd: deps-check
 	@tests/lib/deps.sh systemd
 check-systemd: deps-systemd $(if $(from_build),product,deb)
+	@bash -c '. tests/cold/stores.bash && store_install minio'
 	$(call run_tests,$(systemd_suites),DRMQ_INSTALL='$(DRMQ_INSTALL)')
 
 # See "What was tested" in docs/containers.md.

@@ -145,6 +145,7 @@ boot() { # COMMAND...
         SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 systemd-nspawn --quiet --directory="$root" --machine=drmq-test --register=no \
                 --keep-unit --link-journal=no --private-network --resolv-conf=off --timezone=off --console=pipe \
                 --capability=CAP_IPC_LOCK,CAP_BPF --system-call-filter='bpf keyctl add_key' --bind-ro="$tree:/src" \
+                ${DRMQ_STORES:+"--bind-ro=$DRMQ_STORES:/stores"} \
                 --boot -- --unit=drmq-test.target </dev/null >/run/systemd/console 2>&1 &
         nspawn=$!
         retry find_init || die "systemd did not start: $(cat /run/systemd/console)"
@@ -154,7 +155,8 @@ boot() { # COMMAND...
         # systemd would expand variables in the arguments.
         inside systemd-run --quiet --pipe --wait --collect --unit=test-command --working-directory=/src \
                 -p RuntimeMaxSec="${DRMQ_CONTAINER_TIMEOUT:-10min}" -p IgnoreSIGPIPE=no -E HOME=/root -E LANG=C.UTF-8 \
-                -E SYSTEMD_PAGER= -E DRMQ_INSTALL="${DRMQ_INSTALL:-deb}" -- env "${@//\$/\$\$}"
+                -E SYSTEMD_PAGER= -E DRMQ_INSTALL="${DRMQ_INSTALL:-deb}" -E DRMQ_STORES="${DRMQ_STORES:+/stores}" \
+                -- env "${@//\$/\$\$}"
 }
 
 case ${1:-} in

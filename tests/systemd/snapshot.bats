@@ -1,9 +1,10 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# drmq-snapshot@.service and drmq-snapshot@.timer under a real systemd.
+# The services and timers drmq-snapshot@ and drmq-snapshot-s3@ under a real systemd.
 
 load machine
+load ../cold/stores
 
 unit=drmq-snapshot@node1.service
 backups=/var/lib/drmq-backups/node1
@@ -18,6 +19,7 @@ setup() {
 }
 
 teardown() {
+        store_stop
         reset_machine
 }
 
@@ -107,6 +109,34 @@ n_backups() { # [DIRECTORY]
                 drmq-snapshot rotate "$BATS_TEST_TMPDIR/all" --keep 1 -b "unix:/run/drmq/node$n.sock"
         done
         [ "$(n_backups "$BATS_TEST_TMPDIR/all")" -eq 2 ]
+}
+
+@test "the service for a bucket rotates backups there, which restore the node, and fails with wrong keys" {
+        s3_unit=drmq-snapshot-s3@node1.service
+        store_start minio "$BATS_TEST_TMPDIR/store"
+        set_secret() {
+                printf '%s\n' URL=s3://drmq/node1 "AWS_ENDPOINT_URL=$STORE_ENDPOINT" KEEP=2 \
+                        "AWS_ACCESS_KEY_ID=$STORE_ACCESS_KEY" "AWS_SECRET_ACCESS_KEY=$1" |
+                        install -m 600 /dev/stdin /etc/drmq/node1.s3-backup
+        }
+
+        set_secret "$STORE_SECRET_KEY"
+        for n in 1 2 3; do
+                systemctl start "$s3_unit"
+        done
+        keys=$(store_keys node1/)
+        [ "$(wc -l <<<"$keys")" -eq 2 ]
+        drmq-snapshot restore "$STORE_URL/${keys##*$'\n'}" --credentials-file "$STORE_CREDENTIALS" --data-dir "$BATS_TEST_TMPDIR/data"
+        all_of numbers --dir "$BATS_TEST_TMPDIR/data" | cmp - <(seq 1000)
+
+        set_secret wrong
+        run ! systemctl start "$s3_unit"
+        logged "$s3_unit" 'SignatureDoesNotMatch|credentials'
+        [ "$(store_keys node1/)" = "$keys" ]
+
+        systemctl start drmq-snapshot-s3@node1.timer
+        has_property drmq-snapshot-s3@node1.timer Unit "$s3_unit"
+        has_exposure_at_most "$s3_unit" 15
 }
 
 @test "the backup's exposure is at most 1.0" {
