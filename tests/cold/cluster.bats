@@ -58,6 +58,21 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
         holds local 1 100
 }
 
+@test "a pack beside evicted messages is repaired from the other replicas" {
+        drmqctl topics create beside
+        send_lines "$topic" 1 100
+        send_lines beside 1 100
+        flush
+        place=$(grep -raob -m 1 --include='*.pack' --include='*.seg' beside-0 "$(cluster_data 2)" | head -n 1)
+        IFS=: read -r file at _ <<<"$place"
+        printf X | dd of="$file" bs=1 seek="$at" conv=notrunc status=none
+        is_repaired() { drmqctl scrub start --wait && ! on_disk Xeside-0 "$(cluster_data 2)"; }
+        wait_until is_repaired
+        holds beside 1 100 --read-from 2
+        holds "$topic" 1 100 --read-from 2
+        is_only_cold "$topic"
+}
+
 @test "an outage during uploads loses nothing, and status, health and flush report it" {
         n=$(bucket_objects | wc -l)
         send_lines "$topic" 1 50000

@@ -183,6 +183,34 @@ teardown() {
         recv events -g single --single -n 1 | is 121
 }
 
+# These two flush, so they come after the tests that need the local messages of "events".
+@test "a group with a limit per key admits cold messages after an outage, in order" {
+        tiered admitted
+        seq 40 | awk '{ print $1 % 4 ":" $1 }' | drmq-send admitted -K :
+        drmqctl cold flush --wait >/dev/null
+        mv "$bucket" "$bucket.away"
+        recv admitted -g bykey --per-key 1 -e -f '%k %v\n' >taken 3>&- &
+        reader=$!
+        wait_until eval 'drmqctl cold status 2>&1 | grep "Node 1: " >/dev/null'
+        [ ! -s taken ]
+
+        mv "$bucket.away" "$bucket"
+        wait "$reader"
+        [ "$(wc -l <taken)" -eq 40 ]
+        awk '$1 == 1 { print $2 }' taken | is "$(seq 1 4 40 | xargs)"
+}
+
+@test "an ordered group dead-letters a message that was evicted while its command ran" {
+        tiered rejected
+        drmq-send rejected bad good
+        # shellcheck disable=SC2016 # the command's shell expands it
+        recv rejected -g inorder --ordered -e \
+                --exec '[ "$(cat)" = good ] || { drmqctl cold flush --wait >/dev/null; exit 100; }'
+        drmqctl cold status --json | jq -e '.topics[] | select(.topic == "rejected") | .local_bytes == 0'
+        recv dlq.inorder.rejected -e | is bad
+        recv rejected -g inorder --ordered -e | is ''
+}
+
 @test "a new replica copies only local data, and reads the rest from the bucket" {
         mkdir shared
         cluster_setup

@@ -3,6 +3,7 @@
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/peer/peer-internal.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/shard/lag.h"
 #include "tests/lib/broker-fixture.h"
@@ -453,6 +454,62 @@ TEST(leases_outlast_an_outage) {
         ASSERT_EQ(m->delivery[0]->last_offset, 3 * RECORDS - 1);
         ASSERT_EQ(m->delivery[0]->delivery, 1);
         ASSERT_EQ(m->delivery[0]->n_failures, 0);
+        end(&n);
+}
+
+static void connect_as_node(struct broker_client *c, struct node *n) {
+        Drmq__Proto__PeerHello hello = DRMQ__PROTO__PEER_HELLO__INIT;
+        Drmq__Proto__PeerProof proof = DRMQ__PROTO__PEER_PROOF__INIT;
+        uint8_t nonce[PEER_NONCE_BYTES] = { 1 };
+
+        hello.cluster_id = (ProtobufCBinaryData){
+                PEER_CLUSTER_ID_BYTES,
+                (uint8_t *) datadir_identity(n->f.broker->datadir)->cluster_id
+        };
+        hello.node_id = 9;
+        hello.incarnation = 900;
+        hello.address = (char *) "nine:9092";
+        hello.version = (char *) "1.0";
+        hello.lane = PEER_BULK;
+        hello.feature_level_min = 1;
+        hello.feature_level_max = FEATURE_LEVEL_MAX;
+        hello.nonce = (ProtobufCBinaryData){ sizeof(nonce), nonce };
+        broker_client_connect(c, &n->f);
+        (void) broker_client_send(c, FRAME_PEER_HELLO, &hello, NULL, 0, NULL, 0);
+        (void) broker_client_send(c, FRAME_PEER_PROOF, &proof, NULL, 0, NULL, 0);
+}
+
+static struct broker_reply *read_range(struct node *n, struct broker_client *c, uint64_t offset) {
+        Drmq__Proto__RangeReadRequest q = DRMQ__PROTO__RANGE_READ_REQUEST__INIT;
+
+        q.shard = 1;
+        q.partition_id = n->cold;
+        q.offset = offset;
+        q.end_offset = offset + RECORDS;
+        q.applied_index = shard_of(n)->state->index;
+        return broker_client_wait(c, broker_client_send(c, FRAME_RANGE_READ, &q, NULL, 0, NULL, 0));
+}
+
+/* The other replica would take an empty response for deleted messages, and is_corrupt for lost ones. */
+TEST(a_replica_that_repairs_a_pack_is_told_to_retry_an_evicted_range) {
+        struct broker_reply *r;
+        struct broker_client c;
+        struct node n;
+
+        begin(&n, 1, 0);
+        produce(&n, n.cold, 1, 0);
+        tier(&n);
+        produce(&n, n.cold, 1, 0);
+        connect_as_node(&c, &n);
+
+        r = read_range(&n, &c, 0);
+        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_BUSY);
+        broker_reply_free(r);
+        r = read_range(&n, &c, RECORDS);
+        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
+        ASSERT_GT(r->frame.body.size, RECORDS * VALUE_BYTES);
+        broker_reply_free(r);
+        broker_client_end(&c);
         end(&n);
 }
 
