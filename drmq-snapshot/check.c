@@ -147,24 +147,6 @@ static bool has_shard(const void *manifest, uint64_t number) {
         return manifest_find_shard(manifest, number);
 }
 
-static int check_objects(const struct tool *t, struct cold_objects *objects) {
-        _cleanup_(s3_closep) struct io_bucket *b = NULL;
-        int r;
-
-        if (objects->is_incomplete)
-                log_warning("Cannot tell which objects with cold data the archive depends on");
-        if (objects->n == 0)
-                return 0;
-        if (!t->bucket) {
-                log_warning(
-                        "The archive depends on %zu object(s) with cold data, which were not checked. Check them with: drmq-snapshot verify --bucket URL",
-                        objects->n);
-                return 0;
-        }
-        r = bucket_open(t->bucket, &b, /* ret_key= */ NULL);
-        return r < 0 ? r : cold_objects_check(objects, b);
-}
-
 int verify_archive(const char *file, const struct tool *t, struct verified *ret) {
         _cleanup_(metadata_done) struct metadata metadata = {};
         _cleanup_(segments_done) struct segments segments = { .metadata = &metadata,
@@ -183,7 +165,7 @@ int verify_archive(const char *file, const struct tool *t, struct verified *ret)
                             has_shard,
                             archive_reader_manifest(ret->reader),
                             &ret->missing);
-        return check_objects(t, &ret->objects);
+        return cold_objects_check_archive(&ret->objects, t->bucket);
 }
 
 int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
@@ -202,10 +184,5 @@ int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
                             "; a full restore also needs an archive of a node that has it",
                             v.missing.numbers[i]);
         r = show_verified(args[0], &v, t->form);
-        if (r < 0)
-                return r;
-        if (v.objects.n_missing > 0)
-                return EXIT_FAILED;
-        return v.objects.is_incomplete || (v.objects.n > 0 && !v.objects.is_checked) ? EXIT_PARTLY
-                                                                                     : 0;
+        return r < 0 ? r : cold_objects_status(&v.objects);
 }

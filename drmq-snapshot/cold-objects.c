@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/format.h"
 #include "base/logging.h"
+#include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/output.h"
 #include "drmq-snapshot/bucket.h"
@@ -51,6 +52,36 @@ int cold_objects_check(struct cold_objects *c, struct io_bucket *b) {
         }
         c->is_checked = true;
         return 0;
+}
+
+int cold_objects_check_archive(struct cold_objects *c, const char *url) {
+        _cleanup_(s3_closep) struct io_bucket *b = NULL;
+        int r;
+
+        if (c->is_incomplete)
+                log_warning("Cannot tell which objects with cold data the archive depends on");
+        if (c->n == 0)
+                return 0;
+        if (!url) {
+                log_warning(
+                        "The archive is not complete by itself: it depends on %zu object(s) with cold data, which were not checked. Check them with --bucket URL",
+                        c->n);
+                return 0;
+        }
+        r = bucket_open(url, &b, /* ret_key= */ NULL);
+        if (r >= 0)
+                r = cold_objects_check(c, b);
+        if (r >= 0 && c->n_missing == 0)
+                log_notice("The archive is complete only with %zu object(s) in %s, which exist now",
+                           c->n,
+                           b->url);
+        return r;
+}
+
+int cold_objects_status(const struct cold_objects *c) {
+        if (c->n_missing > 0)
+                return EXIT_FAILED;
+        return c->is_incomplete || (c->n > 0 && !c->is_checked) ? EXIT_PARTLY : EXIT_DONE;
 }
 
 void cold_objects_output(const struct cold_objects *c, struct output *o) {

@@ -24,6 +24,10 @@ int cold_objects_add(struct cold_objects *c, const struct state *s, uint64_t sha
 /* Looks each one up, and logs those that are missing or have the wrong size.
  * Return: 0; a negative errno, logged, if the bucket cannot tell. */
 int cold_objects_check(struct cold_objects *c, struct io_bucket *b);
+/* Says that an archive depends on the objects, and checks them at @url unless that is NULL. Returns as above. */
+int cold_objects_check_archive(struct cold_objects *c, const char *url);
+/* The exit status for an intact archive that depends on the objects. */
+int cold_objects_status(const struct cold_objects *c);
 
 /* clang-format off */
 #define COLD_OBJECTS_COLUMNS                                                                       \

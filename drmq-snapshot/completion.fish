@@ -25,7 +25,7 @@ complete -c drmq-snapshot -l keep -x -d 'rotate: the number of backups to keep (
 complete -c drmq-snapshot -l data-dir -x -a '(__fish_complete_directories)' -d 'restore: the data directory to create'
 complete -c drmq-snapshot -l accept-split -d 'restore: accept transactions that may be incomplete'
 complete -c drmq-snapshot -l from-bucket -x -d 'restore: use the cold data at URL, not an archive'
-complete -c drmq-snapshot -l bucket -x -d 'verify: check the cold data at URL too'
+complete -c drmq-snapshot -l bucket -x -d 'create, rotate, verify: check the cold data at URL'
 complete -c drmq-snapshot -l endpoint -x -d 'the service for s3:// URLs'
 complete -c drmq-snapshot -l region -x -d 'the region of the bucket'
 complete -c drmq-snapshot -l credentials-file -r -F -d 'read the keys for the bucket from FILE'

@@ -16,7 +16,7 @@ _arguments -C -s -S \
         '--data-dir=[restore\: the data directory to create]:dir:_files -/' \
         '--accept-split[restore\: accept transactions that may be incomplete]' \
         '--from-bucket=[restore\: use the cold data at URL, not an archive]:url: ' \
-        '--bucket=[verify\: check the cold data at URL too]:url: ' \
+        '--bucket=[create, rotate, verify\: check the cold data at URL]:url: ' \
         '--endpoint=[the service for s3\:// URLs]:url: ' \
         '--region=[the region of the bucket]:name: ' \
         '--credentials-file=[read the keys for the bucket from FILE]:file:_files' \

@@ -138,11 +138,26 @@ static int write_archive(struct archive_out *o,
         return r;
 }
 
-int create_archive(const struct tool *t, bool is_quiet) {
+/* Returns the exit status, or a negative errno, logged. */
+static int
+check_objects(const struct tool *t, struct metadata *metadata, struct cold_objects *objects) {
+        const struct state *state = metadata_finish(metadata);
+
+        if (objects->n == 0 && !(state && state->cold.is_used))
+                return 0;
+        return cold_objects_check_archive(objects, t->bucket) ?: cold_objects_status(objects);
+}
+
+int create_archive(const struct tool *t, enum create_mode mode) {
+        _cleanup_(cold_objects_done) struct cold_objects objects = {};
+        _cleanup_(metadata_done) struct metadata metadata = {};
         _cleanup_(archive_out_freep) struct archive_out *o = NULL;
         _cleanup_(snapshot_source_freep) struct snapshot_source *s = NULL;
         struct check c = {};
-        int r;
+        int status = 0, r;
+
+        if (mode != CREATE_UNVERIFIED)
+                c.segments = (struct segments){ .metadata = &metadata, .objects = &objects };
 
         /* First what may be refused: nothing is made for nothing. */
         r = archive_out_new(t->to, t->level > 0 ? t->level : LEVEL_DEFAULT, &o);
@@ -158,7 +173,9 @@ int create_archive(const struct tool *t, bool is_quiet) {
         if (r < 0)
                 return r;
 
-        if (!is_quiet) {
+        if (mode != CREATE_UNVERIFIED && !c.is_damaged)
+                status = check_objects(t, &metadata, &objects);
+        if (mode == CREATE_AND_PRINT) {
                 struct held_snapshot h = {
                         .name = s->contents->name,
                         .created_ms = s->contents->created_ms,
@@ -166,6 +183,7 @@ int create_archive(const struct tool *t, bool is_quiet) {
                         .n_bytes = s->contents->n_bytes,
                         .file = t->to,
                         .n_file_bytes = archive_out_bytes(o),
+                        .objects = c.is_damaged ? NULL : &objects,
                 };
 
                 r = held_print_created(&h, t->form);
@@ -175,7 +193,7 @@ int create_archive(const struct tool *t, bool is_quiet) {
                         "The archive was written, but it cannot be restored because the node's log is corrupt");
                 return r < 0 ? r : -EBADMSG;
         }
-        return r == 0 && s->lacks_shards ? EXIT_PARTLY : r;
+        return r ?: status ?: s->lacks_shards ? EXIT_PARTLY : 0;
 }
 
 int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
@@ -189,9 +207,14 @@ int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
                 if (!url)
                         return log_oom();
         }
+        if (t->bucket && !t->to) {
+                log_error("--bucket requires --to");
+                return EXIT_USAGE;
+        }
         if (t->name && !snapshot_name_is_valid(t->name)) {
                 log_error("'%.100s' is not a valid snapshot name: " SNAPSHOT_NAME_RULE, t->name);
                 return EXIT_USAGE;
         }
-        return t->to ? create_archive(t, /* is_quiet= */ streq(t->to, "-")) : held_create(t);
+        return t->to ? create_archive(t, streq(t->to, "-") ? CREATE_QUIETLY : CREATE_AND_PRINT)
+                     : held_create(t);
 }

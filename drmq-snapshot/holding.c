@@ -94,6 +94,7 @@ int held_print_created(const struct held_snapshot *h, enum output_form form) {
                 { "Size", "bytes", OUTPUT_BYTES },
                 { "Archive", "archive", OUTPUT_TEXT },
                 { "Compressed", "archive_bytes", OUTPUT_BYTES },
+                COLD_OBJECTS_COLUMNS,
         };
         _cleanup_(output_freep) struct output *o = NULL;
         int r;
@@ -110,6 +111,7 @@ int held_print_created(const struct held_snapshot *h, enum output_form form) {
                 output_number(o, h->n_file_bytes);
         else
                 output_none(o);
+        cold_objects_output(h->objects ?: &(const struct cold_objects){ .is_incomplete = true }, o);
         return show(o, form);
 }
 

@@ -3,6 +3,7 @@
 
 /* Snapshots that a running node holds. */
 
+#include "drmq-snapshot/cold-objects.h"
 #include "drmq-snapshot/tool.h"
 
 struct held_snapshot {
@@ -12,6 +13,7 @@ struct held_snapshot {
         uint64_t n_bytes;
         const char *file; /* the archive */
         uint64_t n_file_bytes;
+        const struct cold_objects *objects; /* that the archive depends on; NULL: not known */
 };
 
 /* `create` without --to. */

@@ -54,7 +54,7 @@ static const struct option_spec options[] = {
           "URL",
           "restore: use the cold data at URL, not an archive",
           true },
-        { ARG_BUCKET, "bucket", "URL", "verify: check the cold data at URL too", true },
+        { ARG_BUCKET, "bucket", "URL", "create, rotate, verify: check the cold data at URL", true },
         { ARG_ENDPOINT, "endpoint", "URL", "the service for s3:// URLs", false },
         { ARG_REGION, "region", "NAME", "the region of the bucket", false },
         { ARG_CREDENTIALS_FILE,
@@ -72,8 +72,9 @@ static const struct option_spec options[] = {
         OPTIONS_COMMON,
 };
 
-static const int create_options[] = { ARG_TO, ARG_DIR, ARG_NAME, ARG_LEVEL, ARG_PROGRESS, 0 };
-static const int rotate_options[] = { ARG_KEEP, ARG_LEVEL, ARG_PROGRESS, 0 };
+static const int create_options[] = { ARG_TO,     ARG_DIR,      ARG_NAME, ARG_LEVEL,
+                                      ARG_BUCKET, ARG_PROGRESS, 0 };
+static const int rotate_options[] = { ARG_KEEP, ARG_LEVEL, ARG_BUCKET, ARG_PROGRESS, 0 };
 static const int verify_options[] = { ARG_BUCKET, ARG_PROGRESS, 0 };
 static const int restore_options[] = {
         ARG_DATA_DIR, ARG_FROM_BUCKET, ARG_ACCEPT_SPLIT, ARG_PROGRESS, 0

@@ -226,7 +226,8 @@ static int delete_oldest(struct backups *b,
         return r;
 }
 
-/* Verifies the archive, and then makes it the newest backup. An object already has its @name. */
+/* Verifies the archive, and then makes it the newest backup. An object already has its @name.
+ * Returns the exit status, or a negative errno, logged. */
 static int
 accept_archive(const struct tool *t, struct backups *b, char name[static BACKUP_NAME_MAX]) {
         _cleanup_(verified_done) struct verified v = { 0 };
@@ -238,6 +239,9 @@ accept_archive(const struct tool *t, struct backups *b, char name[static BACKUP_
         r = verify_archive(t->to, t, &v);
         if (r < 0)
                 return r;
+        if (v.objects.n_missing > 0)
+                return log_error_errno(
+                        -ENODATA, "The new backup lacks cold data, so the older ones are kept");
 
         if (!b->bucket)
                 backup_name(name);
@@ -251,7 +255,7 @@ accept_archive(const struct tool *t, struct backups *b, char name[static BACKUP_
 
         b->has_new = true;
         r = delete_oldest(b, name, archive_reader_manifest(v.reader), t->n_keep);
-        return r < 0 ? r : show_verified(path, &v, t->form);
+        return r < 0 ? r : show_verified(path, &v, t->form) ?: cold_objects_status(&v.objects);
 }
 
 int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {
@@ -276,11 +280,11 @@ int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {
                 return log_error_errno(-errno, "Cannot delete %s: %m", unverified);
 
         t.to = unverified;
-        status = create_archive(&t, /* is_quiet= */ true);
+        status = create_archive(&t, CREATE_UNVERIFIED);
         if (status != 0 && status != EXIT_PARTLY && (!is_url || status != -EBADMSG))
                 return status;
         r = status < 0 ? status : accept_archive(&t, &b, name);
         if (is_url && !b.has_new) /* I1 */
                 (void) backups_delete(&b, name);
-        return r < 0 ? r : status;
+        return r ?: status;
 }

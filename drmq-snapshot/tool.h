@@ -35,7 +35,12 @@ int rotate_run(char **args, size_t n_args, void *userdata);
 /* The steps that rotate shares with create and verify. They return what the verbs return. The caller
  * releases @ret (drmq-snapshot/check.h), also after an error. */
 struct verified;
-int create_archive(const struct tool *t, bool is_quiet);
+enum create_mode {
+        CREATE_AND_PRINT,
+        CREATE_QUIETLY,
+        CREATE_UNVERIFIED, /* also quiet; the caller verifies the archive and its cold data */
+};
+int create_archive(const struct tool *t, enum create_mode mode);
 int verify_archive(const char *file, const struct tool *t, struct verified *ret);
 int show_verified(const char *file, const struct verified *v, enum output_form form);
 
