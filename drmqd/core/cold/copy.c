@@ -94,14 +94,14 @@ static int
 on_unreadable(struct copy *c, struct copy_range *g, int error, uint64_t first, uint64_t end) {
         const bool is_corrupt = error == -EILSEQ || error == -EBADMSG;
 
+        if (g->may_lose && is_corrupt)
+                return add_lost(c, g, first, end);
         if (!g->source) {
                 if (!is_corrupt)
                         return error;
                 g->reached = MAX(g->reached, first);
                 return get_stuck(g);
         }
-        if (g->may_lose && is_corrupt)
-                return add_lost(c, g, first, end);
         if (g->may_lose && error == IO_BUCKET_FAILED && bucket_error_is_missing(g->source->error))
                 return add_lost(c, g, first, g->to);
         return is_corrupt ? -EILSEQ : error;

@@ -23,7 +23,7 @@ struct copy_range {
         uint64_t first_offset;
         uint32_t first_row, n_rows;
         uint64_t lost_end; /* the offsets from @from up to here are written as a lost range */
-        bool may_lose;     /* so is whatever the object lacks */
+        bool may_lose;     /* so is whatever cannot be read */
         bool begins_pack;  /* it cannot follow the range before it in the same pack */
 
         /* Results. */

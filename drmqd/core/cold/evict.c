@@ -74,10 +74,13 @@ static uint64_t evictable_offset(struct tiering *t, const struct partition *p) {
 
         for (; i < p->cold.n_extents && p->cold.extents[i]->last_time_ms < cutoff_ms; i++) {
                 const struct cold_object *o = p->cold.extents[i]->object;
+                const bool is_needed = cold_extent_is_live(t->shard->state, p->cold.extents[i]);
 
-                if (object_is_bad(t, o) || tiering_now(t) < o->retry_usec)
+                /* The local copies stay until a rewrite has uploaded them again. */
+                if (is_needed && (object_is_bad(t, o) || tiering_now(t) < o->retry_usec))
                         break;
-                if (tiering_has_waited(t, o->seen_usec, SEEN_TICKS) && !BUG(EVICT_EARLY)) {
+                if (is_needed && tiering_has_waited(t, o->seen_usec, SEEN_TICKS) &&
+                    !BUG(EVICT_EARLY)) {
                         want_check(t, o);
                         is_seen = false;
                 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Replaces objects with copies of their live messages. It reads what is still local from the store, which
- * also repairs an object that has gone missing before its messages were evicted. */
+/* Replaces objects with copies of their live messages. Messages that this replica still has are read from its
+ * store, so a missing or corrupt object loses only those that were evicted. */
 #include "drmqd/core/cold/chores.h"
 
 #include <inttypes.h>
@@ -8,25 +8,25 @@
 
 #include "base/alloc.h"
 
-/* For the windows of all sources together. */
+/* The total size of the read buffers of all source objects. */
 #define WINDOW_BYTES ((size_t) 8 << 20)
-/* An object that cannot be read is left alone for so long, so that the others get their turn. */
+/* The delay before an unreadable object is tried again, so that it does not block other rewrites. */
 #define RETRY_TICKS 60u
 #define SEEDS_PER_TICK 4u
 
 /* A live extent of a source. */
 struct piece {
         const struct cold_extent *extent;
-        uint32_t place; /* among the extents of its partition */
-        uint32_t run;   /* how many gaps lie between it and the first piece of its partition */
+        uint32_t place; /* its index among the extents of its partition */
+        uint32_t run;   /* the number of gaps between it and the first piece of its partition */
         uint32_t source;
 };
 
-bool rewrite_is_local(const struct tiering *t, const struct cold_extent *e) {
+uint64_t extent_local_offset(const struct tiering *t, const struct cold_extent *e) {
         const struct partition *p = state_partition(t->shard->state, e->partition_id);
+        const uint64_t evicted = store_evicted_offset(shard_log_store(t->shard->log), p->id);
 
-        return !e->has_lost && MAX(e->first_offset, p->first_offset) >= p->cold.local_offset &&
-               e->next_offset <= store_next_offset(shard_log_store(t->shard->log), p->id);
+        return MIN(MAX(MAX(e->first_offset, p->first_offset), evicted), e->next_offset);
 }
 
 static int piece_compare(const void *a, const void *b) {
@@ -37,8 +37,8 @@ static int piece_compare(const void *a, const void *b) {
                        ?: CMP(x->place, y->place);
 }
 
-/* An extent must not span that of another object. So pieces of a partition that are not neighbors go to
- * different runs, and each run to objects of its own. Returns the number of extents that result. */
+/* An extent must not span an extent of another object. Pieces of a partition that are not adjacent therefore go
+ * to different runs, and each run is written to separate objects. Returns the resulting number of extents. */
 static size_t sort_pieces(struct piece *pieces, size_t n) {
         size_t n_extents = n > 0;
 
@@ -55,22 +55,52 @@ static size_t sort_pieces(struct piece *pieces, size_t n) {
         return n_extents;
 }
 
-static struct copy_range range_of(struct tiering *t, const struct piece *piece, bool is_first) {
-        const struct cold_extent *e = piece->extent;
+/* Returns the offset from which the extent is read from the store. An intact object is preferred to a store
+ * that has only a part of the extent. For a bad object, the rewrite waits until the store can supply that part. */
+static uint64_t split_offset(struct tiering *t, const struct cold_extent *e, uint64_t from) {
         const struct partition *p = state_partition(t->shard->state, e->partition_id);
-        const bool is_local = rewrite_is_local(t, e);
+        const uint64_t local = extent_local_offset(t, e);
+        const bool is_stored = e->next_offset <=
+                               store_next_offset(shard_log_store(t->shard->log), e->partition_id);
 
-        return (struct copy_range){
-                .partition_id = e->partition_id,
-                .from = MAX(e->first_offset, p->first_offset),
-                .to = e->next_offset,
-                .source = is_local ? NULL : t->sources + piece->source,
-                .first_offset = e->first_offset,
-                .first_row = e->first_row,
-                .n_rows = e->n_rows,
-                .may_lose = !is_local && e->object->is_lost,
-                .begins_pack = !is_first && piece->run != piece[-1].run,
-        };
+        if (!object_is_bad(t, e->object))
+                return MAX(local, p->cold.local_offset) == from && is_stored && !e->has_lost
+                               ? from
+                               : e->next_offset;
+        if (!is_stored)
+                cleaner_flush(t->shard->cleaner);
+        return local;
+}
+
+/* Adds a range for the part that is read from the object, and one for the part that is read from the store. */
+static void add_ranges(struct tiering *t, const struct piece *piece, bool begins_pack) {
+        const struct cold_extent *e = piece->extent;
+        const uint64_t from = MAX(e->first_offset,
+                                  state_partition(t->shard->state, e->partition_id)->first_offset);
+        const uint64_t split = split_offset(t, e, from);
+        struct copy *c = &t->copy;
+
+        if (from < split)
+                c->ranges[c->n_ranges++] = (struct copy_range){
+                        .partition_id = e->partition_id,
+                        .from = from,
+                        .to = split,
+                        .source = t->sources + piece->source,
+                        .first_offset = e->first_offset,
+                        .first_row = e->first_row,
+                        .n_rows = e->n_rows,
+                        .may_lose = e->object->is_lost,
+                        .begins_pack = begins_pack,
+                };
+        if (split < e->next_offset)
+                c->ranges[c->n_ranges++] = (struct copy_range){
+                        .partition_id = e->partition_id,
+                        .from = split,
+                        .to = e->next_offset,
+                        /* No replica had some of its messages when it was uploaded. */
+                        .may_lose = e->object->is_lost && e->has_lost,
+                        .begins_pack = begins_pack && from == split,
+                };
 }
 
 /* Fills in t->copy. Return: 1; 0 a merge would not reduce the number of extents; -ENOMEM. */
@@ -100,18 +130,17 @@ static int plan(struct tiering *t, struct cold_object *const *objects, size_t n,
                         };
                 }
 
-        /* The end of each object may cut an extent in two. */
+        /* The end of each object may split an extent. */
         n_after = sort_pieces(pieces, n_pieces) + n_bytes / tiering_object_bytes(t);
         if (is_merge && (n_after > n_before - n_before / 4 - 1 ||
                          n_bytes / tiering_object_bytes(t) > COLD_REPLACE_MAX / 2))
                 return 0;
 
-        t->copy.ranges = new (struct copy_range, n_pieces + 1);
+        t->copy.ranges = new (struct copy_range, 2 * n_pieces + 1);
         if (!t->copy.ranges)
                 return -ENOMEM;
         for (size_t i = 0; i < n_pieces; i++)
-                t->copy.ranges[i] = range_of(t, pieces + i, i == 0);
-        t->copy.n_ranges = n_pieces;
+                add_ranges(t, pieces + i, i > 0 && pieces[i].run != pieces[i - 1].run);
         t->copy.max_index = UINT64_MAX;
         t->copy.max_extents = COPY_EXTENTS_MAX;
         for (t->n_sources = 0; t->n_sources < n; t->n_sources++)
@@ -135,7 +164,7 @@ static void on_replaced(struct tiering *t, int r) {
         tiering_end(t, r);
 }
 
-/* The failure stays in the status, but does not delay the rewrites of other objects. */
+/* Reports the failure in the status and in health, without delaying the rewrites of other objects. */
 static void give_up(struct tiering *t, const char *key, const char *problem) {
         for (size_t i = 0; i < t->n_sources; i++) {
                 struct cold_object *o = cold_object(t->shard->state, t->sources[i].pack.info.id);
@@ -146,11 +175,12 @@ static void give_up(struct tiering *t, const char *key, const char *problem) {
                         t->notes.unreadable_id = o->name.id;
                 }
         }
-        tiering_report(t,
-                       t->notes.unreadable_text,
-                       "cannot rewrite object %s: %s",
-                       key ?: t->sources[0].key,
-                       problem);
+        tiering_report(
+                t,
+                t->notes.unreadable_text,
+                "cannot rewrite object %s, so its messages that are still on local disks stay there: %s",
+                key ?: t->sources[0].key,
+                problem);
         t->notes.rewrite_id = 0;
         sweep_soon(t);
         tiering_end(t, 0);
@@ -193,7 +223,7 @@ static void on_transferred(struct tiering *t, int r) {
         }
 }
 
-/* Merging begins at three quarters of the catalog's limit. It tries each object once for each change. */
+/* Merging begins at three quarters of the catalog's limit. Each object is tried once per change of the catalog. */
 static bool should_merge(struct tiering *t) {
         const struct cold *cold = &t->shard->state->cold;
 
@@ -210,7 +240,7 @@ bool rewrite_begin(struct tiering *t) {
         };
         int r = 0;
 
-        tiering_flushed(t, CHORE_REWRITE); /* the survey waits for the rewrites that it asks for */
+        tiering_flushed(t, CHORE_REWRITE); /* a flush waits for rewrites in the survey */
         if (!cold_object(t->shard->state, t->notes.unreadable_id))
                 t->notes.unreadable_text[0] = '\0';
         if (!objects[0])

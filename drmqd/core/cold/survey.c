@@ -42,7 +42,7 @@ static bool examine(struct tiering *t, struct cold_object *o) {
                         continue;
                 is_live = true;
                 live_bytes += e->n_bytes;
-                has_local |= is_bad && rewrite_is_local(t, e);
+                has_local |= is_bad && extent_local_offset(t, e) < e->next_offset;
         }
         if (must_erase && t->notes.erase_usec == 0)
                 t->notes.erase_usec = tiering_now(t);
