@@ -148,11 +148,12 @@ int cold_run_takeover(char **args, _unused_ size_t n_args, void *userdata) {
 
         r = view_confirm(
                 v,
-                "Take the bucket over? Cluster %.32s can then no longer upload, and whatever it has uploaded since this copy was made will be deleted.",
-                args[0]);
+                "Take the bucket over? Any other copy of cluster %.32s can then no longer use it%s.",
+                args[0],
+                v->force ? ", and the objects that this cluster does not know will be lost" : "");
         if (r != 0)
                 return r;
-        r = drmq_cold_take_over(v->client, args[0]);
+        r = drmq_cold_take_over(v->client, args[0], v->force);
         return r < 0 ? connect_error(v->client, r, "Cannot take the bucket over") : 0;
 }
 

@@ -203,7 +203,7 @@ complete -c drmqctl -l expires -x -d 'tokens create: expire after TIME (default 
 complete -c drmqctl -l label -x -d 'tokens create: a note for tokens list'
 complete -c drmqctl -l read -x -d 'tokens create: it can only read TOPIC'
 complete -c drmqctl -l write -x -d 'tokens create: it can only write to TOPIC'
-complete -c drmqctl -l force -d 'mirrors promote: even if messages may be missing'
+complete -c drmqctl -l force -d 'mirrors promote, cold takeover: even if data may be lost'
 complete -c drmqctl -l cron -x -d 'schedules add: fire at these times'
 complete -c drmqctl -l zone -x -d 'schedules add: time zone of --cron (default UTC)'
 complete -c drmqctl -l every -x -d 'schedules add: fire at this interval'

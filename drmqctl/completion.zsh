@@ -70,7 +70,7 @@ _arguments -C -s -S \
         '--label=[tokens create\: a note for tokens list]:text: ' \
         '--read=[tokens create\: it can only read TOPIC]:topic: ' \
         '--write=[tokens create\: it can only write to TOPIC]:topic: ' \
-        '--force[mirrors promote\: even if messages may be missing]' \
+        '--force[mirrors promote, cold takeover\: even if data may be lost]' \
         '--cron=[schedules add\: fire at these times]:cron: ' \
         '--zone=[schedules add\: time zone of --cron (default UTC)]:zone: ' \
         '--every=[schedules add\: fire at this interval]:every: ' \

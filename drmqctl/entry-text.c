@@ -368,6 +368,8 @@ static void describe_cold(struct entry_text *t, char *line, size_t n_line) {
                                 op.kind == COLD_OP_SKIP ? "nothing more to upload of" : "evict",
                                 partition_name(name, sizeof(name), t->node, op.id),
                                 op.to);
+        else if (op.kind == COLD_OP_CLAIM)
+                (void) snprintf(line, n_line, "claim %" PRIu64 " to the bucket", op.id);
         else if (op.kind == COLD_OP_REPLACE)
                 (void) snprintf(line,
                                 n_line,

@@ -284,7 +284,11 @@ static const struct option_spec options[] = {
           "quota set: requests, such as 500/s, or none",
           true },
         { ARG_QUOTA_CONNECTIONS, "connections", "N", "quota set: connections, or none", true },
-        { ARG_FORCE, "force", NULL, "mirrors promote: even if messages may be missing", true },
+        { ARG_FORCE,
+          "force",
+          NULL,
+          "mirrors promote, cold takeover: even if data may be lost",
+          true },
         { ARG_SCHEDULE_CRON,
           "cron",
           "EXPRESSION",
@@ -353,6 +357,7 @@ static const int schedule_options[] = { ARG_SCHEDULE_CRON,     ARG_SCHEDULE_ZONE
                                         ARG_IF_NOT_EXISTS,     0 };
 static const int wait_options[] = { ARG_WAIT, 0 };
 static const int yes_options[] = { ARG_YES, 0 };
+static const int takeover_options[] = { ARG_FORCE, ARG_YES, 0 };
 static const int replicas_options[] = { ARG_REPLICAS, 0 };
 static const int transfer_options[] = { ARG_TO, ARG_AUTO, 0 };
 static const int recover_options[] = { ARG_DATA_DIR, ARG_SHARD, ARG_ACCEPT_LOSS, 0 };
@@ -596,7 +601,7 @@ static const struct verb verbs[] = {
           "CLUSTER",
           1,
           1,
-          yes_options,
+          takeover_options,
           "let a restored cluster write to the bucket of the original",
           cold_run_takeover,
           .example = "cold takeover 5a0c77e1d2b94f60a1c3e5f708192a3b",

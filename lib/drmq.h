@@ -908,8 +908,9 @@ int drmq_cold_status(drmq_client *c, const struct drmq_cold_info **ret);
 /* Starts to upload all messages of the topics that have a local retention, and to remove their local copies.
  * With @wait, it returns when that is done, however long it takes, or has failed (-EIO). */
 int drmq_cold_flush(drmq_client *c, bool wait);
-/* Makes this cluster the owner of the bucket's prefix, in place of the cluster @owner_id. */
-int drmq_cold_take_over(drmq_client *c, const char *owner_id);
+/* Makes this cluster the owner of the bucket's prefix, in place of the cluster @owner_id. Without @force, it
+ * fails if the bucket has objects that this cluster does not know, because they would be lost. */
+int drmq_cold_take_over(drmq_client *c, const char *owner_id, bool force);
 /* Declares the messages in an object lost, so that readers continue after them. */
 int drmq_cold_accept_loss(drmq_client *c, const char *key);
 

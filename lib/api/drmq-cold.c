@@ -86,7 +86,6 @@ static int on_answer(int r, const ProtobufCMessage *answer, void *userdata) {
 
 static int ask(drmq_client *c,
                Drmq__Proto__ColdAction action,
-               const char *name,
                bool with_topics,
                const struct drmq_cold_info **ret) {
         Drmq__Proto__ColdRequest m = DRMQ__PROTO__COLD_REQUEST__INIT;
@@ -94,7 +93,6 @@ static int ask(drmq_client *c,
         int r;
 
         m.action = action;
-        m.name = (char *) name;
         m.topics = with_topics;
         r = client_call(c, FRAME_COLD, &m, &drmq__proto__cold_response__descriptor, on_answer, &x);
         if (r >= 0 && ret)
@@ -111,7 +109,7 @@ _public_ int drmq_cold_status(drmq_client *c, const struct drmq_cold_info **ret)
         assert_return(c && ret, -EINVAL);
 
         client_forget(c);
-        return ask(c, DRMQ__PROTO__COLD_ACTION__COLD_STATUS, "", /* with_topics= */ true, ret);
+        return ask(c, DRMQ__PROTO__COLD_ACTION__COLD_STATUS, /* with_topics= */ true, ret);
 }
 
 /* Return: 0; -EIO, with the reason, if a flush cannot be complete. */
@@ -174,7 +172,6 @@ static int run_stage(drmq_client *c, Drmq__Proto__ColdAction action, bool wait) 
                 client_forget(c);
                 r = ask(c,
                         flushed_terms == 0 ? action : DRMQ__PROTO__COLD_ACTION__COLD_STATUS,
-                        "",
                         /* with_topics= */ false,
                         &info);
                 if (r < 0)
@@ -201,13 +198,24 @@ _public_ int drmq_cold_flush(drmq_client *c, bool wait) {
         return r < 0 || !wait ? r : run_stage(c, DRMQ__PROTO__COLD_ACTION__COLD_CLEAN, wait);
 }
 
-_public_ int drmq_cold_take_over(drmq_client *c, const char *owner_id) {
+_public_ int drmq_cold_take_over(drmq_client *c, const char *owner_id, bool force) {
+        Drmq__Proto__ColdRequest m = DRMQ__PROTO__COLD_REQUEST__INIT;
         int r;
 
         assert_return(c && owner_id, -EINVAL);
 
         r = begin(c);
-        return r < 0 ? r : ask(c, DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER, owner_id, false, NULL);
+        if (r < 0)
+                return r;
+        m.action = DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER;
+        m.name = (char *) owner_id;
+        m.force = force;
+        return client_call(c,
+                           FRAME_COLD,
+                           &m,
+                           &drmq__proto__cold_response__descriptor,
+                           /* on_answer= */ NULL,
+                           NULL);
 }
 
 /* Finds "CLUSTER/SHARD/NAME" at the end of a key or of a URL. */

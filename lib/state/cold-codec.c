@@ -272,6 +272,12 @@ void cold_write_lose(struct byte_writer *w, uint64_t id) {
         byte_writer_le64(w, id);
 }
 
+void cold_write_claim(struct byte_writer *w, uint64_t number, uint64_t token) {
+        write_op(w, COLD_OP_CLAIM);
+        byte_writer_uleb(w, number);
+        byte_writer_le64(w, token);
+}
+
 void cold_operation_done(struct cold_operation *op) {
         for (size_t i = 0; i < op->n_objects; i++)
                 op->objects[i] = mem_free(op->objects[i]);
@@ -339,13 +345,17 @@ int cold_operation_decode(struct byte_reader *b, struct cold_operation *op) {
                 op->n_bytes = byte_reader_uleb(b);
                 op->due_ms = read_time(b);
                 break;
+        case COLD_OP_CLAIM:
+                op->id = byte_reader_uleb(b);
+                op->token = byte_reader_le64(b);
+                break;
         default:
                 return -EBADMSG;
         }
         return byte_reader_result(b);
 }
 
-/* ---- The checkpoint section ---- */
+/* ---- The checkpoint sections ---- */
 
 bool cold_is_used(const struct state *s) {
         return s->cold.is_used;
@@ -434,4 +444,21 @@ int cold_decode(struct state *s, struct byte_reader *b) {
                 p->cold.waiting_ms = read_time(b);
         }
         return decode_objects(s, b) ?: decode_garbage(s, b);
+}
+
+bool cold_claim_is_used(const struct state *s) {
+        return s->cold.claim.number > 0;
+}
+
+void cold_claim_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, s->cold.claim.number);
+        byte_writer_le64(w, s->cold.claim.token);
+        byte_writer_le64(w, s->cold.claim.previous_token);
+}
+
+int cold_claim_decode(struct state *s, struct byte_reader *b) {
+        s->cold.claim.number = read_bounded(b, 1, INT64_MAX);
+        s->cold.claim.token = byte_reader_le64(b);
+        s->cold.claim.previous_token = byte_reader_le64(b);
+        return byte_reader_result(b);
 }

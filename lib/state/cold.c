@@ -384,8 +384,13 @@ int cold_apply(struct state *s, struct byte_reader *b) {
         if (r < 0)
                 return r;
 
-        s->cold.is_used = true;
+        /* A shard without tiered partitions logs claims too. */
+        s->cold.is_used |= op.kind != COLD_OP_CLAIM;
         switch (op.kind) {
+        case COLD_OP_CLAIM:
+                if (op.id == s->cold.claim.number + 1)
+                        s->cold.claim = (struct cold_claim){ op.id, op.token, s->cold.claim.token };
+                return 0;
         case COLD_OP_ADD:
                 return apply_add(s, &op);
         case COLD_OP_REPLACE:

@@ -8,6 +8,7 @@
  *
  *     CLUSTER/SHARD/TERM-ID.pack        an object
  *     CLUSTER/SHARD/checkpoint-INDEX    a copy of a checkpoint file
+ *     CLUSTER/SHARD/writer-...          a claim (struct cold_claim), or a record of a conflict
  *
  * CLUSTER is the id of the cluster that wrote the key, so a restored cluster still finds the old objects.
  *
@@ -49,6 +50,7 @@ enum cold_op {
         COLD_OP_ORPHAN = 6,
         COLD_OP_FORGET = 7,
         COLD_OP_LOSE = 8,
+        COLD_OP_CLAIM = 9,
 };
 
 /* With the shard's number, this makes the key of an object. */
@@ -105,11 +107,19 @@ struct partition_cold {
         size_t n_extents, n_allocated;
 };
 
+/* A shard logs a random token before each checkpoint that it uploads, and stores it in the bucket. Two copies of
+ * a cluster have the same id, but each finds tokens of the other that it has never logged. */
+struct cold_claim {
+        uint64_t number; /* counts from 1; 0: there is none */
+        uint64_t token, previous_token;
+};
+
 /* Part of struct state. */
 struct cold {
         bool is_used; /* a topic or a partition is tiered, or has been */
         struct map objects, garbage;
         int64_t erased_ms; /* the last purge or drop of a partition; 0: none */
+        struct cold_claim claim;
 
         /* Not stored. */
         uint64_t n_extents;
@@ -187,11 +197,14 @@ void cold_write_orphan(struct byte_writer *w,
 /* Removes garbage that has been deleted. */
 void cold_write_forget(struct byte_writer *w, uint64_t id);
 void cold_write_lose(struct byte_writer *w, uint64_t id);
+/* Has an effect only if @number follows that of the last claim. */
+void cold_write_claim(struct byte_writer *w, uint64_t number, uint64_t token);
 
 /* A decoded operation. Each kind sets only the fields that its cold_write_…() takes. */
 struct cold_operation {
         enum cold_op kind;
-        uint64_t id; /* of an object or a partition */
+        uint64_t id; /* of an object or a partition, or the number of a claim */
+        uint64_t token;
         uint64_t from, to;
         int64_t due_ms;
         struct cold_name name;
@@ -222,7 +235,10 @@ int cold_insert(struct state *s, struct cold_object *o);
 /* Copies @g, whose id is unused. Return: 0; -ENOMEM. */
 int cold_insert_garbage(struct state *s, const struct cold_garbage *g);
 
-/* The checkpoint section, which drmq-log(5) describes. */
+/* The checkpoint sections, which drmq-log(5) describes. */
 bool cold_is_used(const struct state *s);
 void cold_encode(const struct state *s, struct byte_writer *w);
 int cold_decode(struct state *s, struct byte_reader *b);
+bool cold_claim_is_used(const struct state *s);
+void cold_claim_encode(const struct state *s, struct byte_writer *w);
+int cold_claim_decode(struct state *s, struct byte_reader *b);

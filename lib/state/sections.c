@@ -57,6 +57,7 @@ static const struct section sections[] = {
         { 32, mirrors_are_used, mirrors_encode, mirrors_decode },
         { 33, mirror_gates_are_used, mirror_gates_encode, mirror_gates_decode },
         { 34, cold_is_used, cold_encode, cold_decode },
+        { 35, cold_claim_is_used, cold_claim_encode, cold_claim_decode },
         { 0 },
 };
 

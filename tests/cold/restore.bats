@@ -40,6 +40,7 @@ restore() { # NAME ARGUMENT...
         mkdir -p "$(data_of "$1")"
         run_timeout drmq-snapshot restore --json --data-dir "$(data_of "$1")" "${@:2}"
 }
+health_says() { curl -s --noproxy '*' "http://$TCP/health" | grep "$1" >/dev/null; }
 reports() { jq -e "$1" <<<"$output"; }
 
 @test "a cluster is restored from the bucket alone" {
@@ -129,7 +130,7 @@ reports() { jq -e "$1" <<<"$output"; }
 @test "a node that was restored from a backup leaves the running cluster's objects alone" {
         flush
         old=$(cluster_id)
-        drmq-snapshot create --to backup.tar.zst
+        drmq-snapshot create --to backup.tar.zst --bucket "$url"
         send_lines events 8001 8100
         flush
 
@@ -146,9 +147,13 @@ reports() { jq -e "$1" <<<"$output"; }
         ask original
         holds events 1 8100
 
-        # A takeover turns that around.
+        # A takeover turns that around, but loses the newer object.
         ask copy
-        drmqctl cold takeover "$old" --yes
+        run_timeout drmqctl cold takeover "$old" --yes
+        expect 1
+        says 'would lose 1 object\(s\) with .* of messages.*--from-bucket.*--force'
+        [ "$(bucket_get marker | tail -n +2)" = "$old" ]
+        drmqctl cold takeover "$old" --yes --force
         wait_until eval 'flush && ! bucket_has_text events-0'
         ask original
         send_lines events 1 1
@@ -156,9 +161,82 @@ reports() { jq -e "$1" <<<"$output"; }
         says 'belongs to another cluster'
 }
 
+@test "a backup from before the first upload cannot take the bucket over by accident" {
+        old=$(cluster_id)
+        drmq-snapshot create --to backup.tar.zst
+        flush
+        restore copy backup.tar.zst
+        start_node copy
+        run_timeout drmqctl cold takeover "$old" --yes
+        expect 1
+        says "would lose $(bucket_objects | wc -l) object"
+}
+
+@test "a copy of the data directory deletes nothing, and both copies report the conflict" {
+        flush
+        old=$(cluster_id)
+        stop_drmqd "$(name_of original)"
+        mkdir -p "$(drmqd_dir "$(name_of clone)")"
+        cp -a "$(data_of original)" "$(data_of clone)"
+        start_node original
+        send_lines events 8001 8100
+        flush
+        bucket_objects >before
+
+        start_node clone --set cold.delete_after=1s
+        drmqctl topics delete events --yes
+        wait_until eval 'bucket_keys | grep -q /1/writer-conflict'
+        run_timeout drmqctl cold flush --wait
+        expect 1
+        says "another copy of this cluster.*cold takeover $old"
+        run_timeout drmqctl cold takeover "$old" --yes
+        expect 1
+        says 'would lose 1 object'
+        wait_until eval 'bucket_keys | grep -q /0/writer-conflict'
+        stop_drmqd "$(name_of clone)"
+        bucket_objects | cmp - before
+
+        ask original
+        holds events 1 8100
+        run_timeout drmqctl cold flush --wait
+        says 'another copy of this cluster'
+        wait_until health_says 'cannot use the bucket'
+        drmqctl cold takeover "$old" --yes
+        wait_until flush
+}
+
+@test "create and rotate do not pass off an archive with cold data as complete" {
+        flush
+        run_timeout drmq-snapshot rotate backups --keep 1
+        expect 7
+        drmq-snapshot rotate backups --keep 1 --bucket "$url"
+        kept=$(echo backups/backup-*)
+        key=$(bucket_objects | tail -n 1)
+        bucket_get "$key" >object
+        bucket_delete "$key"
+        run_timeout drmq-snapshot rotate backups --keep 1 --bucket "$url"
+        expect 1
+        [ "$(echo backups/backup-*)" = "$kept" ]
+
+        stop_drmqd "$(name_of original)"
+        create() { run_timeout drmq-snapshot create --dir "$(data_of original)" --json --to "$@"; }
+        create missing.tar.zst --bucket "$url"
+        expect 1
+        says "$key is missing"
+        bucket_put "$key" object
+        create unchecked.tar.zst
+        expect 7
+        says 'not complete by itself'
+        reports ".cold_objects == $(bucket_objects | wc -l) and .missing_objects == null"
+        create checked.tar.zst --bucket "$url"
+        expect 0
+        reports '.missing_objects == 0'
+}
+
 @test "verify checks a backup's objects, or says that it has not" {
         flush
-        drmq-snapshot create --to backup.tar.zst
+        run_timeout drmq-snapshot create --to backup.tar.zst
+        expect 7
         run_timeout drmq-snapshot verify backup.tar.zst --json
         expect 7
         says 'were not checked'

@@ -3,7 +3,7 @@
 #
 # tests/golden/make-cold.sh NAME BIN: like make.sh, for cold data. The topic "events" has the messages 0 to 209. The first
 # 200 are evicted, and the first 10 are purged. The checkpoint has the catalog, and the manifest has
-# the evicted offset.
+# the evicted offset. "cold-claims" also has claims to the bucket; "cold" was made before they existed.
 #
 #     stopped.tar.gz     the directories "data" and "bucket"
 set -euo pipefail

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cold/claim.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "log/checkpoint.h"
@@ -374,7 +375,10 @@ const char *sim_cold_check_pending(struct sim_cold_check *c) {
                 uint64_t shard, index;
                 const char *name = split_key(key, &shard);
 
-                if (name && !checkpoint_name_parse(name, &index) && !is_listed(c, key)) {
+                if (name && streq(name, CLAIM_CONFLICT_NAME))
+                        return "a leader has taken its own cluster for a second writer";
+                if (name && strncmp(name, "writer-", 7) != 0 &&
+                    !checkpoint_name_parse(name, &index) && !is_listed(c, key)) {
                         (void) snprintf(c->pending, sizeof(c->pending), "%s is an orphan", key);
                         return c->pending;
                 }

@@ -10,6 +10,7 @@
  * step runs only in the term in which its chore began, and struct tiering holds all of its resources.
  */
 
+#include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/copy.h"
 #include "drmqd/core/cold/tiering.h"
 #include "log/cold-marker.h"
@@ -83,6 +84,7 @@ struct tiering_notes {
         uint64_t checkpoint_index, wanted_index; /* the last that was uploaded, and the next */
         usec_t checkpoint_usec;
         int64_t checkpoint_ms;
+        usec_t checked_usec; /* when the claims were last found in order; 0: they must be checked */
         usec_t sweep_usec, sweep_gap_usec;
         int64_t swept_erased_ms;
         uint64_t aged_index;  /* the garbage up to here has waited for a whole grace period */
@@ -116,6 +118,7 @@ struct tiering {
         struct byte_writer ops;
         struct io_bucket_error error;
         struct cold_marker marker;
+        struct claims claims;
 
         /* The copy of an upload or a rewrite. */
         struct copy copy;
@@ -142,6 +145,7 @@ struct tiering {
 
         uint64_t index; /* of the checkpoint, or the end of the store when the pass began */
         size_t n_checkpoints_kept;
+        bool is_claim_new;
         uint64_t n_checkpoint_failures;
         struct io_bucket_page page;
         size_t marker_at;
@@ -209,8 +213,12 @@ bool checkpoint_upload_begin(struct tiering *t);
 
 /* Chooses objects whose extents can be merged. Returns their number, or 0. */
 size_t merge_choose(struct tiering *t, struct cold_object *ret[static COPY_SOURCES_MAX]);
-/* Whether the store still has all messages of a live extent. */
-bool rewrite_is_local(const struct tiering *t, const struct cold_extent *e);
+/* The offset from which this replica still has the messages of a live extent; its end if it has none. */
+uint64_t extent_local_offset(const struct tiering *t, const struct cold_extent *e);
+/* Like tiering_run(), for a job that uses t->claims. */
+void run_with_claims(struct tiering *t, int (*run)(struct tiering *t), tiering_step_t then);
+/* I1 and I6, for such a job. */
+int check_sole_writer(struct tiering *t);
 /* Whether the object was declared lost, or this node has found it missing or corrupt. */
 bool object_is_bad(const struct tiering *t, const struct cold_object *o);
 /* An object may have been left in the bucket without being listed. */

@@ -3,7 +3,7 @@
  * A call serves one request, in steps. Each step is a job that uses the bucket, or a request to all other nodes.
  *
  *     status, flush, clean    ask the nodes, and merge their reports
- *     take over               rewrite the marker
+ *     take over               list what would be lost; rewrite the marker, or end a conflict between copies
  *     check                   verify the marker and write a probe; the other nodes read and rewrite it; delete it
  *
  * The probe has a new key each time, so a node that has only a copy of a directory does not pass the check.
@@ -16,7 +16,9 @@
 
 #include "base/alloc.h"
 #include "base/format.h"
+#include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/status.h"
+#include "drmqd/core/cold/takeover.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -61,6 +63,9 @@ struct call {
         char key[COLD_KEY_MAX];
         bool is_first; /* no topic of the cluster has been tiered */
         struct cold_marker marker;
+        size_t marker_at; /* the cluster whose keys are being listed */
+        struct io_bucket_page page;
+        struct takeover takeover;
 };
 
 static void call_free(struct call *c) {
@@ -72,6 +77,8 @@ static void call_free(struct call *c) {
                 message_free(c->others[i].response);
         }
         mem_free(c->others);
+        io_bucket_page_done(&c->page);
+        takeover_done(&c->takeover);
         message_free(c->message);
         mem_free(c);
 }
@@ -363,27 +370,15 @@ static bool is_named(const struct call *c, const uint8_t id[static 16]) {
         return streq(c->message->name, format_id128(text, id));
 }
 
+static bool is_own(const struct call *c, size_t marker_at) {
+        return memcmp(c->marker.ids[marker_at], c->cluster_id, sizeof(c->cluster_id)) == 0;
+}
+
 /* The objects of the clusters that the marker lists are swept, so an unrelated cluster is left out. */
 static void replace_marker(struct call *c) {
         const struct cold_marker old = c->marker;
         const size_t n_kept = descends_from(c->broker, &old) ? old.n_ids : 0;
         struct cold_marker *m = &c->marker;
-        char id[FORMAT_MAX];
-
-        if (c->error.cause == IO_BUCKET_NO_KEY && is_named(c, c->cluster_id))
-                c->error = (struct io_bucket_error){ 0 };
-        else if (has_failed(c) || memcmp(old.ids[0], c->cluster_id, sizeof(c->cluster_id)) == 0) {
-                answer_outcome(c);
-                return;
-        } else if (!is_named(c, old.ids[0])) {
-                (void) io_bucket_fail(&c->error,
-                                      IO_BUCKET_DENIED,
-                                      "the owner of %.200s is another cluster: %s",
-                                      c->bucket->url,
-                                      format_id128(id, old.ids[0]));
-                answer_outcome(c);
-                return;
-        }
 
         m->n_ids = 0;
         memcpy(m->ids[m->n_ids++], c->cluster_id, sizeof(c->cluster_id));
@@ -391,6 +386,76 @@ static void replace_marker(struct call *c) {
                 if (!cold_marker_lists(m, old.ids[i]))
                         memcpy(m->ids[m->n_ids++], old.ids[i], sizeof(old.ids[i]));
         run_job(c, job_save_marker, answer_outcome);
+}
+
+static int job_end_conflict(struct io_job *job) {
+        struct call *c = CONTAINER_OF(job, struct call, job);
+
+        return claims_reset(
+                &(struct claims){ .bucket = c->bucket,
+                                  .cluster_id = c->cluster_id,
+                                  .shard = c->takeover.conflicts[--c->takeover.n_conflicts],
+                                  .error = &c->error });
+}
+
+static void end_conflicts(struct call *c) {
+        if (has_failed(c) || c->takeover.n_conflicts == 0)
+                answer_outcome(c);
+        else
+                run_job(c, job_end_conflict, end_conflicts);
+}
+
+static void take_over(struct call *c) {
+        if ((is_own(c, 0) && c->takeover.n_conflicts == 0) ||
+            (!c->message->force && takeover_check(&c->takeover, &c->error) < 0))
+                answer_outcome(c);
+        else if (is_own(c, 0))
+                end_conflicts(c);
+        else
+                replace_marker(c);
+}
+
+static int job_list(struct io_job *job) {
+        struct call *c = CONTAINER_OF(job, struct call, job);
+        char id[FORMAT_MAX];
+
+        return io_bucket_list(c->bucket,
+                              format_id128(id, c->marker.ids[c->marker_at]),
+                              c->page.has_more ? c->page.objects[c->page.n_objects - 1].key : "",
+                              &c->page,
+                              &c->error);
+}
+
+static void on_listed(struct call *c) {
+        if (!has_failed(c) &&
+            takeover_count(&c->takeover, c->broker, &c->page, is_own(c, c->marker_at)) < 0)
+                (void) io_bucket_fail(&c->error, IO_BUCKET_LOCAL, "out of memory");
+        if (has_failed(c))
+                answer_outcome(c);
+        else if (c->page.has_more || ++c->marker_at < c->marker.n_ids)
+                run_job(c, job_list, on_listed);
+        else
+                take_over(c);
+}
+
+static void begin_takeover(struct call *c) {
+        char id[FORMAT_MAX];
+
+        if (c->error.cause == IO_BUCKET_NO_KEY && is_named(c, c->cluster_id)) {
+                c->error = (struct io_bucket_error){ 0 };
+                replace_marker(c);
+                return;
+        }
+        if (!has_failed(c) && !is_own(c, 0) && !is_named(c, c->marker.ids[0]))
+                (void) io_bucket_fail(&c->error,
+                                      IO_BUCKET_DENIED,
+                                      "the owner of %.200s is another cluster: %s",
+                                      c->bucket->url,
+                                      format_id128(id, c->marker.ids[0]));
+        if (has_failed(c))
+                answer_outcome(c);
+        else
+                run_job(c, job_list, on_listed);
 }
 
 /* ---- Reports ---- */
@@ -547,7 +612,7 @@ void handle_cold(struct request *r) {
                 (void) snprintf(c->key, sizeof(c->key), "%s", c->message->name);
                 run_job(c, job_rewrite_probe, answer_outcome);
         } else if (c->message->action == DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER)
-                run_job(c, job_load_marker, replace_marker);
+                run_job(c, job_load_marker, begin_takeover);
         else if (r->peer_node_id != 0)
                 answer_report(c);
         else

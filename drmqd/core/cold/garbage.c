@@ -13,7 +13,7 @@
 /* ---- Deleting ---- */
 
 static int delete_run(struct tiering *t) {
-        int r = tiering_check_marker(t);
+        int r = check_sole_writer(t);
 
         while (r >= 0 && t->n_done < t->n_names) {
                 char key[COLD_KEY_MAX];
@@ -73,7 +73,7 @@ bool delete_begin(struct tiering *t) {
                 notes->erase_usec = 0;
 
         if (t->n_names > 0)
-                tiering_run(t, IO_LANE_UPLOAD, delete_run, on_deleted);
+                run_with_claims(t, delete_run, on_deleted);
         else if (!is_waiting)
                 tiering_flushed(t, CHORE_DELETE);
         return t->n_names > 0;
@@ -92,7 +92,7 @@ static int list_run(struct tiering *t) {
         const char *after = t->page.has_more ? t->page.objects[t->page.n_objects - 1].key : "";
         char prefix[COLD_KEY_MAX];
 
-        if (t->marker_at == 0 && !t->page.has_more && tiering_check_marker(t) < 0)
+        if (t->marker_at == 0 && !t->page.has_more && check_sole_writer(t) < 0)
                 return IO_BUCKET_FAILED;
         return io_bucket_list(t->job.io->bucket,
                               cold_prefix(prefix, t->marker.ids[t->marker_at], t->shard->number),
@@ -172,6 +172,6 @@ bool sweep_begin(struct tiering *t) {
                 return false;
 
         t->marker_at = t->n_names = t->n_done = 0;
-        tiering_run(t, IO_LANE_UPLOAD, list_run, on_page);
+        run_with_claims(t, list_run, on_page);
         return true;
 }

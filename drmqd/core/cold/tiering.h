@@ -22,6 +22,7 @@
  *      lost range only if no replica has it.
  *  I4  Garbage is deleted only after a checkpoint that no longer lists it has been uploaded.
  *  I5  A node stages one object at a time, which bounds its memory and its disk space.
+ *  I6  Nothing is deleted, and no checkpoint is uploaded, after a second writer has been found (claim.h).
  */
 
 #include "drmqd/core/node/core.h"

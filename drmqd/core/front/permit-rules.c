@@ -729,7 +729,11 @@ void describe_cold(const struct broker *b, const void *message, char *dest, size
         if (q->action == DRMQ__PROTO__COLD_ACTION__COLD_FLUSH)
                 (void) snprintf(dest, n, "flush cold data");
         else if (q->action == DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER)
-                (void) snprintf(dest, n, "take over the bucket of cluster \"%.32s\"", q->name);
+                (void) snprintf(dest,
+                                n,
+                                "take over the bucket of cluster \"%.32s\"%s",
+                                q->name,
+                                q->force ? " by force" : "");
         else if (q->action == DRMQ__PROTO__COLD_ACTION__COLD_ACCEPT_LOSS)
                 (void) snprintf(dest, n, "declare object \"%.96s\" lost", q->name);
 }

@@ -195,8 +195,9 @@ serves_store() { # NODE
         mkdir "$(drmqd_dir cold)" "$(drmqd_dir salvaged-cold)" "$(drmqd_dir restored-cold)"
         tar -C "$(drmqd_dir cold)" -xzf "$golden/cold/stopped.tar.gz"
         drmqctl log salvage "$(drmqd_dir cold)/data" --to "$(drmqd_dir salvaged-cold)/data"
-        drmq-snapshot create --dir "$(drmqd_dir cold)/data" --to cold.tar.zst 2>notice
-        grep -q 'messages in cold storage' notice
+        run_timeout drmq-snapshot create --dir "$(drmqd_dir cold)/data" --to cold.tar.zst
+        expect 7
+        says 'not complete by itself'
         drmq-snapshot restore cold.tar.zst --data-dir "$(drmqd_dir restored-cold)/data"
         for node in cold salvaged-cold restored-cold; do
                 start_drmqd_as $node --set "cold.url=file://$(drmqd_dir cold)/bucket"
@@ -204,6 +205,25 @@ serves_store() { # NODE
                 stop_drmqd $node
                 prints "$(seq 10 209)"
         done
+}
+
+@test "a node recognizes its own claims in its bucket, and an older copy of it does not" {
+        local dir
+
+        dir=$(drmqd_dir claims)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/cold-claims/stopped.tar.gz"
+        start_drmqd_as claims --set "cold.url=file://$dir/bucket"
+        run_timeout drmqctl -b "unix:$dir/socket" cold flush --wait
+        stop_drmqd claims
+        expect 0
+
+        rm -r "$dir/data"
+        tar -C "$dir" -xzf "$golden/cold-claims/stopped.tar.gz" data
+        start_drmqd_as claims --set "cold.url=file://$dir/bucket"
+        run_timeout drmqctl -b "unix:$dir/socket" cold flush --wait
+        stop_drmqd claims
+        says 'another copy of this cluster'
 }
 
 @test "a directory with a paused balancer and a pinned leader is read" {

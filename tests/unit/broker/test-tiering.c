@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The writing side of cold data, on one node with a simulated bucket. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/route.h"
@@ -408,6 +412,173 @@ TEST(an_object_that_is_found_corrupt_before_eviction_is_uploaded_again) {
         end(&n);
 }
 
+static void on_logged(_unused_ struct waiter *w, int error) {
+        ASSERT_OK(error);
+}
+
+static void log_admin(struct node *n, struct byte_writer *w) {
+        struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
+        struct waiter waiter = {};
+
+        ASSERT_OK(proposal_take_body(p, w));
+        shard_propose(shard_of(n), p, shard_append_time_ms(shard_of(n)), &waiter, on_logged);
+        run(n, 2);
+}
+
+static void cold_call(struct node *n, Drmq__Proto__ColdAction action, const char *name) {
+        Drmq__Proto__ColdRequest q = DRMQ__PROTO__COLD_REQUEST__INIT;
+
+        q.action = action;
+        q.name = (char *) name;
+        call(n, FRAME_COLD, &q);
+}
+
+/* Uploads 20 messages as one extent, evicts those below @offset as if extents had been merged, and then deletes
+ * the object. Returns the partition. */
+static uint64_t lose_object(struct node *n, uint64_t offset, char key[static COLD_KEY_MAX]) {
+        struct io_bucket_error error;
+        struct byte_writer w = {};
+        uint64_t id;
+
+        prepare(n);
+        n->f.config.tiering.upload_usec = 5 * USEC_PER_SEC;
+        start(n);
+        id = tiered(n, "t", 1, HOUR_MS);
+        produce(n, id, 'E', 10);
+        produce(n, id, 'L', 10);
+        run(n, 20);
+        ASSERT_EQ(partition_of(n, id)->cold.n_extents, 1);
+        ASSERT_EQ(partition_of(n, id)->cold.cold_offset, 20);
+        cold_write_evict(&w, id, offset);
+        log_admin(n, &w);
+        cleaner_request(shard_of(n)->cleaner);
+        run(n, 10);
+        ASSERT_EQ(store_evicted_offset(shard_log_store(shard_of(n)->log), id), offset);
+
+        sim_bucket_on_delete(n->bucket, NULL, NULL);
+        cold_object_key(key, &partition_of(n, id)->cold.extents[0]->object->name, 1);
+        ASSERT_OK(io_bucket_delete(sim_bucket_io(n->bucket), key, &error));
+        return id;
+}
+
+static void purge(struct node *n, uint64_t id, uint64_t offset) {
+        Drmq__Proto__PurgeRequest q = DRMQ__PROTO__PURGE_REQUEST__INIT;
+
+        q.n_partition_id = q.n_offset = 1;
+        q.partition_id = &id;
+        q.offset = &offset;
+        call(n, FRAME_PURGE, &q);
+}
+
+TEST(the_local_part_of_a_lost_object_is_kept_and_then_uploaded_again) {
+        char key[COLD_KEY_MAX];
+        struct node n;
+        const uint64_t id = lose_object(&n, 10, key);
+
+        ASSERT_NOT_NULL(strstr(try_flush(&n).error, key));
+        run(&n, 10);
+        ASSERT_NOT_NULL(strstr(status_of(&n).error, "still on local disks"));
+        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 10);
+
+        cold_call(&n, DRMQ__PROTO__COLD_ACTION__COLD_ACCEPT_LOSS, key);
+        run(&n, 20);
+        flush(&n);
+        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 20);
+        purge(&n, id, 10);
+        run(&n, 20);
+        assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(a_purge_of_a_lost_object_keeps_the_messages_that_are_still_local) {
+        char key[COLD_KEY_MAX];
+        struct node n;
+        const uint64_t id = lose_object(&n, 10, key);
+
+        purge(&n, id, 5);
+        cold_call(&n, DRMQ__PROTO__COLD_ACTION__COLD_ACCEPT_LOSS, key);
+        run(&n, 20);
+        flush(&n);
+        ASSERT_TRUE(bucket_has(&n, 'L'));
+        purge(&n, id, 10);
+        run(&n, 20);
+        assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(garbage_that_was_dated_by_a_clock_that_ran_ahead_is_deleted) {
+        struct node n;
+        uint64_t id;
+        int64_t now_ms;
+
+        prepare(&n);
+        n.f.config.tiering.grace_usec = 60 * USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'A', 10);
+        flush(&n);
+        produce(&n, id, 'B', 10);
+        flush(&n);
+
+        now_ms = io_wall_ms(sim_disk_io(n.f.disk));
+        sim_disk_set_wall_ms(n.f.disk, now_ms + (int64_t) (10000 * HOUR_MS));
+        set(&n, "t", POLICY_RETENTION_BYTES, 5 * VALUE_BYTES);
+        for (unsigned i = 0; status_of(&n).n_garbage == 0; i++) {
+                ASSERT_LT(i, 600);
+                run(&n, 1);
+        }
+        sim_disk_set_wall_ms(n.f.disk, now_ms + (int64_t) HOUR_MS);
+        run(&n, 50);
+        ASSERT_TRUE(bucket_has(&n, 'A'));
+        run(&n, 80);
+        ASSERT_FALSE(bucket_has(&n, 'A'));
+        ASSERT_EQ(status_of(&n).n_garbage, 0);
+        end(&n);
+}
+
+/* Stores a claim as a copy of the cluster would. */
+static void claim_as_copy(struct node *n, uint64_t number) {
+        char prefix[COLD_KEY_MAX], key[IO_BUCKET_KEY_MAX];
+        struct io_bucket_error error;
+
+        (void) snprintf(key,
+                        sizeof(key),
+                        "%swriter-%020" PRIu64 "-%020u",
+                        cold_prefix(prefix, datadir_identity(n->f.broker->datadir)->cluster_id, 1),
+                        number,
+                        7u);
+        ASSERT_OK(io_bucket_put_bytes(sim_bucket_io(n->bucket), key, "\n", 1, &error));
+}
+
+TEST(a_second_writer_stops_deletions_until_a_takeover) {
+        /* The copy has made the same number of claims as this cluster, or more. */
+        for (unsigned lead = 0; lead < 3; lead++) {
+                struct node n;
+                uint64_t id;
+
+                begin(&n);
+                id = tiered(&n, "t", 1, HOUR_MS);
+                produce(&n, id, 'P', 10);
+                flush(&n);
+                cut_power(&n);
+                flush(&n);
+                ASSERT_EQ(count_keys(&n, "/1/writer-"), 1);
+
+                claim_as_copy(&n, shard_of(&n)->state->cold.claim.number + lead);
+                run(&n, 10); /* an idle shard notices it */
+                ASSERT_NOT_NULL(strstr(status_of(&n).error, "another copy of this cluster"));
+                ASSERT_EQ(count_keys(&n, CLAIM_CONFLICT_NAME), 1);
+                purge(&n, id, 10);
+                run(&n, 30);
+                ASSERT_TRUE(bucket_has(&n, 'P'));
+
+                cold_call(&n, DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER, "");
+                flush(&n);
+                ASSERT_FALSE(bucket_has(&n, 'P'));
+                end(&n);
+        }
+}
+
 TEST(switching_tiering_off_keeps_cold_messages_from_the_limit_of_the_log) {
         uint64_t id, plain;
         struct node n;
@@ -483,6 +654,7 @@ TEST(faults_and_power_cuts_lose_nothing_and_leave_no_orphans) {
                 ;
         flush(&n);
         run(&n, 15);
+        ASSERT_EQ(count_keys(&n, CLAIM_CONFLICT_NAME), 0);
         ASSERT_EQ(count_keys(&n, ".pack"), status_of(&n).n_objects);
         for (unsigned i = 0; i < 3; i++)
                 assert_evicted(&n, id + i, 100);

@@ -52,7 +52,7 @@ static struct cold_object *object_new(uint64_t partition_id, uint64_t first, uin
 static void write_random(const struct partition *p, struct byte_writer *w) {
         const struct cold_extent *e =
                 p->cold.n_extents > 0 ? p->cold.extents[below(p->cold.n_extents)] : NULL;
-        const uint64_t id = e ? e->object->name.id : 1, kind = below(10);
+        const uint64_t id = e ? e->object->name.id : 1, kind = below(11);
         const uint64_t from = partition_upload_offset(p) + (below(4) == 0);
         _cleanup_(mem_freep) struct cold_object *o = NULL;
 
@@ -71,6 +71,8 @@ static void write_random(const struct partition *p, struct byte_writer *w) {
                         w, &(struct cold_name){ .id = below(2) ? id : below(200) }, 1, 5000);
         else if (kind == 8)
                 cold_write_forget(w, below(200));
+        else if (kind == 9)
+                cold_write_claim(w, below(4), below(1000));
         else
                 policy_write_purge(w, p->id, p->first_offset + below(3));
 }
