@@ -192,7 +192,8 @@ part_read() {
 }
 
 # spread NAME TOPICS [OPTION]...: sends to the topics in turn, ten messages at a time, flushes them if they have options,
-# and reads them back. Sets $n_uploads and $n_reads to the requests that this took, and $peak_mb.
+# and reads them back, a thousand topics at a time. Sets $n_uploads and $n_reads to the requests that this took, and
+# $peak_mb.
 spread() {
         local name=$1 n_topics=$2 names
 
@@ -207,7 +208,8 @@ spread() {
         }' | drmq-send --json topic-1 --timeout 300s
         [ $# -eq 2 ] || flush
         n_uploads=$(($(wc -l <"$requests") - 1))
-        [ "$(drmq-recv "${names[@]}" -e -f '\n' --timeout 300s | wc -l)" -eq "$messages" ] || die "messages are missing"
+        [ "$(xargs -n 1000 drmq-recv -e -f '\n' --timeout 300s <<<"${names[*]}" | wc -l)" -eq "$messages" ] ||
+                die "messages are missing"
         n_reads=$(($(wc -l <"$requests") - 1 - n_uploads))
         peak_mb=$(peak_megabytes)
         kill_node TERM
