@@ -126,7 +126,10 @@ static int check_health(struct http_request *q, drmq_client *c) {
         size_t n;
         const int r = drmq_shards(c, &shards, &n, NULL);
 
-        /* A gateway without a login of its own learns only that a broker responds. */
+        /* A gateway without a login of its own is denied. The denial says if a shard of that node has
+         * no leader, but the other shards remain unchecked. */
+        if (r == -EPERM && strstr(drmq_client_error(c), " has no leader"))
+                return http_fail(q, 503, "A shard has no leader.");
         if (r == -EPERM)
                 return http_reply_json(
                         q, 200, json_pack("{ss sb}", "status", "ok", "leaders_checked", false));

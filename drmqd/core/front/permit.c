@@ -11,6 +11,7 @@
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/report/health.h"
 
 /* Never returns NULL. */
 static const struct request_type *permit_row(uint16_t type) {
@@ -214,6 +215,15 @@ static bool needs_message(const struct check *k, const struct request_type *row)
         return row->describe || (k->grants.role != ROLE_ADMIN && row->check);
 }
 
+/* /health tells this to anyone. A gateway that has no login needs it for its own health check. */
+static void add_lack_of_leader(const struct broker *b, char text[static PERMIT_TEXT_MAX]) {
+        char why[BROKER_PROBLEM_MAX];
+        const size_t n = strlen(text);
+
+        if (broker_condition(b, why, sizeof(why)) == BROKER_NO_QUORUM)
+                (void) snprintf(text + n, PERMIT_TEXT_MAX - n, ". Also, %.64s", why);
+}
+
 bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         const struct request_type *row = permit_row(r->type);
         _cleanup_(message_freep) void *message = NULL;
@@ -252,6 +262,8 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         if (k.error == DRMQ_ERROR_UNKNOWN_PARTITION && r->awaited & AWAITED_IN_VAIN)
                 k.error = DRMQ_ERROR_NOT_LEADER;
         explain(&k, row, text);
+        if (r->type == FRAME_SHARDS)
+                add_lack_of_leader(r->broker, text);
         request_fail_of(r, k.shard, k.error, "%s", text);
         return false;
 }
