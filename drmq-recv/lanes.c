@@ -8,6 +8,7 @@
 #include "base/logging.h"
 #include "base/map.h"
 #include "cli/connect.h"
+#include "drmq-recv/last.h"
 
 #define PENDING_RETRY_USEC (100 * USEC_PER_MSEC)
 
@@ -90,6 +91,14 @@ static int lane_start(struct lanes *ls, struct lane *l) {
                                           ls->from_value);
                 if (r < 0)
                         return r;
+                if (ls->from == DRMQ_FROM_LAST)
+                        last_seek(ls->client,
+                                  ls->consumer,
+                                  l->partition.topic,
+                                  &l->partition.partition,
+                                  1,
+                                  (uint64_t) ls->from_value,
+                                  ls->timeout_usec);
                 l->next = l->done = lane_position(ls, l);
         }
         l->is_started = true;

@@ -5,7 +5,11 @@
 
 #include "drmq-recv/last.h"
 
+#include <inttypes.h>
+#include <string.h>
+
 #include "base/alloc.h"
+#include "base/logging.h"
 #include "base/time.h"
 
 #define POLL_MESSAGES_MAX 4096u
@@ -90,13 +94,20 @@ static int search_run(struct search *s, drmq_consumer *k, uint64_t n) {
         return r;
 }
 
-int last_seek(drmq_client *c,
-              drmq_consumer *k,
-              const char *topic,
-              const uint32_t *partitions,
-              size_t n_partitions,
-              uint64_t n,
-              usec_t timeout_usec) {
+static bool is_among(uint32_t partition, const uint32_t *partitions, size_t n) {
+        for (size_t i = 0; i < n; i++)
+                if (partitions[i] == partition)
+                        return true;
+        return n == 0;
+}
+
+static int seek(drmq_client *c,
+                drmq_consumer *k,
+                const char *topic,
+                const uint32_t *partitions,
+                size_t n_partitions,
+                uint64_t n,
+                usec_t timeout_usec) {
         const struct drmq_offset_info *begins;
         struct search s = { .topic = topic, .timeout_usec = timeout_usec };
         bool is_needed = false;
@@ -112,8 +123,9 @@ int last_seek(drmq_client *c,
                 struct range *g = s.ranges + i;
 
                 g->begin = begins[i].offset;
-                g->is_open =
-                        drmq_consumer_position(k, topic, i, &g->first) >= 0 && g->first > g->begin;
+                g->is_open = is_among(i, partitions, n_partitions) &&
+                             drmq_consumer_position(k, topic, i, &g->first) >= 0 &&
+                             g->first > g->begin;
                 g->end = g->first + n;
                 is_needed = is_needed || g->is_open;
         }
@@ -126,4 +138,96 @@ int last_seek(drmq_client *c,
         drmq_consumer_free(s.consumer);
         mem_free(s.ranges);
         return r;
+}
+
+/* If the search fails, the last offsets are read instead, which reports any lasting error. */
+static void warn_of_failure(int r, const char *topic, uint64_t n) {
+        if (r < 0 && r != -ENOENT && r != -ECANCELED)
+                log_warning(
+                        "Cannot count the last messages of %s, so there may be fewer than %" PRIu64
+                        ": %s",
+                        topic,
+                        n,
+                        strerror(-r));
+}
+
+void last_seek(drmq_client *c,
+               drmq_consumer *k,
+               const char *topic,
+               const uint32_t *partitions,
+               size_t n_partitions,
+               uint64_t n,
+               usec_t timeout_usec) {
+        if (n > 0)
+                warn_of_failure(
+                        seek(c, k, topic, partitions, n_partitions, n, timeout_usec), topic, n);
+}
+
+/* Returns 1 if one start suits all partitions, and 0 if none does. @k starts *value offsets from the end. */
+static int find_common_start(drmq_client *c,
+                             drmq_consumer *k,
+                             const char *topic,
+                             usec_t timeout_usec,
+                             enum drmq_from *from,
+                             int64_t *value) {
+        _cleanup_(mem_freep) struct range *ranges = NULL;
+        const struct drmq_offset_info *begins;
+        uint64_t extra = 0;
+        size_t n;
+        int r;
+
+        r = drmq_topic_offsets(c, topic, DRMQ_FROM_BEGINNING, 0, &begins, &n);
+        if (r < 0)
+                return r;
+        /* Each one covers the further offsets that its partition needs. */
+        ranges = new0(struct range, n + 1);
+        if (!ranges)
+                return -ENOMEM;
+        for (uint32_t i = 0; r >= 0 && i < n; i++) {
+                ranges[i].begin = begins[i].offset;
+                r = drmq_consumer_position(k, topic, i, &ranges[i].end);
+        }
+        if (r >= 0)
+                r = seek(c, k, topic, NULL, 0, (uint64_t) *value, timeout_usec);
+        for (uint32_t i = 0; r >= 0 && i < n; i++) {
+                r = drmq_consumer_position(k, topic, i, &ranges[i].first);
+                extra = MAX(extra, ranges[i].end - MIN(ranges[i].first, ranges[i].end));
+        }
+        if (r < 0)
+                return r;
+
+        for (const struct range *g = ranges; g < ranges + n; g++)
+                if (g->first > g->begin && g->first + extra > g->end)
+                        return 0;
+        *from = n == 1 ? DRMQ_FROM_OFFSET : DRMQ_FROM_LAST;
+        *value = n == 1 ? (int64_t) ranges->first : *value + (int64_t) extra;
+        return 1;
+}
+
+void last_for_leases(drmq_client *c,
+                     const char *topic,
+                     usec_t timeout_usec,
+                     enum drmq_from *from,
+                     int64_t *value) {
+        drmq_consumer *k = NULL;
+        int r;
+
+        if (*from != DRMQ_FROM_LAST || *value == 0)
+                return;
+        r = drmq_consumer_new(c, &k);
+        if (r >= 0)
+                r = drmq_consumer_set_wait_for_topic(k, false);
+        if (r >= 0)
+                r = drmq_consumer_subscribe(k, topic, NULL, 0, *from, *value);
+        if (r >= 0)
+                r = find_common_start(c, k, topic, timeout_usec, from, value);
+        drmq_consumer_free(k);
+        warn_of_failure(r, topic, (uint64_t) *value);
+        if (r == 0)
+                log_warning("If the group is new, it gets fewer than %" PRIi64
+                            " messages from some partitions of %s, "
+                            "where transaction markers or removed messages take up offsets. "
+                            "Give --from a time instead.",
+                            *value,
+                            topic);
 }

@@ -6,11 +6,19 @@
 
 /* For --from -N. @k has just subscribed to @topic with DRMQ_FROM_LAST, which counts offsets, but markers and
  * aborted, expired or compacted messages take up offsets too. This moves @k back until @n messages follow.
- * @partitions: as in the subscription. Returns 0, or a negative errno. */
-int last_seek(drmq_client *c,
-              drmq_consumer *k,
-              const char *topic,
-              const uint32_t *partitions,
-              size_t n_partitions,
-              uint64_t n,
-              usec_t timeout_usec);
+ * @partitions: all if there are none. A failure is logged as a warning. */
+void last_seek(drmq_client *c,
+               drmq_consumer *k,
+               const char *topic,
+               const uint32_t *partitions,
+               size_t n_partitions,
+               uint64_t n,
+               usec_t timeout_usec);
+
+/* A group with leases takes one start for all partitions. If that is DRMQ_FROM_LAST, this changes it so that it
+ * counts messages, or logs a warning if that is not possible. */
+void last_for_leases(drmq_client *c,
+                     const char *topic,
+                     usec_t timeout_usec,
+                     enum drmq_from *from,
+                     int64_t *value);

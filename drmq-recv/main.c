@@ -814,25 +814,6 @@ static int look_at(const char *topic) {
         return arg_exit_at_end ? note_log_ends(topic, info) : 0;
 }
 
-/* If the search fails, the last offsets are read instead, which reports any lasting error. */
-static void seek_last(drmq_consumer *k, const char *topic) {
-        const int r = last_seek(client,
-                                k,
-                                topic,
-                                arg_partitions,
-                                arg_n_partitions,
-                                (uint64_t) arg_from_value,
-                                arg_timeout_usec);
-
-        if (r < 0 && r != -ENOENT && r != -ECANCELED)
-                log_warning(
-                        "Cannot count the last messages of %s, so there may be fewer than %" PRIi64
-                        ": %s",
-                        topic,
-                        arg_from_value,
-                        strerror(-r));
-}
-
 static int subscribe(drmq_consumer *k) {
         enum drmq_from from = arg_group && !arg_has_from ? DRMQ_FROM_POSITION : arg_from;
         int r;
@@ -845,8 +826,14 @@ static int subscribe(drmq_consumer *k) {
                         k, arg_topics[i], arg_partitions, arg_n_partitions, from, arg_from_value);
                 if (r < 0)
                         return connect_error(client, r, "Cannot receive from %s", arg_topics[i]);
-                if (from == DRMQ_FROM_LAST && arg_from_value > 0)
-                        seek_last(k, arg_topics[i]);
+                if (from == DRMQ_FROM_LAST)
+                        last_seek(client,
+                                  k,
+                                  arg_topics[i],
+                                  arg_partitions,
+                                  arg_n_partitions,
+                                  (uint64_t) arg_from_value,
+                                  arg_timeout_usec);
         }
         return 0;
 }
@@ -870,6 +857,11 @@ static int configure(drmq_consumer *k) {
 }
 
 static int run_directory(void) {
+        if (arg_from == DRMQ_FROM_LAST && arg_from_value > 0)
+                log_notice(
+                        "With --dir, --from -%" PRIi64
+                        " counts offsets, which transaction markers and removed messages also take up",
+                        arg_from_value);
         return directory_run(&(struct directory_config){
                 .output = &arg_config,
                 .dir = arg_dir,

@@ -11,6 +11,7 @@
 #include "base/parse.h"
 #include "cli/connect.h"
 #include "cli/interrupt.h"
+#include "drmq-recv/last.h"
 
 /* How often it looks for topics that are still to come; less often where that takes its time, up to a
  * point: one that took long may have been held up by an outage that is over. */
@@ -218,6 +219,8 @@ static int prepare_target(struct subscription *s, const char *source) {
 static int subscribe(struct subscription *s, const char *name, bool is_named) {
         /* What comes later is new as a whole. */
         bool is_new = s->has_looked && s->config->from != DRMQ_FROM_TIME;
+        enum drmq_from from = is_new ? DRMQ_FROM_BEGINNING : s->config->from;
+        int64_t value = is_new ? 0 : s->config->from_value;
         struct subscribed *t;
         int r;
 
@@ -226,7 +229,7 @@ static int subscribe(struct subscription *s, const char *name, bool is_named) {
                 if (r <= 0)
                         return r;
         }
-        if (s->config->from == DRMQ_FROM_OFFSET && !is_new) {
+        if (from == DRMQ_FROM_OFFSET) {
                 const struct drmq_topic_info *info;
 
                 r = drmq_topic_describe(s->client, name, &info);
@@ -237,10 +240,8 @@ static int subscribe(struct subscription *s, const char *name, bool is_named) {
                                 name,
                                 info->n_partitions);
         }
-        r = drmq_member_subscribe_start(s->member,
-                                        name,
-                                        is_new ? DRMQ_FROM_BEGINNING : s->config->from,
-                                        is_new ? 0 : s->config->from_value);
+        last_for_leases(s->client, name, s->config->timeout_usec, &from, &value);
+        r = drmq_member_subscribe_start(s->member, name, from, value);
         if (r < 0 && r != -EEXIST)
                 return failed(s, r, "receive from", name);
 

@@ -102,6 +102,21 @@ teardown() { end_transaction KILL; }
         [ "$(all_of "$topic" --from -1)" = two ]
         [ "$(all_of "$topic" --from -3 | xargs)" = 'h one two' ]
         [ "$(all_of "$topic" --from -11 | wc -l)" = 10 ]
+        [ "$(all_of "$topic" --from -3 -g "$topic-leases" | xargs)" = 'h one two' ]
+        [ "$(all_of "$topic" --from -3 -g "$topic-ordered" --ordered | xargs)" = 'h one two' ]
+}
+
+@test "--from -N counts the messages of each partition in a group, or says that it cannot" {
+        drmqctl topics create gaps --partitions 2 --cleanup compact
+        printf '%s\n' a:1 b:2 c:0 c:3 | drmq-send gaps -K : --partition 0
+        printf '%s\n' d:4 e:5 f:0 f:6 | drmq-send gaps -K : --partition 1
+        drmqctl clean --wait
+        [ "$(all_of gaps --from -2 -g "$topic-equal" 2>&1 | sort | xargs)" = '2 3 5 6' ]
+
+        printf '%s\n' g:7 h:8 | drmq-send gaps -K : --partition 1
+        [ "$(all_of gaps --from -2 -g "$topic-ordered" --ordered | sort | xargs)" = '2 3 7 8' ]
+        run -0 all_of gaps --from -2 -g "$topic-unequal"
+        [[ $output == *'fewer than 2 messages from some partitions'* ]]
 }
 
 @test "groups commit past markers and aborted messages, so that their lag reaches 0" {
