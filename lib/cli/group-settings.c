@@ -76,13 +76,17 @@ static int parse_lease(const struct options *o, const char *value, uint32_t *ret
 
 static int parse_backoff(const struct options *o, const char *value, struct drmq_group_setting *s) {
         const char *colon = strchr(value, ':');
+        const char *second = colon ? colon + 1 + strspn(colon + 1, " ") : NULL;
         _cleanup_(mem_freep) char *first = NULL;
+        size_t n_first = strcspn(value, ":");
         usec_t min, max = 0;
 
-        first = mem_strndup(value, colon ? (size_t) (colon - value) : strlen(value));
+        while (n_first > 0 && value[n_first - 1] == ' ')
+                n_first--;
+        first = mem_strndup(value, n_first);
         if (!first)
                 return log_oom();
-        if (parse_duration(first, &min) < 0 || (colon && parse_duration(colon + 1, &max) < 0) ||
+        if (parse_duration(first, &min) < 0 || (colon && parse_duration(second, &max) < 0) ||
             min == 0)
                 return options_error(
                         o, "Option --backoff: '%s' is not MIN[:MAX], such as 1s or 1s:5min", value);
@@ -91,7 +95,7 @@ static int parse_backoff(const struct options *o, const char *value, struct drmq
                         o, "Option --backoff: '%s' is not between 1ms and a day", value);
         options_check_unit(o, first, /* min_usec= */ 100 * USEC_PER_SEC);
         if (colon)
-                options_check_unit(o, colon + 1, OPTIONS_UNITLESS_USEC);
+                options_check_unit(o, second, OPTIONS_UNITLESS_USEC);
         else
                 max = MAX(min, BACKOFF_MAX_DEFAULT_USEC);
         if (max < min)

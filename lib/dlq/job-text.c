@@ -17,7 +17,7 @@ int job_state_parse(const char *text, enum drmq_job_state *ret) {
         };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
-                if (streq(text, names[i])) {
+                if (strcasecmp(text, names[i]) == 0) {
                         *ret = (enum drmq_job_state) i;
                         return 0;
                 }

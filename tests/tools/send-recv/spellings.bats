@@ -38,6 +38,12 @@ setup() {
         drmq-recv later -e --json | jq -e '.deliver_at_ms % 86400000 == 9 * 3600000'
 }
 
+@test "a back-off may have spaces, and a job's state capitals" {
+        drmq-send spaced --delay 1h message
+        drmq-recv spaced -g spaced --backoff '2s : 5 min' -e
+        [ "$(drmqctl jobs list spaced spaced --state Delayed | wc -l)" = 1 ]
+}
+
 @test "a worker file may have comments and quotes, which stay in its command" {
         drmq-send jobs one
         printf '%s\n' 'topic="jobs" # the queue' "group='g'" 'parallelism=4  # four' 'command=cat; echo " # kept"' >w.conf
