@@ -46,6 +46,8 @@ static void check_node(struct problems *p, const json_t *node) {
                 add(p, "node %lld has corrupt data", id);
         else if (streq(state, "draining") || streq(state, "leaving"))
                 add(p, "node %lld is %s", id, state);
+        else if (live_string(details, "security_problem")[0])
+                add(p, "node %lld reports that %s", id, live_string(details, "security_problem"));
 }
 
 static void check_replicas(struct problems *p, const json_t *shard) {

@@ -252,6 +252,7 @@ static int read_status(struct live_probe *p, struct live_report *report) {
         set_number(report->status, "log_bytes", log_bytes);
         set_flag(report->status, "short_of_space", is_short_of_space);
         set_flag(report->status, "damaged", is_damaged);
+        set_string(report->status, "security_problem", info->security_problem);
         return check_node(p, info->node_id, report);
 }
 

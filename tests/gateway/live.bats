@@ -4,6 +4,7 @@
 # The live feed, the files of the dashboard, and the routes for its figures, without a browser.
 
 load gateway
+load ../lib/tls
 
 setup_file() {
         cluster_setup
@@ -29,6 +30,7 @@ teardown() {
         exec 7>&-
         for pid in "${pids[@]}"; do timeout 30 tail -s 0.02 --pid="$pid" -f /dev/null; done
         stop_gateway other
+        [ ! -e "$(drmqd_dir secure)/pid" ] || { stop_drmqd secure && rm -f "$(drmqd_dir secure)/pid"; }
 }
 
 # watch NAME [MODE]: writes the feed to the file NAME.
@@ -59,6 +61,18 @@ group_is() { http GET "/consumer-groups/$1" && replies 200 "$2" 2>/dev/null; }
         problem 403 origin
         watch large large
         wait_until grep -qx 'closed 1009' large
+}
+
+@test "a rejected TLS certificate makes the health degraded" {
+        tls_setup
+        # shellcheck disable=SC2154 # set by lib/tls
+        start_drmqd_as secure "${tls_options[@]}"
+        DRMQ_BROKERS=unix:$(drmqd_dir secure)/socket start_gateway_as other
+        watch feed
+        wait_until has_health feed '^The only node is up'
+        tls_certificate node DNS:localhost ca -1
+        run -78 drmqd --reload "$(cat "$(drmqd_dir secure)/pid")"
+        wait_until has_health feed '^Node 1 reports that the new TLS certificate files were rejected'
 }
 
 @test "one collector serves all viewers, finds all nodes from one address, and stops with the last viewer" {

@@ -3,6 +3,7 @@ import { useEffect, useLayoutEffect, useRef } from "react";
 import { ConnectionBanner } from "./components/ConnectionBanner";
 import { Empty } from "./components/Empty";
 import { OpenAccessBanner } from "./components/OpenAccessBanner";
+import { QuorumBanner } from "./components/QuorumBanner";
 import { ReadOnlyBanner } from "./components/ReadOnlyBanner";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
@@ -89,6 +90,7 @@ export function App() {
         <ConnectionBanner />
         <OpenAccessBanner />
         <ReadOnlyBanner />
+        {page !== "" && page !== "cluster" && <QuorumBanner />}
         {pageFor(page, name, tab)}
       </main>
     </div>

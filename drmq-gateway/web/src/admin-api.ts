@@ -174,7 +174,12 @@ export interface Mirror {
   lag: number | null;
   lag_ms: number | null;
   report_age_ms: number | null;
+  /** drmq-mirror has ended since that report. */
+  exited: boolean;
 }
+
+/** Says why a topic is not being copied. */
+export const mirrorProblem = (m: Mirror) => m.problem ?? (m.exited && m.state === "mirroring" ? "drmq-mirror has exited" : null);
 
 export const listMirrors = list<Mirror>("mirrors", "mirrors");
 export const promoteMirror = (topic: string, force: boolean) =>
@@ -194,6 +199,7 @@ export interface Cold extends ColdBytes {
   objects: number;
   upload_lag_ms: number;
   failure: string | null;
+  shards: { leader: number | null }[];
   topics: (ColdBytes & { topic: string })[];
 }
 

@@ -97,6 +97,7 @@ export interface TopicRow {
 }
 
 export interface Usage extends TopicRow, Settings {
+  local_retention_ms: number | null;
   partitions: { live_messages: number | null; live_bytes: number | null; pinned_state: string | null; pinned_by: string | null; pinned_offset: number | null }[];
 }
 

@@ -29,7 +29,14 @@ await scenario("access", async (page) => {
 
   // Input of more than 16 MiB is streamed as a transaction, which stays open for as long as the pipe.
   background("{ yes $(printf %01000d 0) | head -n 20000; tail -f /dev/null; } | drmq-send orders --atomic --transaction-timeout 10min");
-  await go("transactions");
+  // The test does not wait a minute for it to grow old.
+  await page.route("**/transactions", async (route) => {
+    const { transactions } = await (await fetch(route.request().url())).json();
+    await route.fulfill({ json: { transactions: transactions.map((t) => ({ ...t, age_ms: t.age_ms + 120_000 })) } });
+  });
+  await go("");
+  await region(page, "Needs attention").getByRole("link", { name: /transaction open for 2 min/ }).click();
+  await page.unrouteAll({ behavior: "wait" });
   await shows(region(page, "Open transactions"), /ongoing.*1 partition/s);
   await fitsPhone(page, "transactions");
   await button(page, "Abort").click();
@@ -44,4 +51,6 @@ await scenario("access", async (page) => {
   await go("access");
   await shows(entry(page, "anna"), /1 rule/);
   assert.ok(await button(page, "Change").isDisabled());
+  await go("");
+  await shows(region(page, "Needs attention"), /nothing is stuck/);
 });

@@ -55,6 +55,12 @@ await scenario("groups", async (page) => {
   await shows(attention, /slow is falling behind: \d+ messages waiting in flood/);
   await fitsPhone(page, "overview");
 
+  // Of the group's topics, the page opens one that has dead letters.
+  await shell("drmqctl topics create another; drmq-recv another -g workers -e");
+  await page.goto(`${process.env.url}/#/groups/workers/dead-letters`);
+  await shows(letters, /1 waiting/);
+  await page.goBack();
+
   await attention.getByRole("link", { name: /dead letter/ }).click();
   await shows(letters, /1 waiting.*no such <b>customer<\/b>\s+poison/s);
   await letters.locator("summary").click();

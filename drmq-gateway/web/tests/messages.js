@@ -24,14 +24,18 @@ async function run(page) {
     await page.getByLabel("Search for").fill(term);
     await button(page, "Search").click();
   }
+  async function save(action) {
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, action).click()]);
+    return (await readFile(await download.path(), "utf8")).trim().split("\n").map((line) => JSON.parse(line));
+  }
 
   await lists(down(11, 12));
   await messages.locator("summary").first().click();
   await button(page, "Copy value").click();
   await eventually(async () => assert.equal(await page.evaluate("navigator.clipboard.readText().then((text) => text.length)"), 900_002));
-  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
-  const saved = (await readFile(await download.path(), "utf8")).trim().split("\n");
-  assert.deepEqual(saved.map((line) => JSON.parse(line)).map((m) => [m.offset, m.value.length]), down(11, 12).reverse().map((offset) => [offset, 900_002]));
+  for (const action of ["Export page", "Export all"]) {
+    assert.deepEqual((await save(action)).map((m) => [m.offset, m.value.length]), down(11, 12).reverse().map((offset) => [offset, 900_002]));
+  }
 
   await page.goto(`${process.env.url}/#/topics/prices`);
   await lists([20_059, ...down(59, 49)]);
@@ -42,6 +46,13 @@ async function run(page) {
   await lists([20_059, ...down(59, 49)]);
 
   await page.goto(`${process.env.url}/#/topics/orders`);
+  await shows(messages, /A Needle/);
+  const all = await save("Export all");
+  assert.equal(all.length, 30_001);
+  for (const partition of [0, 1, 2]) assert.ok(all.filter((m) => m.partition === partition).every((m, i) => m.offset === i));
+  await search("Text", "99}");
+  assert.equal((await save("Export all")).length, 300);
+  await shows(messages, /Saved 300 messages/);
   await search("Text", "needle");
   await shows(messages, /Finished: 1 found in 30,001 messages.*vip\s+A Needle/s);
   await search("Key", "customer-7");
@@ -50,6 +61,8 @@ async function run(page) {
   await search("Header", "trace: a b");
   await shows(messages, /Stopped: 1 found in [\d,]+ messages.*A Needle/s);
   await messages.locator("summary").click();
+  await save("Export all");
+  await shows(messages, /reached its limit, and has only the newest 1 message/);
   await fitsPhone(page, "search");
   await button(page, "Search further").click();
   await shows(messages, /: 0 found/);
@@ -60,6 +73,10 @@ async function run(page) {
   await shows(messages, /Stopped: 0 found/);
   await button(page, "Search further").click();
   await shows(messages, /Stopped: 50 found/);
+  await page.route("**/messages?*", () => {}, { times: 1 });
+  await button(page, "Export all").click();
+  await button(page, "Cancel export").click();
+  await button(page, "Cancel export").waitFor({ state: "detached" });
 
   // The form takes whole seconds, in the browser's time zone.
   const time = Math.ceil(Date.now() / 1000) * 1000;

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// A mirrored topic whose mirror has exited, and a topic with cold data.
+// A mirrored topic whose mirror has exited, a topic with cold data, and what the overview says about them.
 import assert from "node:assert/strict";
 import { act, button, entry, fitsPhone, region, scenario, shell, shows } from "./browser.js";
 
-await scenario("mirrors", async (page) => {
+await scenario("", async (page) => {
   const dialog = page.getByRole("dialog");
+  const attention = region(page, "Needs attention");
 
-  await shows(entry(page, "orders"), /From .*lag 0/s);
+  await attention.getByRole("link", { name: /orders is not being mirrored/ }).click();
+  await shows(entry(page, "orders"), /interrupted.*From .*lag 0/s);
   await fitsPhone(page, "mirrors");
   await button(page, "Promote").click();
   await dialog.getByLabel("to confirm").fill("orders");
@@ -23,4 +25,14 @@ await scenario("mirrors", async (page) => {
   await shows(page.getByRole("group", { name: "Cold" }), /in 1 object/);
   await fitsPhone(page, "cold");
   assert.equal(await shell("drmq-recv orders -e | xargs"), "1 2 3 4 5 6 7 8 9 10 11");
+  await page.goto(`${process.env.url}/#/topics/orders/settings`);
+  await shows(region(page, "Retention"), /Cold storage\s+After 1 d/);
+
+  await page.getByRole("link", { name: "Overview" }).click();
+  await shows(attention, /nothing is stuck/);
+  await shell("mv bucket away; touch bucket; drmq-send orders 12; drmqctl cold flush");
+  await shows(attention, /Cold storage is failing: \S/);
+  await shell("drmqctl schedules add large orders --every 1s --value $(printf %02000d 0); drmqctl topics alter orders --max-message-bytes 1K");
+  await shows(attention, /large cannot fire: \S/);
+  await fitsPhone(page, "attention");
 });

@@ -11,8 +11,12 @@ await scenario("", async (page) => {
 
   await shows(main, /Log in to DRMQ/);
   await asBoss('drmqctl -b "$(cluster_address 3)" topics list');
+  await eventually(async () => assert.equal(await status("GET", "health"), 200));
   await shell("cluster_kill 1; cluster_kill 2");
   await eventually(async () => assert.match(await asBoss('drmqctl -b "$(cluster_address 3)" metrics'), /^drmq_no_quorum_seconds\{shard="0"\} [\d.]*[1-9]/m));
+  // The gateway has no login of its own.
+  await eventually(async () => assert.match(await (await fetch(`${process.env.url}/health`)).text(), /has no leader/));
+  assert.equal(await status("GET", "health"), 503);
   await logIn(page, "boss", "wrong");
   await shows(page.getByRole("alert"), /wrong user name or password/);
   await logIn(page, "boss");
@@ -21,11 +25,12 @@ await scenario("", async (page) => {
   await shows(page.getByRole("group", { name: "Work queue backlog" }), /unknown/);
   await shows(main, /they lack node 1, node 2/);
   await fitsPhone(page, "no-quorum");
+  await page.getByRole("link", { name: "Topics", exact: true }).click();
+  await shows(main, /may not load until the quorum is back.*1 topic · size unknown/s);
 
   // It stays read-only when changes are possible again, and ends with the logout.
   await shell("cluster_node_start 1");
   await shows(main, /The quorum is back/);
-  await page.getByRole("link", { name: "Topics", exact: true }).click();
   assert.ok(await button(page, "Create topic").isDisabled());
   assert.equal(await status("DELETE", "topics/orders"), 403);
   const cookies = await page.context().cookies();

@@ -9,10 +9,10 @@ import { usePoll } from "../hooks";
 const COLUMNS: Column<Connection>[] = [
   { title: "User", cell: (c) => c.user, sort: (c) => c.user },
   { title: "Node", cell: (c) => c.node, sort: (c) => c.node, width: "80px" },
-  { title: "Address", cell: (c) => c.address, sort: (c) => c.address },
+  { title: "Address", cell: (c) => c.address, sort: (c) => c.address, isWide: true },
   { title: "Protocol", cell: (c) => `${c.protocol}${c.encrypted ? ", TLS" : ""}`, sort: (c) => c.protocol },
-  { title: "Login", cell: (c) => c.login, sort: (c) => c.login },
-  { title: "Client", cell: (c) => c.client, sort: (c) => c.client },
+  { title: "Login", cell: (c) => c.login, sort: (c) => c.login, isWide: true },
+  { title: "Client", cell: (c) => c.client, sort: (c) => c.client, isWide: true },
   { title: "Age", cell: (c) => duration(c.age_ms), sort: (c) => c.age_ms, isNumber: true },
 ];
 

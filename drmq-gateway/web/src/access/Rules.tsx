@@ -18,7 +18,7 @@ export function Rules() {
   const columns: Column<Rule>[] = [
     { title: "User", cell: (r) => r.user, sort: (r) => r.user },
     { title: "On", cell: (r) => r.resource, sort: (r) => r.resource },
-    { title: "Pattern", cell: (r) => <code title={r.pattern}>{r.pattern}</code>, sort: (r) => r.pattern },
+    { title: "Pattern", cell: (r) => <code title={r.pattern}>{r.pattern}</code>, sort: (r) => r.pattern, isWide: true },
     { title: "Rights", cell: (r) => r.rights.join(", ") },
     {
       title: "Action",
@@ -35,7 +35,7 @@ export function Rules() {
   return (
     <Card
       title="Rules"
-      hint="What no rule grants is denied"
+      hint="Access without a rule is denied"
       actions={
         <DialogButton action="Grant" title="Grant rights" className="button primary" needs={["admin"]} onSubmit={allow} onDone={reload}>
           <Field label="User">

@@ -20,8 +20,8 @@ export function Tokens() {
     { title: "Id", cell: (t) => <code>{t.id}</code> },
     { title: "User", cell: (t) => t.user, sort: (t) => t.user },
     { title: "Label", cell: (t) => t.label, sort: (t) => t.label },
-    { title: "Limited to", cell: (t) => (t.topic === null ? "–" : `${t.right} ${t.topic}`) },
-    { title: "Expires", cell: (t) => (t.expires === null ? "never" : dateTime(t.expires).slice(0, 16)), sort: (t) => t.expires ?? Infinity },
+    { title: "Limited to", cell: (t) => (t.topic === null ? "–" : `${t.right} ${t.topic}`), isWide: true },
+    { title: "Expires", cell: (t) => (t.expires === null ? "never" : dateTime(t.expires).slice(0, 16)), sort: (t) => t.expires ?? Infinity, isWide: true },
     {
       title: "Action",
       cell: (t) => (

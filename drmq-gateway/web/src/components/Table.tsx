@@ -9,6 +9,8 @@ export interface Column<T> {
   sort?: (row: T) => number | string;
   isNumber?: boolean;
   width?: string;
+  /** In a stacked table, the cell has a line of its own. */
+  isWide?: boolean;
 }
 
 interface Props<T> {
@@ -26,8 +28,13 @@ const ROW_HEIGHT = 41;
 const EXTRA_ROWS = 6;
 const COLUMN_WIDTH = 84;
 const TABLE_WIDTH_MIN = 420;
-/** A stacked row has its first cell on a line of its own, and then two cells per line. See tables.css. */
-const stackedHeight = (columns: number) => 45 + 24 * Math.ceil((columns - 1) / 2);
+
+/** A stacked row has its first cell and each wide one on a line of its own, and the others in pairs. See tables.css. */
+function stack<T>(columns: Column<T>[]) {
+  const narrow = columns.slice(1).filter((column) => !column.isWide);
+  const paired = narrow.slice(0, narrow.length - (narrow.length % 2));
+  return { paired, height: 45 + 24 * (columns.length - 1 - paired.length / 2) };
+}
 
 /** Arrow keys move the focus between the links of neighboring rows. */
 function moveFocus(event: KeyboardEvent) {
@@ -55,7 +62,8 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<
   }, [rows, sortKey, order]);
 
   const isStacked = width > 0 && columns.length > 2 && width < Math.max(columns.length * COLUMN_WIDTH, TABLE_WIDTH_MIN);
-  const rowHeight = isStacked ? stackedHeight(columns.length) : ROW_HEIGHT;
+  const stacked = stack(columns);
+  const rowHeight = isStacked ? stacked.height : ROW_HEIGHT;
   const span = Math.ceil(height / rowHeight) + 2 * EXTRA_ROWS;
   const first = Math.max(0, Math.min(topRow - EXTRA_ROWS, sorted.length - span));
   const visible = sorted.slice(first, first + span);
@@ -87,11 +95,16 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<
             {spacer(first)}
             {visible.map((row, i) => (
               <tr key={rowKey(row)} aria-rowindex={first + i + 2} style={{ height: rowHeight }}>
-                {columns.map((column) => (
-                  <td key={column.title} data-label={column.title} className={column.isNumber ? "number" : undefined}>
-                    {column.cell(row)}
-                  </td>
-                ))}
+                {columns.map((column, k) => {
+                  const cell = column.cell(row);
+                  // A name in the first cell explains itself, but a number does not.
+                  const label = k > 0 || typeof cell === "number" ? column.title : undefined;
+                  return (
+                    <td key={column.title} data-label={label} data-paired={stacked.paired.includes(column) || undefined} className={column.isNumber ? "number" : undefined}>
+                      {cell}
+                    </td>
+                  );
+                })}
               </tr>
             ))}
             {spacer(sorted.length - first - visible.length)}

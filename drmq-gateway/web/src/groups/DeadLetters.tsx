@@ -13,9 +13,10 @@ import { useParameter, usePoll } from "../hooks";
 import { deadLetterTopic } from "../permissions";
 import { MessageList } from "../topics/MessageList";
 
-export function DeadLetters({ group, topics }: { group: string; topics: [string, ...string[]] }) {
+export function DeadLetters({ group, topics, initialTopic }: { group: string; topics: [string, ...string[]]; initialTopic: string | undefined }) {
+  const [initial] = useState(initialTopic);
   const [wanted, setTopic] = useParameter("topic");
-  const topic = topics.includes(wanted) ? wanted : topics[0];
+  const topic = topics.find((name) => name === (wanted || initial)) ?? topics[0];
   const [cursors, setCursors] = useState<string[]>([]);
   const [isConfirming, setConfirming] = useState(false);
   const [result, setResult] = useState("");

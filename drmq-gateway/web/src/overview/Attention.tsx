@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
-import { listGroups, summarizeDeadLetters, type DeadLetterSummary, type GroupRow } from "../api";
+import { getCold, listMirrors, listSchedules, listTransactions } from "../admin-api";
+import { listGroups, summarizeDeadLetters, type GroupRow } from "../api";
 import { Card } from "../components/Card";
 import { Icon } from "../components/Icon";
 import { currentSample, useFeed } from "../feed";
 import { usePoll } from "../hooks";
+import { useSession } from "../session";
 import { trafficIn } from "../topics/traffic";
-import { backlogOf, deadLetterFindings, diskFindings, groupFinding, TREND_MS, type Reading } from "./findings";
+import { backlogOf, coldFindings, deadLetterFindings, diskFindings, groupFinding, mirrorFinding, scheduleFinding, transactionFinding, TREND_MS, type Reading } from "./findings";
 
 const SHOWN = 6;
 /** The group that redrives dead letters. Its backlog is those letters. */
@@ -31,27 +33,42 @@ async function loadGroups(signal: AbortSignal) {
 
 const nothing = () => Promise.resolve(undefined);
 
+function useCheck<T>(isEnabled: boolean, load: (signal: AbortSignal) => Promise<T>, intervalMs = 5000) {
+  const polled = usePoll<T | undefined>(isEnabled ? load : nothing, intervalMs);
+  return { ...polled, isPending: isEnabled && !polled.data };
+}
+
 export function Attention() {
   const feed = useFeed();
   // Without a leader of shard 0, these requests would only keep the gateway's threads waiting.
   const canAsk = !!feed.cluster?.shards[0]?.leader;
-  const groups = usePoll<Awaited<ReturnType<typeof listGroups>> | undefined>(canAsk ? loadGroups : nothing, 2000);
-  const dead = usePoll<DeadLetterSummary | undefined>(canAsk ? summarizeDeadLetters : nothing, 5000);
+  const role = useSession().session?.role;
+  const groups = useCheck(canAsk, loadGroups, 2000);
+  const dead = useCheck(canAsk, summarizeDeadLetters);
+  const mirrors = useCheck(canAsk, listMirrors);
+  const cold = useCheck(canAsk && (role === "admin" || role === "monitor"), getCold);
+  const transactions = useCheck(canAsk, listTransactions);
+  const schedules = useCheck(canAsk, listSchedules);
+  const checks = [groups, dead, mirrors, cold, transactions, schedules];
   const [showsAll, setShowsAll] = useState(false);
 
   const traffic = trafficIn(currentSample(feed));
   const rows = (groups.data?.groups ?? []).filter((row) => row.group !== REDRIVE_GROUP).sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0));
   const findings = [
     ...diskFindings(feed.cluster),
+    ...coldFindings(cold.data),
+    ...(transactions.data ?? []).flatMap((transaction) => transactionFinding(transaction) ?? []),
     ...rows.flatMap((row) => groupFinding(row, readings.get(keyOf(row)) ?? [], traffic(row.topic)?.messages_in ?? 0) ?? []),
     ...deadLetterFindings(dead.data, rows, feed.now),
+    ...(schedules.data ?? []).flatMap((schedule) => scheduleFinding(schedule) ?? []),
+    ...(mirrors.data ?? []).flatMap((mirror) => mirrorFinding(mirror) ?? []),
   ].sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
 
   function hint() {
-    const isPartial = groups.error || dead.error || dead.data?.complete === false || groups.data?.unavailable_shards.length || feed.cluster?.health.state === "no-quorum";
-    if (isPartial) return "Not all groups and dead letters can be checked at the moment.";
-    if (!groups.data || !dead.data) return "Checking";
-    return findings.length === 0 ? "No dead letters, and no group is paused, without workers or falling behind." : undefined;
+    const isPartial = checks.some((check) => check.error) || dead.data?.complete === false || groups.data?.unavailable_shards.length || feed.cluster?.health.state === "no-quorum";
+    if (isPartial) return "Not everything can be checked at the moment.";
+    if (!canAsk || checks.some((check) => check.isPending)) return "Checking";
+    return findings.length === 0 ? "No dead letters, and nothing is stuck or falling behind." : undefined;
   }
 
   return (

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Decides what needs attention.
+import { mirrorProblem, type Cold, type Mirror, type Schedule, type Transaction } from "../admin-api";
 import type { DeadLetterSummary, GroupRow } from "../api";
 import { ago, bytes, count, plural, roughly } from "../format";
 import { link } from "../hooks";
@@ -22,6 +23,10 @@ export const TREND_MS = 60_000;
 const READINGS_MIN = 4;
 const GROWTH_MIN = 5;
 const DISK_FREE_MIN = 0.05;
+export const TRANSACTION_AGE_MS = 60_000;
+// These two are the thresholds of the alert rules.
+const MIRROR_LAG_MS = 60_000;
+const UPLOAD_LAG_MS = 3_600_000;
 
 /** The messages that a worker could take now. */
 export const backlogOf = (row: GroupRow) => (row.lag === null ? null : Math.max(row.lag - (row.delayed ?? 0) - (row.leased ?? 0), 0));
@@ -73,4 +78,28 @@ export function diskFindings(cluster: Cluster | null): Finding[] {
       ? { tone: "warn", subject: `Node ${id}`, text: `has only ${bytes(details.disk_free_bytes)} of disk space left`, href: link("cluster") }
       : [],
   );
+}
+
+export function mirrorFinding(mirror: Mirror): Finding | undefined {
+  const about = { subject: mirror.topic, href: link("mirrors") };
+  const problem = mirrorProblem(mirror);
+
+  if (problem) return { ...about, tone: "bad", text: `is not being mirrored: ${problem}` };
+  return (mirror.lag_ms ?? 0) > MIRROR_LAG_MS ? { ...about, tone: "warn", text: `is ${roughly(mirror.lag_ms)} behind the source of its mirror` } : undefined;
+}
+
+export function coldFindings(cold: Cold | undefined): Finding[] {
+  const about = { subject: "Cold storage", href: link("cold") };
+
+  if (cold?.state === "failing") return [{ ...about, tone: "bad", text: `is failing: ${cold.failure ?? "see the journal"}` }];
+  return cold && cold.upload_lag_ms > UPLOAD_LAG_MS ? [{ ...about, tone: "warn", text: `is ${roughly(cold.upload_lag_ms)} behind, with ${bytes(cold.pending_bytes)} to upload` }] : [];
+}
+
+export function transactionFinding({ id, age_ms, num_partitions }: Transaction): Finding | undefined {
+  if ((age_ms ?? 0) <= TRANSACTION_AGE_MS) return undefined;
+  return { tone: "warn", subject: id, text: `has had a transaction open for ${roughly(age_ms)}, which holds back the readers of ${plural(num_partitions, "partition")}`, href: link("transactions") };
+}
+
+export function scheduleFinding({ name, state, problem }: Schedule): Finding | undefined {
+  return problem && state !== "paused" ? { tone: "bad", subject: name, text: `cannot fire: ${problem}`, href: link("schedules") } : undefined;
 }

@@ -8,7 +8,7 @@ import { Notice } from "../components/Notice";
 import { PageHeader } from "../components/PageHeader";
 import { Stat } from "../components/Stat";
 import { Table, type Column } from "../components/Table";
-import { bytes, duration, plural } from "../format";
+import { bytes, duration, plural, UNKNOWN } from "../format";
 import { link, usePoll } from "../hooks";
 
 const COLUMNS: Column<Cold["topics"][number]>[] = [
@@ -21,6 +21,8 @@ const TONES = { off: "neutral", ok: "good", flushing: "info", failing: "bad" } a
 
 export function ColdPage() {
   const { data: cold, error, reload } = usePoll(getCold, 3000);
+  // Only leaders report the figures of topics.
+  const isPartial = cold?.shards.some((shard) => shard.leader === null);
 
   return (
     <>
@@ -42,7 +44,7 @@ export function ColdPage() {
             <Stat label="Upload lag" value={duration(cold.upload_lag_ms)} />
           </div>
           <Card title="Topics" hint={cold.url ?? undefined}>
-            <Table label="Topics" columns={COLUMNS} rows={cold.topics} rowKey={(t) => t.topic} empty={<Empty title="No topic has a local retention" command="drmqctl topics alter events --local-retention 1d" />} />
+            <Table label="Topics" columns={isPartial ? COLUMNS.map((column) => (column.isNumber ? { ...column, cell: () => UNKNOWN } : column)) : COLUMNS} rows={cold.topics} rowKey={(t) => t.topic} empty={<Empty title="No topic has a local retention" command="drmqctl topics alter events --local-retention 1d" />} />
           </Card>
         </div>
       )}

@@ -86,7 +86,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
           {firstQueue && current === "jobs" ? (
             <JobList group={name} topics={[firstQueue, ...otherQueues]} />
           ) : firstQueue && current === "dead-letters" ? (
-            <DeadLetters group={name} topics={[firstQueue, ...otherQueues]} />
+            <DeadLetters group={name} topics={[firstQueue, ...otherQueues]} initialTopic={queues.find((p) => p.dead)?.topic} />
           ) : (
             <>
               <Card title="Lag by partition">

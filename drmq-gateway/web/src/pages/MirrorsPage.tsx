@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
-import { listMirrors, promoteMirror, type Mirror } from "../admin-api";
+import { listMirrors, mirrorProblem, promoteMirror, type Mirror } from "../admin-api";
 import { Badge } from "../components/Badge";
 import { DialogButton } from "../components/DialogButton";
 import { Empty } from "../components/Empty";
@@ -18,15 +18,16 @@ export function MirrorsPage() {
 
   function entry(m: Mirror) {
     const isPromoted = m.state === "promoted";
+    const problem = mirrorProblem(m);
     const promote = async (field: (name: string) => string) => setWarning((await promoteMirror(m.topic, field("force") === "yes")).message);
     return (
       <Entry
         key={m.topic}
         name={m.topic}
         href={link("topics", m.topic)}
-        badge={<Badge tone={m.problem ? "bad" : isPromoted ? "neutral" : "good"}>{m.state}</Badge>}
+        badge={<Badge tone={problem ? "bad" : isPromoted ? "neutral" : "good"}>{problem && m.state === "mirroring" ? "interrupted" : m.state}</Badge>}
         facts={[`From ${m.source}`, !isPromoted && `lag ${count(m.lag)}`, !!m.lag_ms && `${duration(m.lag_ms)} behind`, m.report_age_ms !== null && `reported ${duration(m.report_age_ms)} ago`]}
-        problem={m.problem}
+        problem={problem}
         actions={
           !isPromoted && (
             <DialogButton action="Promote" title={`Promote ${m.topic}?`} confirmName={m.topic} needs={[["manage", "topic", m.topic]]} onSubmit={promote} onDone={mirrors.reload}>
@@ -52,7 +53,7 @@ export function MirrorsPage() {
         title="Mirrored topics"
         list={mirrors}
         text={(m) => `${m.topic} ${m.source} ${m.state}`}
-        rank={(m) => (m.problem ? Number.MAX_SAFE_INTEGER : (m.lag ?? -1))}
+        rank={(m) => (mirrorProblem(m) ? Number.MAX_SAFE_INTEGER : (m.lag ?? -1))}
         entry={entry}
         empty={<Empty icon="redo" title="No mirrored topics" command="drmq-mirror --from kafka1:9092 --topics 'orders*'" />}
       />

@@ -66,7 +66,7 @@ export function TopicsPage() {
         </ActionButton>
       </PageHeader>
       <Notice>{error}</Notice>
-      <Card title={search ? "Matching topics" : "All topics"} hint={data && `${plural(rows.length, "topic")} · ${bytes(sum(rows, (topic) => topic.live_bytes ?? 0))}`}>
+      <Card title={search ? "Matching topics" : "All topics"} hint={data && `${plural(rows.length, "topic")} · ${rows.some((topic) => topic.live_bytes === null) ? "size unknown" : bytes(sum(rows, (topic) => topic.live_bytes ?? 0))}`}>
         <Table
           label="Topics"
           rows={rows}

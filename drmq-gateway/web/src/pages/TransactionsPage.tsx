@@ -9,6 +9,7 @@ import { PageHeader } from "../components/PageHeader";
 import { duration, plural } from "../format";
 import { TransactionPartitions } from "../groups/TransactionPartitions";
 import { usePoll } from "../hooks";
+import { TRANSACTION_AGE_MS } from "../overview/findings";
 import { useDenial } from "../permissions";
 
 export function TransactionsPage() {
@@ -27,7 +28,7 @@ export function TransactionsPage() {
           <Entry
             key={t.id}
             name={t.id}
-            badge={<Badge tone={(t.age_ms ?? 0) > 60_000 ? "warn" : "info"}>{t.state}</Badge>}
+            badge={<Badge tone={(t.age_ms ?? 0) > TRANSACTION_AGE_MS ? "warn" : "info"}>{t.state}</Badge>}
             facts={[`Open for ${duration(t.age_ms)}`, `timeout ${duration(t.timeout_ms)}`, plural(t.num_partitions, "partition")]}
             actions={
               <DialogButton action="Abort" title={`Abort ${t.id}?`} className="button destructive" needs={[[denial(["write", "transaction", t.id]) ? "manage" : "write", "transaction", t.id]]} onSubmit={() => abortTransaction(t.id)} onDone={transactions.reload}>

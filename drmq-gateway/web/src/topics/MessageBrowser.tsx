@@ -8,12 +8,13 @@ import { Icon } from "../components/Icon";
 import { Notice } from "../components/Notice";
 import { Segments } from "../components/Segments";
 import { count, percent, plural } from "../format";
-import { errorText, useParameter } from "../hooks";
+import { useParameter } from "../hooks";
 import { useDenial } from "../permissions";
-import { saveMessages } from "./export";
+import { saveMessages, savePage } from "./export";
 import { GoToForm } from "./GoToForm";
 import { MessageList } from "./MessageList";
 import { DEFAULT_BOUND, filterOf, SearchForm, type Search } from "./SearchForm";
+import { useExport } from "./useExport";
 import { PAGE, useMessages } from "./useMessages";
 
 /** The gateway's limit for reading all partitions together. */
@@ -40,14 +41,12 @@ export function MessageBrowser({ topic, partitions, version }: Props) {
   const [bound, setBound] = useState(DEFAULT_BOUND);
   const [start, setStart] = useState<MessageQuery>({ order: "newest" });
   const [isTailing, setTailing] = useState(false);
-  const [saving, setSaving] = useState<{ isBusy?: boolean; error?: string }>({});
+  const saving = useExport(topic);
   const denial = useDenial()(["read", "topic", topic]);
 
   const partition = selected === "" && canMerge ? undefined : Number(selected);
-  const query = useMemo(
-    () => (denial ? undefined : { ...start, partition, ...filterOf(by, term), max_scanned: term ? bound : undefined }),
-    [denial, start, partition, by, term, bound],
-  );
+  const selection = useMemo(() => ({ partition, ...filterOf(by, term), max_scanned: term ? bound : undefined }), [partition, by, term, bound]);
+  const query = useMemo(() => (denial ? undefined : { ...start, ...selection }), [denial, start, selection]);
   const { page, error, isCurrent, isBusy, cancel } = useMessages(topic, query, isTailing, version);
   const current = isCurrent ? page : undefined;
   const isAtEdge = start.cursor === undefined && start.time === undefined && start.offset === undefined;
@@ -63,14 +62,6 @@ export function MessageBrowser({ topic, partitions, version }: Props) {
     setTerm(next.term);
     setBound(next.bound);
     go({ ...start, cursor: undefined });
-  }
-
-  function save() {
-    setSaving({ isBusy: true });
-    saveMessages(topic, page?.messages ?? []).then(
-      () => setSaving({}),
-      (failure: unknown) => setSaving({ error: errorText(failure) }),
-    );
   }
 
   function empty() {
@@ -129,8 +120,16 @@ export function MessageBrowser({ topic, partitions, version }: Props) {
             <Icon name={isTailing ? "pause" : "play"} />
             Tail
           </button>
-          <button className="button" title="Save the listed messages as JSON lines" disabled={!page?.messages.length || saving.isBusy} onClick={save}>
-            Export
+          <button className="button" title="Save the listed messages as JSON lines" disabled={!page?.messages.length || saving.isBusy} onClick={() => saving.start((signal) => savePage(topic, page?.messages ?? [], signal))}>
+            Export page
+          </button>
+          <button
+            className="button"
+            title="Save all messages of the chosen partitions that match the search, as JSON lines"
+            disabled={!page?.messages.length || saving.isBusy}
+            onClick={() => saving.start((signal, onProgress) => saveMessages(topic, selection, signal, onProgress))}
+          >
+            Export all
           </button>
         </>
       }
@@ -159,7 +158,16 @@ export function MessageBrowser({ topic, partitions, version }: Props) {
           )}
         </div>
       )}
-      <Notice>{error ?? saving.error}</Notice>
+      {saving.isBusy && (
+        <div className="toolbars search-status">
+          <span role="status">Exporting: {plural(saving.progress, "message")}</span>
+          <button className="button" onClick={saving.cancel}>
+            Cancel export
+          </button>
+        </div>
+      )}
+      <Notice tone={saving.result?.tone}>{saving.result?.text}</Notice>
+      <Notice>{error}</Notice>
       {!!page?.messages.length && (
         <div className={isCurrent ? undefined : "stale"}>
           <MessageList messages={page.messages} />

@@ -52,6 +52,12 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
             <dd>{usage.retention_forever ? "Forever" : age === null ? "Not set" : duration(age)}</dd>
             <dt>Size per partition</dt>
             <dd>{size === null ? "Not set" : bytes(size)}</dd>
+            {usage.local_retention_ms !== null && (
+              <>
+                <dt>Cold storage</dt>
+                <dd>{usage.local_retention_ms > Number.MAX_SAFE_INTEGER ? "Messages also stay on disk" : `After ${duration(usage.local_retention_ms)}`}</dd>
+              </>
+            )}
             {usage.cleanup === "compact" && (
               <>
                 <dt>Age of tombstones</dt>

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Copies messages and saves them as a file.
-import { getMessages, type Message } from "../api";
+import { getMessages, type Message, type MessageQuery } from "../api";
 
 /** Fetches the rest of a message of which a list has only the start. */
 export async function whole(message: Message, signal?: AbortSignal): Promise<Message> {
@@ -24,10 +24,46 @@ export async function copyText(text: string) {
   if (!isCopied) throw new Error("The browser did not allow copying.");
 }
 
-/** Writes one JSON object per line, oldest first, as drmq-recv --json does. */
-export async function saveMessages(topic: string, newestFirst: Message[]) {
+/** The file is built in the browser's memory. */
+const EXPORT_MESSAGES_MAX = 100_000;
+const EXPORT_CHARACTERS_MAX = 100_000_000;
+/** The gateway's limit. */
+const REQUEST_MESSAGES_MAX = 1000;
+
+/**
+ * Saves the messages that match `query` as JSON lines, oldest first, as drmq-recv --json writes them. At a limit, it
+ * keeps the newest ones. Returns how many it has saved, and whether those are all.
+ */
+export async function saveMessages(topic: string, query: Omit<MessageQuery, "order">, signal: AbortSignal, onProgress: (n: number) => void) {
   const lines = [];
-  for (const message of [...newestFirst].reverse()) lines.push(`${JSON.stringify(await whole(message))}\n`);
+  let [size, left] = [0, query.max_scanned ?? Number.MAX_SAFE_INTEGER];
+  let cursor: string | undefined;
+
+  do {
+    const limit = Math.min(REQUEST_MESSAGES_MAX, EXPORT_MESSAGES_MAX - lines.length);
+    const part = await getMessages(topic, { ...query, order: "newest", cursor, limit, max_scanned: left }, signal);
+    for (const message of part.messages) {
+      const line = `${JSON.stringify(message)}\n`;
+      lines.push(line);
+      size += line.length;
+    }
+    left -= part.scanned;
+    cursor = part.next_cursor ?? undefined;
+    onProgress(lines.length);
+  } while (cursor !== undefined && left > 0 && lines.length < EXPORT_MESSAGES_MAX && size < EXPORT_CHARACTERS_MAX);
+
+  download(topic, lines.reverse());
+  return { saved: lines.length, isComplete: cursor === undefined };
+}
+
+export async function savePage(topic: string, newestFirst: Message[], signal: AbortSignal) {
+  const lines = [];
+  for (const message of newestFirst) lines.push(`${JSON.stringify(await whole(message, signal))}\n`);
+  download(topic, lines.reverse());
+  return { saved: lines.length, isComplete: true };
+}
+
+function download(topic: string, lines: string[]) {
   const href = URL.createObjectURL(new Blob(lines, { type: "application/x-ndjson" }));
   Object.assign(document.createElement("a"), { href, download: `${topic}.jsonl` }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
