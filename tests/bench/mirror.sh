@@ -3,7 +3,7 @@
 #
 # drmq-mirror and MirrorMaker 2 copy the same data from one Kafka broker to one DRMQ node. Both keep running, are warmed up, and
 # take turns: a tool is paused while its backlog is written, and timed from when it resumes. It has the options of bench.bash,
-# with 1,500,000 messages of 100 bytes in a turn by default, and:
+# with 1,000,000 messages of 100 bytes in a turn by default, and:
 #
 #     -t SECONDS     how long the lag is measured (default 20)
 #     -w SECONDS     how long the same load runs before that (default 5)
@@ -12,7 +12,7 @@
 . "$root/tests/bench/peers/servers.bash"
 shopt -s inherit_errexit
 
-messages=1500000 duration=20 warm_up=5 partitions=5000 common=()
+messages=1000000 duration=20 warm_up=5 partitions=5000 common=()
 while getopts t:w:P:d:n:r:b: option; do
         case $option in
         t) duration=$OPTARG ;;
@@ -42,7 +42,9 @@ has_logs() { [ "$(find "$server/1/data" -maxdepth 1 -name "$1-*" | wc -l)" -ge "
 
 # produce TOPIC [OPTION]... writes its input in batches of the Java client's default size.
 produce() { kcat -P -b "$kafka" -X batch.size=16384 -X enable.idempotence=true -t "$@"; }
-copied() { drmqctl offsets "$1" --json 2>/dev/null | jq -s 'map(.offset) | add // 0'; }
+
+# This is polled while a tool is timed, and jq would take a large share of a core.
+copied() { drmqctl offsets "$1" 2>/dev/null | awk '{ n += $2 } END { printf "%d\n", n }'; }
 
 wait_copied() { # TOPIC COUNT
         local deadline=$((SECONDS + 180))
