@@ -11,7 +11,7 @@
 #     PARTS        the parts to run (default: all)
 #     UPLOAD_RATE  messages per second in "read" (default 30000)
 #     PROBE        seconds for each latency in "read" that is not measured while sending (default 8)
-#     TOPICS       the number of small topics (default 10000)
+#     TOPICS       the number of small topics (default 10000), or fewer if -n does not give each ten messages
 #     PASS_RATE    messages per second in "pass" (default 100000)
 #     PASS_STORE   "file" (the default) or "minio", which takes much longer on a CPU without SHA-256 instructions
 . "$(dirname "$0")/bench.bash"
@@ -220,7 +220,7 @@ part_topics() {
         local plain_mb one_uploads one_reads
 
         messages=$((messages / 40))
-        [ "$messages" -ge $((10 * topics)) ] || die "each topic needs ten messages: use a larger -n, or fewer TOPICS"
+        topics=$((messages / 10 < topics ? messages / 10 : topics))
         start_minio
         spread one 1 --local-retention 1d
         one_uploads=$n_uploads one_reads=$n_reads
