@@ -17,7 +17,8 @@ static int copy_partition(struct state *to, const struct partition *from) {
         return transactions_copy_aborted(to, p, from, from->cold.cold_offset);
 }
 
-int salvage_cold_copy(struct state *to, const struct state *from) {
+/* Copies the catalog, the cold offsets and the aborted transactions below them. */
+static int copy_catalog(struct state *to, const struct state *from) {
         int r = 0;
 
         to->cold.is_used = true;
@@ -50,10 +51,8 @@ static int make_rules(const struct state *s, struct store_rules *rules) {
         return 0;
 }
 
-int salvage_cold_evict(struct io *io,
-                       const char *dir,
-                       struct shard_log *log,
-                       const struct state *s) {
+/* Moves all of a committed log, whose last segment is empty, to the store, and starts to drop its segments. */
+static int evict(struct io *io, const char *dir, struct shard_log *log, const struct state *s) {
         _cleanup_(store_rules_done) struct store_rules rules = {};
         _cleanup_(store_unrefp) struct store *store = NULL;
         struct store_adoption *adoption = NULL;
@@ -86,4 +85,26 @@ int salvage_cold_evict(struct io *io,
                 return r;
         shard_log_set_store(log, store);
         return shard_log_drop(log, store->last_index);
+}
+
+int salvage_cold(struct writer_log *l, const struct state *from) {
+        struct byte_writer w = {};
+        int r;
+
+        /* The state's time must not be below that of any evicted message. */
+        policy_write_enable(&w);
+        r = writer_log_append_admin(l, &w, from->time_ms);
+        if (r >= 0)
+                r = writer_log_sync(l);
+        if (r >= 0)
+                r = shard_log_roll(l->log);
+        if (r >= 0)
+                r = writer_log_sync(l);
+        if (r >= 0)
+                r = copy_catalog(l->state, from);
+        if (r < 0)
+                return r;
+
+        shard_log_set_commit(l->log, l->state->index);
+        return evict(l->io, l->dir, l->log, l->state);
 }

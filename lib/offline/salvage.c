@@ -21,6 +21,7 @@
 #include "offline/offline-log.h"
 #include "offline/recover.h"
 #include "offline/salvage-cold.h"
+#include "offline/salvage-log.h"
 #include "offline/store-walk.h"
 #include "offline/walk.h"
 #include "state/jobs-moved.h"
@@ -29,7 +30,6 @@
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
 #define ACCESS_BYTES ((size_t) 256 << 10)
-#define WAIT_USEC (1 * USEC_PER_SEC)
 /* What a daemon is just writing is looked at again so often. */
 #define LOOKS_MAX 100u
 
@@ -45,166 +45,6 @@ struct salvage {
         struct unapplied unapplied[DATADIR_SHARDS_MAX]; /* in the order of the data shards */
         size_t at; /* the data shard that is being loaded or copied */
 };
-
-/* A log under way. */
-struct writer_log {
-        struct io *io;
-        char *dir;
-        uint64_t number;
-        struct shard_log *log;
-        struct state *state; /* what it says so far */
-        uint64_t durable_index;
-        uint64_t term;
-        int64_t time_ms;
-        int error;
-};
-
-/* ---- Writing ---- */
-
-static void on_synced(void *userdata, uint64_t durable_index) {
-        ((struct writer_log *) userdata)->durable_index = durable_index;
-}
-
-static void on_index(void *userdata, uint64_t index) {
-        (void) userdata;
-        (void) index;
-}
-
-static void on_nothing(void *userdata) {
-        (void) userdata;
-}
-
-static void on_failed(void *userdata, int error, const char *what) {
-        (void) what;
-        ((struct writer_log *) userdata)->error = error < 0 ? error : -EIO;
-}
-
-static void writer_log_done(struct writer_log *l) {
-        shard_log_free(l->log);
-        state_free(l->state);
-        mem_free(l->dir);
-}
-
-static int writer_log_open(struct salvage *s, uint64_t number, struct writer_log *ret) {
-        static const struct shard_log_events events = {
-                .on_synced = on_synced,
-                .on_hardstate_saved = on_nothing,
-                .on_truncated = on_index,
-                .on_drained = on_nothing,
-                .on_failed = on_failed,
-        };
-        struct recovery_report report;
-        int r;
-
-        ret->io = s->io;
-        ret->number = number;
-        ret->term = 1;
-        ret->dir = datadir_shard_path(s->dir, number);
-        if (!ret->dir)
-                return -ENOMEM;
-        r = datadir_create_shard(s->dir, &(struct datadir_shard){ .number = number });
-        if (r >= 0)
-                r = state_new(&ret->state);
-        if (r < 0)
-                return r;
-        return shard_log_open(s->io,
-                              &(struct shard_log_config){
-                                      .dir = ret->dir,
-                                      .shard = number,
-                                      .segment_bytes = number == 0 ? SEGMENT_BYTES_METADATA
-                                                                   : SEGMENT_BYTES_DEFAULT,
-                                      .group_bytes = GROUP_BYTES_DEFAULT,
-                                      .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
-                              },
-                              &events,
-                              ret,
-                              &ret->log,
-                              &report);
-}
-
-static int writer_log_wait(struct writer_log *l) {
-        int r;
-
-        r = io_posix_dispatch(l->io, WAIT_USEC);
-        if (r < 0)
-                return r;
-        return l->error;
-}
-
-/* Gives it the next index, and appends. */
-static int writer_log_append(struct writer_log *l, struct entry *e) {
-        int r;
-
-        l->term = e->term = MAX(l->term, e->term);
-        l->time_ms = e->append_time_ms = MAX(l->time_ms, e->append_time_ms);
-        e->index = shard_log_last_index(l->log) + 1;
-        r = state_apply(l->state, e);
-        if (r < 0)
-                return r;
-
-        for (;;) {
-                struct shard_log_stats stats;
-
-                r = shard_log_append(l->log, e);
-                if (r != -EAGAIN)
-                        break;
-                shard_log_stats(l->log, &stats);
-                if (stats.is_short_of_space)
-                        return -ENOSPC;
-                shard_log_flush(l->log);
-                r = writer_log_wait(l);
-                if (r < 0)
-                        return r;
-        }
-        return r;
-}
-
-static int writer_log_sync(struct writer_log *l) {
-        int r;
-
-        while (l->durable_index < shard_log_last_index(l->log) || shard_log_is_rolling(l->log) ||
-               shard_log_is_dropping(l->log)) {
-                struct shard_log_stats stats;
-
-                shard_log_stats(l->log, &stats);
-                if (stats.is_short_of_space)
-                        return -ENOSPC;
-                shard_log_flush(l->log);
-                r = writer_log_wait(l);
-                if (r < 0)
-                        return r;
-        }
-        while (io_posix_dispatch(l->io, 0) > 0) /* index files */
-                ;
-        return l->error;
-}
-
-/* All of it is synced, and committed: a checkpoint says so. */
-static int writer_log_finish(struct writer_log *l) {
-        _cleanup_(byte_writer_done) struct byte_writer w = {};
-        int r;
-
-        r = writer_log_sync(l);
-        if (r < 0 || l->state->index == 0)
-                return r;
-
-        r = state_encode(l->state, &w);
-        if (r < 0)
-                return r;
-        r = checkpoint_write(
-                l->io,
-                l->dir,
-                l->number,
-                &(const struct checkpoint){
-                        .index = l->state->index,
-                        .term = l->state->term,
-                        .append_time_ms = l->state->time_ms,
-                        .body = w.data,
-                        .body_bytes = w.size,
-                        .may_have_store = l->state->policies.is_enabled && l->number > 0,
-                });
-        return r < 0 ? r : l->error;
-}
 
 /* ---- What is missing ---- */
 
@@ -464,22 +304,6 @@ static int compare_topics(const void *a, const void *b) {
         return r != 0 ? r : strcmp(x->name, y->name);
 }
 
-/* Takes what @w holds. */
-static int append_admin(struct writer_log *l, struct byte_writer *w, int64_t time_ms) {
-        int r = byte_writer_result(w);
-
-        if (r >= 0)
-                r = writer_log_append(l,
-                                      &(struct entry){
-                                              .kind = ENTRY_ADMIN,
-                                              .append_time_ms = time_ms,
-                                              .body = w->data,
-                                              .body_bytes = (uint32_t) w->size,
-                                      });
-        byte_writer_done(w);
-        return r;
-}
-
 /* Which shards there are: those that this node had no replica of are made anew (recover.h). */
 static int append_shards(struct writer_log *l, const struct state *topics) {
         struct byte_writer w = {};
@@ -493,7 +317,7 @@ static int append_shards(struct writer_log *l, const struct state *topics) {
                 if (!shard_class_is_default(s->class))
                         placement_write_class(&w, s->number, s->class);
         }
-        return append_admin(l, &w, /* time_ms= */ 0);
+        return writer_log_append_admin(l, &w, /* time_ms= */ 0);
 }
 
 /* The new logs may have operations that need the old cluster's feature level. */
@@ -508,7 +332,7 @@ static int append_feature_level(struct writer_log *l, const struct state *topics
         if (level < FEATURE_LEVEL_POLICIES && topics->cluster.settings.n_nodes == 0)
                 return 0;
         cluster_write_feature_level(&w, MAX(level, (uint64_t) FEATURE_LEVEL_SETTINGS));
-        return append_admin(l, &w, /* time_ms= */ 0);
+        return writer_log_append_admin(l, &w, /* time_ms= */ 0);
 }
 
 static int append_user(struct writer_log *l, const struct access_user *u) {
@@ -521,14 +345,15 @@ static int append_user(struct writer_log *l, const struct access_user *u) {
                 MAP_FOREACH(u->rules + i, n) {
                         const struct access_rule *rule =
                                 CONTAINER_OF(n, struct access_rule, by_pattern);
-                        const int r =
-                                w.size < ACCESS_BYTES ? 0 : append_admin(l, &w, /* time_ms= */ 0);
+                        const int r = w.size < ACCESS_BYTES
+                                              ? 0
+                                              : writer_log_append_admin(l, &w, /* time_ms= */ 0);
 
                         if (r < 0)
                                 return r;
                         access_write_rule(&w, u->name, i, rule->pattern, rule->rights);
                 }
-        return append_admin(l, &w, /* time_ms= */ 0);
+        return writer_log_append_admin(l, &w, /* time_ms= */ 0);
 }
 
 static bool had_other_nodes(const struct state *topics) {
@@ -560,7 +385,8 @@ static int append_access(struct salvage *s, struct writer_log *l, const struct s
         s->sums.review = s->has_lost_metadata      ? review_write_loss(&w, topics)
                          : s->sums.had_other_nodes ? review_write_stale(&w, topics)
                                                    : review_of(topics);
-        return w.size > 0 ? append_admin(l, &w, /* time_ms= */ 0) : byte_writer_result(&w);
+        return w.size > 0 ? writer_log_append_admin(l, &w, /* time_ms= */ 0)
+                          : byte_writer_result(&w);
 }
 
 static int append_group_configs(struct writer_log *l, const struct state *topics) {
@@ -573,7 +399,7 @@ static int append_group_configs(struct writer_log *l, const struct state *topics
                 group_config_write(&w, c->group, c->key, c->value);
                 if (w.size < ACCESS_BYTES && map_next(n))
                         continue;
-                r = append_admin(l, &w, /* time_ms= */ 0);
+                r = writer_log_append_admin(l, &w, /* time_ms= */ 0);
                 if (r < 0)
                         return r;
         }
@@ -593,8 +419,9 @@ static int append_schedules(struct writer_log *l, const struct state *topics) {
                                      ? access_find_user(&l->state->access, x.owner)->id
                                      : 0;
                 schedule_write_add(&w, /* call= */ 0, &x);
-                r = w.size < ACCESS_BYTES && map_next(n) ? 0
-                                                         : append_admin(l, &w, /* time_ms= */ 0);
+                r = w.size < ACCESS_BYTES && map_next(n)
+                            ? 0
+                            : writer_log_append_admin(l, &w, /* time_ms= */ 0);
                 if (r < 0)
                         return r;
         }
@@ -617,7 +444,7 @@ static int append_settings(struct writer_log *l, const struct topic *t) {
         topic_draft_write(&w, t->name, /* t= */ NULL, &d);
         if (t->mirror)
                 mirror_write(&w, t->name, t->partitions[0]->id, /* old= */ NULL, t->mirror);
-        return w.size > 0 || w.failed ? append_admin(l, &w, t->created_ms) : 0;
+        return w.size > 0 || w.failed ? writer_log_append_admin(l, &w, t->created_ms) : 0;
 }
 
 /* A topic is created with its first run of ids, and extended with the others. */
@@ -638,7 +465,7 @@ static int append_topic(struct salvage *s, struct writer_log *l, const struct to
                 byte_writer_uleb(&w, i - first);
                 for (uint32_t k = first; k < i; k++)
                         byte_writer_uleb(&w, t->partitions[k]->shard);
-                r = append_admin(l, &w, t->created_ms);
+                r = writer_log_append_admin(l, &w, t->created_ms);
                 if (r < 0)
                         return r;
         }
@@ -660,7 +487,7 @@ static int append_nameless(struct salvage *s,
                 if (state_topic_partition(topics, p->id) || p->id == PARTITION_OUTCOMES)
                         continue;
                 state_write_lost(topics, p->id, shard, &w);
-                r = append_admin(l, &w, p->last_append_ms);
+                r = writer_log_append_admin(l, &w, p->last_append_ms);
                 if (r < 0)
                         return r;
                 s->has_lost_metadata |= p->id >= topics->next_partition_id;
@@ -680,7 +507,7 @@ static int salvage_topics(struct salvage *s,
         size_t n = 0;
         int r;
 
-        r = writer_log_open(s, 0, &l);
+        r = writer_log_open(s->io, s->dir, 0, &l);
         if (r < 0)
                 return r;
 
@@ -994,7 +821,7 @@ static int append_dead_ranges(struct writer_log *l, const struct partition *p) {
         policy_write_partition(
                 &w, p->id, &(struct policy){ .values[POLICY_CLEANUP] = CLEANUP_ACKED });
         policy_write_acked(&w, p->id, ranges, p->policy.n_dead);
-        r = append_admin(l, &w, /* time_ms= */ 0);
+        r = writer_log_append_admin(l, &w, /* time_ms= */ 0);
         if (r < 0)
                 return r;
 
@@ -1024,7 +851,7 @@ static int append_deletions(struct writer_log *l, const struct state *messages) 
                         policy_write_purge(&w, p->id, p->policy.purge_offset);
                 if (p->first_offset > p->policy.purge_offset)
                         policy_write_trim(&w, p->id, p->first_offset, /* n_bytes= */ 0);
-                r = append_admin(l, &w, /* time_ms= */ 0);
+                r = writer_log_append_admin(l, &w, /* time_ms= */ 0);
                 if (r < 0)
                         return r;
         }
@@ -1032,7 +859,7 @@ static int append_deletions(struct writer_log *l, const struct state *messages) 
         if (messages->policies.expiry_horizon_ms <= 0)
                 return 0;
         policy_write_expire(&w, messages->policies.expiry_horizon_ms);
-        return append_admin(l, &w, /* time_ms= */ 0);
+        return writer_log_append_admin(l, &w, /* time_ms= */ 0);
 }
 
 /* One entry is enough: a status takes less than 200 bytes. */
@@ -1303,29 +1130,6 @@ static int fill_up(struct writer_log *l, const struct course *c, uint64_t id, ui
         return append_filler(l, id, next, offset, &(struct entry){});
 }
 
-static int salvage_cold(struct salvage *s, struct writer_log *l, const struct state *messages) {
-        struct byte_writer w = {};
-        int r;
-
-        /* The state's time must not be below that of any evicted message. */
-        policy_write_enable(&w);
-        r = append_admin(l, &w, messages->time_ms);
-        if (r >= 0)
-                r = writer_log_sync(l);
-        if (r >= 0)
-                r = shard_log_roll(l->log);
-        if (r >= 0)
-                r = writer_log_sync(l);
-        if (r >= 0)
-                r = salvage_cold_copy(l->state, messages);
-        if (r < 0)
-                return r;
-
-        s->sums.n_objects += messages->cold.objects.n_nodes;
-        shard_log_set_commit(l->log, l->state->index);
-        return salvage_cold_evict(l->io, l->dir, l->log, l->state);
-}
-
 static int salvage_messages(struct salvage *s, uint64_t number, const struct state *messages) {
         _cleanup_(writer_log_done) struct writer_log l = {};
         _cleanup_(course_done) struct course c = {};
@@ -1333,7 +1137,7 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         struct entry e;
         int r;
 
-        r = writer_log_open(s, number, &l);
+        r = writer_log_open(s->io, s->dir, number, &l);
         if (r >= 0)
                 r = course_begin(&c, s, number, /* from_newest= */ false);
         if (r == -ENOENT)
@@ -1397,7 +1201,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         else if (r >= 0)
                 r = append_keys(&l, &messages->keys);
         if (r >= 0 && messages->cold.objects.n_nodes > 0)
-                r = salvage_cold(s, &l, messages);
+                r = salvage_cold(&l, messages);
+        s->sums.n_objects += messages->cold.objects.n_nodes;
         return r < 0 ? r : writer_log_finish(&l);
 }
 
