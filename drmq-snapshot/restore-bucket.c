@@ -373,37 +373,31 @@ static int finish(struct restore *d, struct node_identity *id) {
         _cleanup_(mem_freep) char *origin = NULL;
         char cluster[FORMAT_MAX];
         uint64_t n_anew;
-        int r;
 
         node_identity_init(id, d->io, first_node_id(&d->metadata->cluster));
         origin = mem_asprintf("restored from %s\ncluster %s\n",
                               d->bucket->url,
                               format_id128(cluster, d->marker.ids[0]));
-        r = origin ? restore_publish(d->io,
-                                     d->staging,
-                                     &(const struct restored_node){
-                                             .identity = id,
-                                             .shards = d->shards,
-                                             .n_shards = d->n_shards,
-                                             .origin = origin,
-                                             .origin_bytes = strlen(origin),
-                                     },
-                                     &n_anew,
-                                     &d->transactions)
-                   : -ENOMEM;
-        return r < 0 ? log_error_errno(r, "Cannot finish %s: %m", staging_target(d->staging)) : 0;
+        if (!origin)
+                return log_oom();
+        return restore_publish(d->io,
+                               d->staging,
+                               &(const struct restored_node){
+                                       .identity = id,
+                                       .shards = d->shards,
+                                       .n_shards = d->n_shards,
+                                       .origin = origin,
+                                       .origin_bytes = strlen(origin),
+                               },
+                               &n_anew,
+                               &d->transactions);
 }
 
 /* ---- The report ---- */
 
 static int show(struct restore *d, const struct node_identity *id, enum output_form form) {
         static const struct output_column columns[] = {
-                { "Restored", "name", OUTPUT_TEXT },
-                { "Directory", "data_dir", OUTPUT_TEXT },
-                { "Created", "created", OUTPUT_TIME },
-                { "Node", "node", OUTPUT_NUMBER },
-                { "New cluster", "cluster_id", OUTPUT_TEXT },
-                { "From cluster", "origin_cluster_id", OUTPUT_TEXT },
+                RESTORE_COLUMNS,
                 { "Topics", "topics", OUTPUT_NUMBER },
                 { "Missing messages", "missing_messages", OUTPUT_NUMBER },
                 { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
@@ -412,17 +406,11 @@ static int show(struct restore *d, const struct node_identity *id, enum output_f
                 { "Missing", "missing", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *o = NULL;
-        char text[FORMAT_MAX];
         int r;
 
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
                 return log_oom();
-        output_text(o, d->bucket->url);
-        output_text(o, staging_target(d->staging));
-        output_time(o, d->oldest_ms);
-        output_number(o, id->node_id);
-        output_text(o, format_id128(text, id->cluster_id));
-        output_text(o, format_id128(text, d->marker.ids[0]));
+        restore_output(o, d->bucket->url, d->staging, d->oldest_ms, id, d->marker.ids[0]);
         output_number(o, d->metadata->topics.n_nodes);
         output_number(o, d->n_lost);
         missing_shards_output(&d->missing, o);
@@ -451,8 +439,8 @@ static int warn_of_losses(const struct restore *d, const struct tool *t) {
                 "Whatever happened after a shard was saved is lost. The offsets of messages sent since then will be assigned again, so reset readers that store their own offsets");
         log_warning("%s. " REVIEW_ADVICE, review_describe(review_of(d->metadata)));
         cold_log_takeover_advice(d->marker.ids[0]);
-        return d->missing.n > 0 || d->objects.n_missing > 0 || d->has_fallen_back ||
-                               (d->transactions.n_split > 0 && !t->accepts_split)
+        return restore_reports_split(t, &d->transactions) || d->missing.n > 0 ||
+                               d->objects.n_missing > 0 || d->has_fallen_back
                        ? EXIT_PARTLY
                        : EXIT_DONE;
 }
@@ -471,7 +459,6 @@ static int begin(struct restore *d, const struct tool *t) {
                 { "LAST", "last_offset", OUTPUT_NUMBER },
                 { "MISSING", "messages", OUTPUT_NUMBER },
         };
-        _cleanup_(mem_freep) char *what = NULL;
         struct io_bucket_error error;
         int r;
 
@@ -483,13 +470,7 @@ static int begin(struct restore *d, const struct tool *t) {
                 return r;
         if (cold_marker_load(d->bucket, &d->marker, &error) < 0)
                 return bucket_log_error(&error, "restore from", "the bucket");
-        r = io_posix_new(/* root= */ NULL, &d->io);
-        if (r >= 0)
-                r = staging_new(d->io, t->data_dir, ".partial", &d->staging, &what);
-        if (r < 0)
-                return what ? log_error_errno(r, "%s", what)
-                            : log_error_errno(r, "Cannot restore: %m");
-        return 0;
+        return restore_begin(t, &d->io, &d->staging);
 }
 
 int restore_from_bucket(const struct tool *t) {

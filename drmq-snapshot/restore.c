@@ -55,7 +55,6 @@ struct restored_shard {
 struct restore {
         struct io *io;
         struct staging *staging;
-        const char *dir;     /* the target; borrowed from the staging */
         const char *partial; /* where it is built; borrowed from the staging */
         const struct manifest *contents;
         const struct manifest *first; /* of the first archive, once that has been read */
@@ -280,6 +279,43 @@ static void warn(const char *text) {
         log_warning("%s", text);
 }
 
+int restore_begin(const struct tool *t, struct io **ret_io, struct staging **ret_staging) {
+        _cleanup_(mem_freep) char *what = NULL;
+        int r;
+
+        r = io_posix_new(/* root= */ NULL, ret_io);
+        if (r >= 0)
+                r = staging_new(*ret_io, t->data_dir, ".partial", ret_staging, &what);
+        if (r < 0)
+                return what ? log_error_errno(r, "%s", what)
+                            : log_error_errno(r, "Cannot restore: %m");
+        return 0;
+}
+
+void restore_output(struct output *o,
+                    const char *name,
+                    const struct staging *staging,
+                    int64_t created_ms,
+                    const struct node_identity *id,
+                    const uint8_t origin_id[static 16]) {
+        char text[FORMAT_MAX];
+
+        output_text(o, name);
+        output_text(o, staging_target(staging));
+        output_time(o, created_ms);
+        output_number(o, id->node_id);
+        output_text(o, format_id128(text, id->cluster_id));
+        output_text(o, format_id128(text, origin_id));
+}
+
+bool restore_reports_split(const struct tool *t, const struct transaction_sums *transactions) {
+        if (transactions->n_split == 0 || t->accepts_split)
+                return false;
+        log_error(
+                "The restored data may have only part of some transactions; restore another backup, or use it as it is (--accept-split restores it with exit status 0)");
+        return true;
+}
+
 int restore_publish(struct io *io,
                     struct staging *staging,
                     const struct restored_node *node,
@@ -306,7 +342,12 @@ int restore_publish(struct io *io,
                 r = datadir_make_node(io, dir, node->identity, node->shards, node->n_shards);
         if (r >= 0)
                 r = offline_transactions_end(io, dir, warn, ret_transactions);
-        return r < 0 ? r : staging_publish(staging);
+        if (r >= 0)
+                r = staging_publish(staging);
+        if (r == -ENOTEMPTY || r == -EEXIST)
+                return log_error_errno(
+                        r, "%s is not empty: nothing was restored", staging_target(staging));
+        return r < 0 ? log_error_errno(r, "Cannot finish %s: %m", dir) : 0;
 }
 
 /* I1: all that is left once the archive is known to be good. */
@@ -316,7 +357,7 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
         int r;
 
         if (!shards)
-                return -ENOMEM;
+                return log_oom();
         node_identity_init(ret, d->io, m->node_id);
         for (size_t i = 0; i < d->n_shards; i++)
                 shards[i] = d->shards[i].shard.shard;
@@ -326,7 +367,7 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
         if (r >= 0)
                 r = write_hardstates(d);
         if (r < 0)
-                return r;
+                return log_error_errno(r, "Cannot finish %s: %m", d->partial);
         return restore_publish(
                 d->io,
                 d->staging,
@@ -340,19 +381,13 @@ static int show(const struct restore *d,
                 const struct node_identity *id,
                 enum output_form form) {
         static const struct output_column columns[] = {
-                { "Restored", "name", OUTPUT_TEXT },
-                { "Directory", "data_dir", OUTPUT_TEXT },
-                { "Created", "created", OUTPUT_TIME },
-                { "Node", "node", OUTPUT_NUMBER },
-                { "New cluster", "cluster_id", OUTPUT_TEXT },
-                { "From cluster", "origin_cluster_id", OUTPUT_TEXT },
+                RESTORE_COLUMNS,
                 { "Files", "files", OUTPUT_NUMBER },
                 { "Size", "bytes", OUTPUT_BYTES },
                 { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         uint64_t n_files = 0, n_bytes = 0;
-        char text[FORMAT_MAX];
         int r;
 
         for (size_t i = 0; i < d->n_shards; i++) {
@@ -362,12 +397,7 @@ static int show(const struct restore *d,
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
         if (r < 0)
                 return log_error_errno(r, "Cannot format the output: %m");
-        output_text(o, m->name);
-        output_text(o, d->dir);
-        output_time(o, m->created_ms);
-        output_number(o, m->node_id);
-        output_text(o, format_id128(text, id->cluster_id));
-        output_text(o, format_id128(text, m->cluster_id));
+        restore_output(o, m->name, d->staging, m->created_ms, id, m->cluster_id);
         output_number(o, n_files);
         output_number(o, n_bytes);
         missing_shards_output(&d->missing, o);
@@ -441,19 +471,14 @@ static void check_metadata(struct restore *d) {
 
 static int restore(struct restore *d, char **files, size_t n_files, const struct tool *t) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
-        _cleanup_(mem_freep) char *what = NULL;
         const struct manifest *m;
         struct node_identity id;
         int r;
 
-        r = io_posix_new(/* root= */ NULL, &d->io);
-        if (r >= 0)
-                r = staging_new(d->io, t->data_dir, ".partial", &d->staging, &what);
+        r = restore_begin(t, &d->io, &d->staging);
         if (r < 0)
-                return what ? log_error_errno(r, "%s", what)
-                            : log_error_errno(r, "Cannot restore: %m");
+                return r;
 
-        d->dir = staging_target(d->staging);
         d->partial = staging_path(d->staging);
         d->n_unsynced_max = count_files_allowed();
 
@@ -470,10 +495,8 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
         }
 
         r = finish(d, m, &id);
-        if (r == -ENOTEMPTY || r == -EEXIST)
-                return log_error_errno(r, "%s is not empty: nothing was restored", d->dir);
         if (r < 0)
-                return log_error_errno(r, "Cannot finish %s: %m", d->partial);
+                return r;
         warn_of_ages(d, files);
         check_metadata(d);
         if (d->n_anew > 0)
@@ -487,11 +510,8 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                         n_files > 1 ? " or the other archives' nodes"
                                     : ", where the snapshot was taken");
         r = show(d, m, &id, t->form);
-        if (r >= 0 && d->transactions.n_split > 0 && !t->accepts_split) {
-                log_error(
-                        "The restored data may have only part of some transactions; restore another backup, or use it as it is (--accept-split restores it with exit status 0)");
+        if (r >= 0 && restore_reports_split(t, &d->transactions))
                 return EXIT_PARTLY;
-        }
         return r >= 0 && (d->missing.n > 0 || d->n_anew > 0) ? EXIT_PARTLY : r;
 }
 
