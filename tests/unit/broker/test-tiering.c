@@ -2,6 +2,7 @@
 /* The writing side of cold data, on one node with a simulated bucket. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/sample.h"
@@ -506,6 +507,14 @@ TEST(a_purge_of_a_lost_object_keeps_the_messages_that_are_still_local) {
         end(&n);
 }
 
+static void set_clock(struct node *n, int64_t wall_ms) {
+        sim_process_shift_wall(n->f.process, wall_ms - io_wall_ms(n->f.broker->io));
+        for (unsigned i = 0; llabs(shard_now_ms(shard_of(n)) - wall_ms) > (int64_t) HOUR_MS; i++) {
+                ASSERT_LT(i, 1200);
+                run(n, 1);
+        }
+}
+
 TEST(garbage_that_was_dated_by_a_clock_that_ran_ahead_is_deleted) {
         struct node n;
         uint64_t id;
@@ -520,14 +529,14 @@ TEST(garbage_that_was_dated_by_a_clock_that_ran_ahead_is_deleted) {
         produce(&n, id, 'B', 10);
         flush(&n);
 
-        now_ms = io_wall_ms(sim_disk_io(n.f.disk));
-        sim_disk_set_wall_ms(n.f.disk, now_ms + (int64_t) (10000 * HOUR_MS));
+        now_ms = shard_now_ms(shard_of(&n));
+        set_clock(&n, now_ms + (int64_t) (10000 * HOUR_MS));
         set(&n, "t", POLICY_RETENTION_BYTES, 5 * VALUE_BYTES);
         for (unsigned i = 0; status_of(&n).n_garbage == 0; i++) {
                 ASSERT_LT(i, 600);
                 run(&n, 1);
         }
-        sim_disk_set_wall_ms(n.f.disk, now_ms + (int64_t) HOUR_MS);
+        set_clock(&n, now_ms + (int64_t) HOUR_MS);
         run(&n, 50);
         ASSERT_TRUE(bucket_has(&n, 'A'));
         run(&n, 80);
