@@ -87,17 +87,60 @@ static void forget(struct engine *m, bool is_source) {
         byte_writer_done(is_source ? &p->groups : &p->target_groups);
 }
 
-int groups_read(struct engine *m) {
-        forget(m, /* is_source= */ true);
-        if (m->is_native)
-                return native_list_groups(m->source, collect);
-        return m->groups_wanted.n > 0 ? m->source->ops->list_groups(m->source, on_offset, NULL) : 0;
-}
-
 static int unpack(const struct byte_writer *w, Drmq__Proto__MirrorPartition **ret) {
         return message_unpack(&drmq__proto__mirror_partition__descriptor,
                               (struct slice){ .data = w->data, .size = w->size },
                               (void **) ret);
+}
+
+/* Returns 1 if the group was found in a partition of the source, 0 if not, or -ENOMEM. */
+static int is_collected(const struct engine *m, const char *name) {
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p) {
+                _cleanup_(message_freep) Drmq__Proto__MirrorPartition *found = NULL;
+
+                if (unpack(&p->groups, &found) < 0)
+                        return -ENOMEM;
+                for (size_t i = 0; i < found->n_group; i++)
+                        if (streq(found->group[i]->name, name))
+                                return 1;
+        }
+        return 0;
+}
+
+/* A misspelled name would leave a group without its offsets. This waits until every topic is read. */
+static void warn_of_missing(struct engine *m) {
+        if (m->has_checked_groups || m->topics.n_nodes == 0)
+                return;
+        TOPICS_FOREACH(m, t) {
+                const struct pair *p = topic_pair(t, 0);
+
+                if (!p || p->state == PAIR_IDLE)
+                        return;
+        }
+        m->has_checked_groups = true;
+        for (size_t i = 0; i < m->groups_wanted.n; i++) {
+                const char *name = m->groups_wanted.all[i];
+
+                if (!strpbrk(name, "*!") && is_collected(m, name) == 0)
+                        log_warning(
+                                "%s has no offsets of group \"%s\" in these topics, or the user may not see them",
+                                m->label,
+                                name);
+        }
+}
+
+int groups_read(struct engine *m) {
+        int r = 0;
+
+        forget(m, /* is_source= */ true);
+        if (m->is_native)
+                r = native_list_groups(m->source, collect);
+        else if (m->groups_wanted.n > 0)
+                r = m->source->ops->list_groups(m->source, on_offset, NULL);
+        if (r >= 0)
+                warn_of_missing(m);
+        return r;
 }
 
 /* ---- Copying ---- */

@@ -106,6 +106,7 @@ struct engine {
         bool needs_wake;
         bool is_due;        /* the main loop has work to do now */
         bool needs_refresh; /* of the topics */
+        bool has_checked_groups;
         uint64_t batch_bytes_max;
         struct progress progress;
         uint64_t n_messages, n_bytes; /* copied or compared */

@@ -160,6 +160,17 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
         says 'different messages at offset 3'
 }
 
+@test "a name in --groups that the source lacks gets a warning" {
+        a drmq-send "$topic" 1 2
+        a drmqctl groups commit billing "$topic" 1
+        for mode in -e --check; do
+                mirror "$mode" --groups billing,biling
+                expect 0
+                says 'no offsets of group "biling"'
+                [[ $stderr != *'"billing"'* ]]
+        done
+}
+
 @test "--check finds a purge on the target, and a group of an acked topic that is left out gets a warning" {
         a drmq-send "$topic" 1 2
         a drmqctl topics create "$topic-acked" --cleanup acked
