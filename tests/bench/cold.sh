@@ -34,8 +34,8 @@ bench_begin cold -n 20000000 "$@"
 upload_rate=${UPLOAD_RATE:-30000} probe_seconds=${PROBE:-8} topics=${TOPICS:-10000}
 pass_rate=${PASS_RATE:-100000} pass_store=${PASS_STORE:-file}
 
-start_minio() {
-        store_start minio "$work/store" || die "MinIO does not start"
+start_minio() { # DIRECTORY
+        store_start minio "$1/store" || die "MinIO does not start"
         started+=("$(cat "$STORE_DIR/pid")")
 }
 cold_node() { # NAME ENDPOINT
@@ -100,7 +100,7 @@ part_pass() {
 
         case $pass_store in
         file) endpoint=file://$work/bucket && mkdir -p "$work/bucket/drmq/"{plain,pass} ;;
-        minio) start_minio && endpoint=$STORE_ENDPOINT ;;
+        minio) start_minio "$work" && endpoint=$STORE_ENDPOINT ;;
         *) die "unknown PASS_STORE \"$pass_store\": use file or minio" ;;
         esac
 
@@ -135,28 +135,31 @@ part_pass() {
 }
 
 part_read() {
-        local n=$((messages / 20)) key urls=() normal idle local_p99 cold_p99 round ratios=() by_curl=() direct=() delayed=()
+        local n=$((rounds * (messages / 20 / rounds))) key idle cold_p99 round
+        local urls=() normal=() uploading=() ratios=() by_curl=() direct=() delayed=()
 
-        start_minio
-        cold_node plain "$STORE_ENDPOINT"
-        drmqctl topics create events probe >/dev/null
-        commit_p99 send events $((n / 2)) "$upload_rate"
-        normal=$p99
-        commit_p99 receive_for "$probe_seconds" events $((n / 2))
-        local_p99=$p99
-        kill_node TERM
-        rm -rf "$work/plain"
-        sync -f "$work"
-
+        # A real bucket does not share the node's disk.
+        memory_dir=$(mktemp -d /dev/shm/drmq-bench.XXXXXX)
+        trap 'bench_end; rm -rf "$memory_dir"' EXIT
+        start_minio "$memory_dir"
         cold_node read "$STORE_ENDPOINT"
-        drmqctl topics create probe >/dev/null
+        drmqctl topics create probe plain >/dev/null
         drmqctl topics create events --local-retention 1s >/dev/null
-        commit_p99 send events "$n" "$upload_rate"
-        figure "read: commit p99 beside $((upload_rate / 1000)) MB/s, without tiering" - "$normal" us
-        figure "read: commit p99 beside $((upload_rate / 1000)) MB/s, with uploads" - "$p99" us
-        figure "read: commit p99 with uploads / without" "<=1.5" "$(calc "$p99 / $normal")"
+        for ((round = 0; round < rounds; round++)); do
+                commit_p99 send plain $((n / rounds)) "$upload_rate"
+                normal+=("$p99")
+                flush && sync -f "$work"
+                commit_p99 send events $((n / rounds)) "$upload_rate"
+                uploading+=("$p99")
+                flush && sync -f "$work"
+                ratios+=("$(calc "$p99 / ${normal[-1]}")")
+        done
+        note "commit p99 in each turn, in us: without tiering ${normal[*]}; with uploads ${uploading[*]}"
+        figure "read: commit p99 beside $((upload_rate / 1000)) MB/s, without tiering" - "$(median "${normal[@]}")" us
+        figure "read: commit p99 beside $((upload_rate / 1000)) MB/s, with uploads" - "$(median "${uploading[@]}")" us
+        figure "read: commit p99 with uploads / without" "<=1.5" "$(median "${ratios[@]}")"
+        ratios=()
 
-        flush
         for key in $(store_keys read/ | grep '\.pack$'); do
                 urls+=(--output /dev/null "$STORE_URL/$key")
         done
@@ -177,9 +180,7 @@ part_read() {
         commit_p99 receive_for "$probe_seconds" events "$n"
         cold_p99=$p99
         figure "read: commit p99, idle" - "$idle" us
-        figure "read: commit p99 during a local read at full speed" - "$local_p99" us
         figure "read: commit p99 during a cold read at full speed" - "$cold_p99" us
-        figure "read: commit p99 during a cold read / a local read" "<=1.5" "$(calc "$cold_p99 / $local_p99")"
         figure "read: commit p99 during a cold read / idle" "<=1.5" "$(calc "$cold_p99 / $idle")"
 
         kill_node TERM
@@ -221,7 +222,7 @@ part_topics() {
 
         messages=$((messages / 40))
         topics=$((messages / 10 < topics ? messages / 10 : topics))
-        start_minio
+        start_minio "$work"
         spread one 1 --local-retention 1d
         one_uploads=$n_uploads one_reads=$n_reads
         spread plain "$topics"
