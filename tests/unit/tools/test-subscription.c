@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "cli/connect.h"
+#include "drmq-recv/last.h"
 #include "tests/lib/test.h"
 
 static usec_t passed_usec = USEC_PER_HOUR;
@@ -98,6 +99,19 @@ int drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, siz
                 if (is_there(names[i]))
                         info[(*ret_n)++].name = names[i];
         return ask();
+}
+
+/* No test here starts at the last messages. */
+void last_for_leases(drmq_client *c,
+                     const char *topic,
+                     usec_t timeout_usec,
+                     enum drmq_from *from,
+                     int64_t *value) {
+        (void) c;
+        (void) topic;
+        (void) timeout_usec;
+        (void) value;
+        ASSERT_TRUE(*from != DRMQ_FROM_LAST);
 }
 
 int drmq_member_subscribe_start(drmq_member *m,
