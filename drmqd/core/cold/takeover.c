@@ -2,10 +2,11 @@
 #include "drmqd/core/cold/takeover.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "base/format.h"
+#include "base/parse.h"
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/node/route.h"
 
@@ -16,12 +17,13 @@ void takeover_done(struct takeover *t) {
 /* Splits CLUSTER/SHARD/NAME. Returns the name, or NULL for a key of another form. */
 static const char *split_key(const char *key, uint64_t *ret_shard) {
         const char *slash = strchr(key, '/');
-        char *end;
+        const char *end = slash ? strchr(slash + 1, '/') : NULL;
+        char digits[24] = "";
 
-        if (!slash)
+        if (!end || (size_t) (end - slash) > sizeof(digits))
                 return NULL;
-        *ret_shard = strtoull(slash + 1, &end, 10);
-        return *end == '/' ? end + 1 : NULL;
+        memcpy(digits, slash + 1, (size_t) (end - slash) - 1);
+        return parse_uint64(digits, ret_shard) < 0 ? NULL : end + 1;
 }
 
 /* A sweep may have taken the objects of a second writer for orphans before the conflict was noticed. */
