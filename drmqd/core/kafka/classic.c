@@ -355,6 +355,7 @@ static void group_try_generation(struct classic_group *g) {
                 return;
         g->generation = g->generation < INT32_MAX ? MAX(g->generation, 0) + 1 : 1;
         g->leader = g->leader ?: classic_next_member(g, NULL);
+        assert(g->leader);
         set_name(g->protocol, common_protocol(g, &g->leader->details, NULL) ?: "");
         g->is_watched = true;
         group_enter(g, CLASSIC_SYNCING);
