@@ -162,29 +162,12 @@ static void find_corrupt_nodes(drmq_client *client, struct findings *f) {
                              info->corrupt_nodes[i]);
 }
 
-/* Returns whether a listing has succeeded. An older cluster, or a user without the right, is not a problem. */
-static bool is_listed(drmq_client *client, int r, const char *what, struct findings *f) {
-        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM)
-                findings_add(f,
-                             CLUSTER_DEGRADED,
-                             "the %s cannot be listed (%s)",
-                             what,
-                             drmq_client_error(client));
-        return r >= 0;
-}
-
-/* Only the leaders know this, so it is asked only of a cluster that is otherwise healthy. */
-static void find_stuck_schedules(drmq_client *client, struct findings *f) {
+static int find_stuck_schedules(drmq_client *client, struct findings *f) {
         const struct drmq_schedule_info *infos;
         size_t n, n_stuck = 0;
+        const int r = drmq_schedules_list(client, /* name= */ NULL, &infos, &n);
 
-        if (f->health != CLUSTER_HEALTHY ||
-            !is_listed(client,
-                       drmq_schedules_list(client, /* name= */ NULL, &infos, &n),
-                       "schedules",
-                       f))
-                return;
-        for (size_t i = 0; i < n; i++)
+        for (size_t i = 0; r >= 0 && i < n; i++)
                 n_stuck += infos[i].state == DRMQ_SCHEDULE_BLOCKED ||
                            infos[i].state == DRMQ_SCHEDULE_SUSPENDED;
         if (n_stuck > 0)
@@ -193,16 +176,15 @@ static void find_stuck_schedules(drmq_client *client, struct findings *f) {
                              "%zu schedule%s cannot fire (see drmqctl schedules list)",
                              n_stuck,
                              n_stuck == 1 ? "" : "s");
+        return r;
 }
 
-static void find_failing_mirrors(drmq_client *client, struct findings *f) {
+static int find_failing_mirrors(drmq_client *client, struct findings *f) {
         const struct drmq_mirror *all;
         size_t n, n_failing = 0;
+        const int r = drmq_mirrors_list(client, &all, &n);
 
-        if (f->health != CLUSTER_HEALTHY ||
-            !is_listed(client, drmq_mirrors_list(client, &all, &n), "mirrors", f))
-                return;
-        for (size_t i = 0; i < n; i++)
+        for (size_t i = 0; r >= 0 && i < n; i++)
                 n_failing += all[i].problem[0] != '\0';
         if (n_failing > 0)
                 findings_add(f,
@@ -210,6 +192,38 @@ static void find_failing_mirrors(drmq_client *client, struct findings *f) {
                              "%zu mirror%s not being copied (see drmqctl mirrors list)",
                              n_failing,
                              n_failing == 1 ? " is" : "s are");
+        return r;
+}
+
+/* Takes the result of a listing, and returns whether the leaders have answered. An older cluster, or a user
+ * without the right, is not a problem. A leader that only this client cannot reach does not degrade the cluster. */
+static bool check_listing(drmq_client *client, int r, const char *what, struct findings *f) {
+        const int code = exit_code_of(r);
+
+        if (code == EXIT_TIMED_OUT || code == EXIT_UNREACHABLE) {
+                log_warning("Cannot check the schedules and mirrors: %s",
+                            drmq_client_error(client));
+                return false;
+        }
+        if (code == EXIT_FAILED && r != -EOPNOTSUPP)
+                findings_add(f,
+                             CLUSTER_DEGRADED,
+                             "the %s cannot be listed (%s)",
+                             what,
+                             drmq_client_error(client));
+        return true;
+}
+
+/* Only the leaders know these problems, so they are asked only in a cluster that is otherwise healthy. */
+static void ask_leaders(const struct view *v, struct findings *f) {
+        drmq_client *c = v->client;
+
+        if (f->health != CLUSTER_HEALTHY)
+                return;
+        (void) drmq_client_set_timeout(c, MIN(v->timeout_usec, LEADERS_WAIT_USEC));
+        if (check_listing(c, find_stuck_schedules(c, f), "schedules", f))
+                (void) check_listing(c, find_failing_mirrors(c, f), "mirrors", f);
+        (void) drmq_client_set_timeout(c, v->timeout_usec);
 }
 
 /* Returns "healthy", "degraded: node 3 is down, …" or "no quorum: …" as a new string, or NULL. */
@@ -430,10 +444,7 @@ int status_show(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         find_corrupt_nodes(v->client, &s.findings);
-        (void) drmq_client_set_timeout(v->client, MIN(v->timeout_usec, LEADERS_WAIT_USEC));
-        find_stuck_schedules(v->client, &s.findings);
-        find_failing_mirrors(v->client, &s.findings);
-        (void) drmq_client_set_timeout(v->client, v->timeout_usec);
+        ask_leaders(v, &s.findings);
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");
