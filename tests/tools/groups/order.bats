@@ -25,14 +25,16 @@ has_letters() { [ "$(drmqctl dlq list "$group" "$topic" --json | jq .messages)" 
 send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send "$topic" --json; }
 
 @test "higher priorities go first, and groups why and the metrics say so" {
+        # The group has no member from here on, because one could lease a second message and release it.
+        drmq-send "$topic" --priority 3 urgent1
+        [ "$(receive -n 1)" = urgent1 ]
         drmq-send "$topic" low1 low2
         drmq-send "$topic" --priority 1 normal
-        drmq-send "$topic" --priority 3 urgent1 urgent2
+        drmq-send "$topic" --priority 3 urgent2
         drmq-send "$topic" --priority 2 high
         drmq-send "$topic" low3
 
-        [ "$(receive -n 1)" = urgent1 ]
-        why_is 0 '"\(.state) \(.priority): \(.text)"' 'new 0: the message waits for 3 messages with a higher priority'
+        why_is 1 '"\(.state) \(.priority): \(.text)"' 'new 0: the message waits for 3 messages with a higher priority'
         why_is 4 '"\(.state) \(.priority)"' 'new 3'
         [ "$(metric priority_messages) $(metric waiting_messages)" = "3 0" ]
         drmqctl groups describe "$group" --json | jq -e '.waiting == 0 and .lag == 6'
