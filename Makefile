@@ -88,13 +88,15 @@ proto_src := $(wildcard lib/proto/drmq.proto)
 proto_obj := $(proto_src:lib/proto/%.proto=$(B)/obj/gen/proto/%.pb-c.o)
 proto_header := $(proto_src:lib/proto/%.proto=$(B)/gen/proto/%.pb-c.h)
 
+# The C files of these folders, at any depth.
+c_files = $(sort $(shell find $(wildcard $(1)) /dev/null -name node_modules -prune -o -name '*.c' -print))
 objects = $(patsubst %.c,$(B)/obj/%.o,$(1))
 
-lib_obj := $(call objects,$(sort $(wildcard lib/*/*.c))) $(proto_obj)
+lib_obj := $(call objects,$(call c_files,lib)) $(proto_obj)
 # The daemon's configuration is tested and fuzzed as the core is.
-api_obj := $(call objects,$(sort $(wildcard lib/api/*.c)))
-core_obj := $(call objects,$(sort $(wildcard drmqd/core/*.c drmqd/core/*/*.c drmqd/config*.c)))
-test_obj := $(call objects,$(sort $(wildcard tests/lib/*.c) $(filter-out tests/sim/main.c,$(wildcard tests/sim/*.c))))
+api_obj := $(call objects,$(call c_files,lib/api))
+core_obj := $(call objects,$(call c_files,drmqd/core drmqd/config*.c))
+test_obj := $(call objects,$(filter-out tests/sim/main.c,$(call c_files,tests/lib tests/sim)))
 
 private_lib := $(B)/lib/libdrmq-private.a
 core_lib := $(B)/lib/libdrmq-core.a
@@ -252,7 +254,7 @@ $(B)/lib/libdrmq.so: $(B)/lib/libdrmq.so.0
 
 # A tool is made of all sources of its folder and subfolders; the daemon and the simulator link the broker core too.
 define tool
-$(B)/bin/$(1): $(call objects,$(sort $(wildcard $(1)/*.c) $(if $(filter drmqd,$(1)),,$(wildcard $(1)/*/*.c)))) $(if $(filter drmqd,$(1)),$(core_lib)) $(private_lib)
+$(B)/bin/$(1): $(call objects,$(filter-out drmqd/core/%,$(call c_files,$(1)))) $(if $(filter drmqd,$(1)),$(core_lib)) $(private_lib)
 	@mkdir -p $$(@D)
 	$$(call say,LINK)$$(link)
 endef
@@ -495,7 +497,7 @@ check-long: deps-more all
 
 # ThreadSanitizer needs a build of its own, so the stream tests link only the few objects that they use.
 stream_tests := $(addprefix $(B)/tests/streams/,test-stream-threads test-io)
-stream_src := $(wildcard lib/base/*.c lib/io/*.c lib/loop/*.c) tests/lib/test.c
+stream_src := $(call c_files,lib/base lib/io lib/loop) tests/lib/test.c
 $(B)/tests/streams/test-io: $(call objects,$(patsubst %,tests/sim/%.c,disk image net trace world zones))
 $(stream_tests): $(B)/tests/streams/%: $(B)/obj/tests/unit/io/%.o $(call objects,$(sort $(stream_src)))
 	@mkdir -p $(@D)
@@ -564,7 +566,7 @@ fuzz: deps-more fuzzers
 # ---- Lint: each script of tests/lint holds one rule of the house ----
 
 .PHONY: lint format
-sources := $(sort $(wildcard lib/*.h lib/*/*.[ch] drmqd/core/*.[ch] drmqd/core/*/*.[ch] drmq*/*.[ch] drmq-*/*/*.[ch] man/examples/*.c tests/*/*.[ch] tests/bench/peers/*.[ch] tests/unit/*/*.[ch]))
+sources = $(sort $(shell find lib drmq* man/examples tests -name node_modules -prune -o -name '*.[ch]' -print))
 
 lint: dashboard-checkers all
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")

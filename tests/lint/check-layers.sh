@@ -22,42 +22,37 @@ for folder in "${!may[@]}"; do
         done
 done | tsort 2>&1 >/dev/null | rule "layers have no cycles"
 
-# Prints the layer of a folder. A subfolder of the gateway or the mirror that has no line belongs to that program.
-layer_of() {
-        if [[ $1 = drmq-*/* && -z ${may[$1]:-} ]]; then echo "${1%%/*}"; else echo "$1"; fi
+files 'lib/*.[ch]' 'drmq*/*.[ch]' 'tests/*.[ch]' | sed 's|/[^/]*$||' | sort | uniq -c |
+        awk '$1 > 48 { print $2 " has " $1 " C files; divide it by subject" }' | rule "no folder is too large to survey"
+
+# Sets $layer to the folder itself if it has a line, or else to its nearest parent that has one.
+find_layer() {
+        layer=$1
+        while [[ -z ${may[$layer]:-} && $layer = */* ]]; do layer=${layer%/*}; done
 }
 
-# Prints the folder that an #include names, seen from the include path (lib, the top).
-folder_of() {
-        case $1 in
-        drmq.h) echo public ;;
-        */*)
-                if [ -d "lib/${1%/*}" ]; then echo "lib/${1%/*}"; else layer_of "${1%/*}"; fi
+siblings=
+problems=
+files 'lib/*/*.[ch]' 'drmq*/*.[ch]' | xargs grep -HnoP '^\s*#\s*include\s+\K[<"][^>"]*[>"]' | while IFS=: read -r file line include; do
+        find_layer "${file%/*}"
+        own=$layer
+        case $include in
+        '"drmq.h"') continue ;;
+        '<systemd/'*) layer=libsystemd ;;
+        '<drmq'*/*) problems+="$file:$line: $include needs quotes"$'\n' ;;
+        '"'*/*)
+                used=${include#\"}
+                used=${used%/*}
+                [ ! -d "lib/$used" ] || used=lib/$used
+                find_layer "$used"
+                [[ $layer != "$own" || $used = "$own" || ${file%/*} = "$own" || $own = drmq-gateway ]] ||
+                        siblings+="${file%/*} $used"$'\n'
                 ;;
-        *) echo none ;;
+        '"'*) problems+="$file:$line: $include without its folder"$'\n' ;;
         esac
-}
-
-files 'lib/*.[ch]' 'drmq*/*.[ch]' | while read -r file; do
-        folder=$(layer_of "${file%/*}")
-        [ "$folder" != lib ] || continue
-        allowed=${may[$folder]:-}
-        while read -r line include; do
-                case $include in
-                '<systemd/'*)
-                        [[ $allowed = *' libsystemd '* ]] || echo "$file:$line: $folder may not include $include"
-                        ;;
-                '<drmq'*/*) echo "$file:$line: $include needs quotes" ;;
-                '"'*)
-                        used=$(folder_of "${include//\"/}")
-                        case $used in
-                        none) echo "$file:$line: $include without its folder" ;;
-                        public) ;;
-                        *) [[ $allowed = *" $used "* ]] || echo "$file:$line: $folder may not include $include" ;;
-                        esac
-                        ;;
-                esac
-        done < <(sed -nE 's/^[[:space:]]*#[[:space:]]*include[[:space:]]+([<"][^>"]*[>"]).*/\1/;T;=;p' "$file" | paste -d ' ' - -)
-done | rule "each #include is one that lib/layers allows"
+        [[ ${may[$own]:-} = *" $layer "* ]] || problems+="$file:$line: $own may not include $include"$'\n'
+done
+rule "each #include is one that lib/layers allows" <<<"$problems"
+sort -u <<<"$siblings" | tsort 2>&1 >/dev/null | rule "the subfolders of a layer do not include each other in a cycle"
 
 finish

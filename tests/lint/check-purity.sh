@@ -21,15 +21,25 @@ for folder in drmqd/core/*/; do
         grep -qxF "${folder%/}" "$list" || echo "$folder is not in $list"
 done | rule "each folder of drmqd/core is checked for purity and call order"
 
+# The objects of a layer: those of its folder, and of the subfolders that have no line in lib/layers.
+objects_of() {
+        local sub source
+
+        for source in "$1"/*.c; do
+                [ ! -e "$source" ] || echo "$build/obj/${source%.c}.o"
+        done
+        [ "$1" != lib/proto ] || echo "$build/obj/gen/proto/drmq.pb-c.o"
+        for sub in "$1"/*/; do
+                [ ! -d "$sub" ] || grep -q "^${sub%/}:" lib/layers || objects_of "${sub%/}"
+        done
+}
+
 for folder in $(section folders | tr '|' ' '); do
-        objects=("$build/obj/$folder"/*.o)
-        [ -e "${objects[0]}" ] || continue
+        mapfile -t objects < <(objects_of "$folder")
 
         mine=()
         for other in "$folder" $(sed -n "s|^$folder:||p" lib/layers); do
-                for object in "$build/obj/$other"/*.o "$build/obj/gen/${other#lib/}"/*.o; do
-                        [ ! -e "$object" ] || mine+=("$object")
-                done
+                mapfile -t -O "${#mine[@]}" mine < <(objects_of "$other")
         done
         defined=$(nm --defined-only --extern-only --format=posix "${mine[@]}" | awk 'NF > 1 { print $1 }' | sort -u)
 

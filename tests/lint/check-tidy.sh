@@ -11,9 +11,9 @@ eval "flags=(${LINT_CFLAGS:?is set by make lint})"
 if [ -n "${DRMQ_LONG-}" ]; then budget=75000; else budget=15000; fi
 flags+=(-Xclang -analyzer-config -Xclang "max-nodes=$budget")
 
-# The path that a file had in the first release, which had no subfolders in these two places and no lib/input.
+# The path that a file had in the first release, which had no subfolders in these places and no lib/input.
 released_paths() {
-        sed -E '/^#/d; s#^(drmqd/core|tests/unit)/[^/]+/#\1/#; s#^lib/input/#drmq-send/#' | sort
+        sed -E '/^#/d; s#^(drmqd/core|drmqctl|lib/[a-z]+|tests/sim|tests/unit)/.+/#\1/#; s#^lib/input/#drmq-send/#' | sort
 }
 
 grep -v '^#' "$exempt" | grep -vxFf <(files '*.[ch]') | sed 's/$/ is exempt but does not exist/' |
