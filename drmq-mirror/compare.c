@@ -13,7 +13,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "drmq-mirror/mirror.h"
-#include "state/policy.h"
+#include "state/topics/policy.h"
 
 /* A comparison of more offsets than this is long. Only a few of those run at a time, which bounds the memory. */
 #define SHORT_OFFSETS 256

@@ -8,7 +8,7 @@
 #include "base/fs.h"
 #include "base/ini.h"
 #include "base/logging.h"
-#include "state/access.h"
+#include "state/cluster/access.h"
 
 #define TOPIC_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-*"
 

@@ -9,8 +9,8 @@
 #include "base/logging.h"
 #include "base/parse.h"
 #include "drmq-mirror/mirror.h"
-#include "state/cluster.h"
-#include "state/group-stored.h"
+#include "state/cluster/cluster.h"
+#include "state/groups/group-stored.h"
 
 struct lease_group {
         struct map_node by_name;

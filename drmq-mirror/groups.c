@@ -11,7 +11,7 @@
 #include "base/crc32c.h"
 #include "base/logging.h"
 #include "drmq-mirror/mirror.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 #define RESULT(name) DRMQ__PROTO__MIRROR_SYNC_RESULT__MIRROR_SYNC_##name
 #define SYNC_BYTES_MAX ((size_t) 2 << 20)

@@ -15,7 +15,7 @@
 #include "cli/options.h"
 #include "drmq-mirror/config.h"
 #include "drmq-mirror/mirror.h"
-#include "state/mirrors.h"
+#include "state/topics/mirrors.h"
 
 #define DRMQ_SCHEME "drmq://"
 #define KAFKA_SCHEME "kafka://"

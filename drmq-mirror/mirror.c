@@ -9,7 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 static bool selects_topic(const char *name, void *userdata) {
         const struct engine *m = userdata;

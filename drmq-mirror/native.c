@@ -7,7 +7,7 @@
 #include "api/api.h"
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "state/mirrors.h"
+#include "state/topics/mirrors.h"
 
 #define FETCH_PARTITIONS_MAX 65536u
 #define RETRY_USEC (100 * USEC_PER_MSEC)

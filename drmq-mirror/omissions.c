@@ -7,7 +7,7 @@
 #include "base/logging.h"
 #include "base/plural.h"
 #include "drmq-mirror/mirror.h"
-#include "state/schedules.h"
+#include "state/topics/schedules.h"
 
 struct omissions {
         struct engine *mirror;

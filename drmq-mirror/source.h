@@ -61,7 +61,7 @@ struct source_topic {
         /* The effective settings, including the cluster's defaults, by enum drmq_setting. 0: not set. */
         uint64_t settings[DRMQ_SETTINGS_MAX];
         /* These three are NULL or from mem_alloc(), and are freed with the topic. */
-        char *configs; /* lines "name=value\n" that DRMQ can store (state/topic-configs.h) */
+        char *configs; /* lines "name=value\n" that DRMQ can store (state/topics/topic-configs.h) */
         char *ignored; /* the configs that DRMQ cannot honor, as text for a warning */
         char *problem; /* why the topic cannot be copied now, for example because access is denied */
 };

@@ -12,8 +12,8 @@
 #include "base/plural.h"
 #include "drmq-mirror/mirror.h"
 #include "drmq-mirror/settings.h"
-#include "state/dead-letter.h"
-#include "state/mirrors.h"
+#include "state/groups/dead-letter.h"
+#include "state/topics/mirrors.h"
 
 #define STATE(name) DRMQ__PROTO__MIRROR_STATE__MIRROR_##name
 #define ACTION(name) DRMQ__PROTO__MIRROR_ACTION__MIRROR_##name

@@ -13,7 +13,7 @@
 #include "cli/connect.h"
 #include "cli/interrupt.h"
 #include "drmq-recv/subscription.h"
-#include "state/offsets.h"
+#include "state/groups/offsets.h"
 
 /* What is fewer is read and dropped: it is at hand mostly. */
 #define PASS_MESSAGES_MIN 10000u

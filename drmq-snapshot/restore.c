@@ -32,7 +32,7 @@
 #include "offline/recover.h"
 #include "offline/staging.h"
 #include "offline/transactions.h"
-#include "state/shortfall.h"
+#include "state/cluster/shortfall.h"
 
 /* Files stay open until all are written, and are synced then: what reaches the disk meanwhile does so
  * without waiting for it, and one commit of the file system takes most of them. Past this, or as

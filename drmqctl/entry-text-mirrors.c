@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The operations of state/mirrors.h, as text. */
+/* The operations of state/topics/mirrors.h, as text. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/parse.h"
 #include "drmqctl/entry-text.h"
-#include "state/mirror-codec.h"
+#include "state/topics/mirror-codec.h"
 
 void describe_mirror(struct byte_reader *b, char *line, size_t n_line) {
         _cleanup_(mirror_change_done) struct mirror_change c = {};

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Describes the operations of state/transactions.h. */
+/* Describes the operations of state/transactions/transactions.h. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The formats are those of state/state.h and state/group.h. */
+/* The formats are those of state/state.h and state/groups/group.h. */
 
 #include "drmqctl/entry-text.h"
 
@@ -12,9 +12,9 @@
 #include "base/parse.h"
 #include "batch/batch.h"
 #include "drmqctl/schedule-text.h"
-#include "state/jobs-moved.h"
-#include "state/topic-configs.h"
-#include "state/group.h"
+#include "state/groups/jobs-moved.h"
+#include "state/topics/topic-configs.h"
+#include "state/groups/group.h"
 
 char *partition_name(char *dest, size_t n_dest, const struct offline_node *node, uint64_t id) {
         const struct state *topics = node ? offline_node_topics(node) : NULL;

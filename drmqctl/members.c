@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "base/format.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 /* Room for ", and 12345 more". */
 #define ENDING_MAX 24u

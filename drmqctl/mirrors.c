@@ -7,7 +7,7 @@
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 #define PROMOTE_WAIT_USEC (10 * USEC_PER_SEC)
 /* The limit of drmq_mirrors_promote(). */

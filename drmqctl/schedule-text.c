@@ -6,7 +6,7 @@
 
 #include "base/format.h"
 #include "base/parse.h"
-#include "state/schedule-codec.h"
+#include "state/topics/schedule-codec.h"
 
 static void
 describe_add(struct byte_reader *b, const struct offline_node *node, char *line, size_t n_line) {

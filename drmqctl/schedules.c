@@ -11,7 +11,7 @@
 #include "cli/schedule-state.h"
 #include "cli/writer.h"
 #include "drmqctl/view.h"
-#include "state/schedules.h"
+#include "state/topics/schedules.h"
 
 #define HEADER_NAME_MAX 255u
 

@@ -5,7 +5,7 @@
 
 #include "base/format.h"
 #include "base/parse.h"
-#include "state/policy.h"
+#include "state/topics/policy.h"
 
 static const char *const cleanup_names[] = { "delete", "compact", "acked", NULL };
 static const char *const timestamps_names[] = { "create", "append", NULL };

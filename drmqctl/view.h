@@ -5,7 +5,7 @@
 
 #include "cli/output.h"
 #include "drmq.h"
-#include "state/review.h"
+#include "state/cluster/review.h"
 #include "drmqctl/topic-settings.h"
 
 struct view {

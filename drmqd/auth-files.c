@@ -10,7 +10,7 @@
 #include "auth/auth.h"
 #include "base/logging.h"
 #include "base/messages.h"
-#include "state/access.h"
+#include "state/cluster/access.h"
 
 #define METRICS_TOKEN_BYTES_MIN 16u
 

@@ -9,7 +9,7 @@
 #include "base/format.h"
 #include "base/logging.h"
 #include "base/messages.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define WARNING_USEC (10 * USEC_PER_SEC)
 #define EXPIRY_WARNING_DAYS 14

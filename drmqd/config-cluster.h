@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Settings of the cluster (state/cluster.h): keys that shard 0 sets for every node that does not say
+ * Settings of the cluster (state/cluster/cluster.h): keys that shard 0 sets for every node that does not say
  * itself what they are. It can set what changes while a node runs and is not a node's own matter,
  * which is all that can be reloaded outside of [node].
  *
@@ -11,7 +11,7 @@
  */
 
 #include "drmqd/config-load.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 bool config_key_is_of_cluster(const struct config_key *k);
 

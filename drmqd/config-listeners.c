@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/parse.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 static int parse_item(char *item, struct broker_listener *ret) {
         _cleanup_(address_done) struct address address = {};

@@ -26,7 +26,7 @@
 #include "drmqd/config-names.h"
 #include "drmqd/config-peers.h"
 #include "proto/frame.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define ENVIRONMENT_PREFIX "DRMQ_"
 /* All nodes of a machine read the files of this name. */

@@ -14,8 +14,8 @@
 #include "loop/stream-threads.h"
 #include "s3/s3.h"
 #include "s3/url.h"
-#include "state/cluster.h"
-#include "state/keys.h"
+#include "state/cluster/cluster.h"
+#include "state/topics/keys.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define GIB (UINT64_C(1) << 30)

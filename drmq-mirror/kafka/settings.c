@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "drmq-mirror/kafka/client.h"
-#include "state/topic-config-table.h"
+#include "state/topics/topic-config-table.h"
 
 static bool is_setting(const char *name) {
         for (enum policy_setting tag = 0; tag < _POLICY_SETTING_MAX; tag++)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The name of a group's dead-letter topic, which state/dead-letter.h describes. */
+/* The name of a group's dead-letter topic, which state/groups/dead-letter.h describes. */
 
 #include "base/parse.h"
 

@@ -79,7 +79,7 @@ int parse_escapes(const char *s, char **ret, size_t *ret_n);
 /* Whether @s may name a topic: 1 to 249 of [a-zA-Z0-9._-], and neither "." nor "..". As Kafka has
  * it. */
 bool topic_name_is_valid(const char *s);
-/* The same rule, because the name becomes part of a topic name (state/dead-letter.h). */
+/* The same rule, because the name becomes part of a topic name (state/groups/dead-letter.h). */
 bool group_name_is_valid(const char *s);
 /* For ordered groups and their members, whose names never become part of a topic name. */
 bool wide_name_is_valid(const char *s);

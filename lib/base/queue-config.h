@@ -3,7 +3,7 @@
 
 /*
  * The attributes of an SQS queue. They are lines "sqs.NAME=value\n" among the configs of its topic
- * (state/topic-configs.h). The broker acts on those that are named here; drmq-gateway defines the others.
+ * (state/topics/topic-configs.h). The broker acts on those that are named here; drmq-gateway defines the others.
  */
 
 #include "base/macro.h"

@@ -4,7 +4,7 @@
 /*
  * Sends messages to one topic under an idempotency key, so that any client can repeat the request without
  * appending them again. Each shard stores the key in the same entry as its part of the messages
- * (state/keys.h).
+ * (state/topics/keys.h).
  *
  * A repetition must reach the same shards, even if the topic has gained partitions. The request therefore
  * goes first to the key's home, the shard of the topic's partition 0, even if no message belongs there. The

@@ -19,7 +19,7 @@ struct receipt {
 struct receipts_config {
         const struct receipt *receipts; /* 1 to RECEIPTS_MAX */
         size_t n;
-        enum settle_kind kind; /* SETTLE_EXTEND holds the leases (state/group.h) */
+        enum settle_kind kind; /* SETTLE_EXTEND holds the leases (state/groups/group.h) */
         uint32_t
                 time_ms; /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND (0: the default) */
         const char *reason; /* of SETTLE_NACK or SETTLE_REJECT */

@@ -4,7 +4,7 @@
 /*
  * Receives messages of a consumer group once, for a caller that keeps no connection. The receiver joins the
  * group as an ordinary member and waits for messages. It has the broker hold the oldest of them
- * (state/group.h), and leaves. The remaining messages return to the group without counting as a delivery.
+ * (state/groups/group.h), and leaves. The remaining messages return to the group without counting as a delivery.
  *
  *  I1  A message is reported only after its hold is committed.
  *  I2  The receiver leaves before it is finished, also after an error or a cancellation. Otherwise its member

@@ -62,7 +62,7 @@ static void on_ask(struct io_timer *t, void *userdata) {
                 ask_later(s, ASK_USEC);
 }
 
-/* Whether the broker would assign a message to it (I2 in state/group.h). */
+/* Whether the broker would assign a message to it (I2 in state/groups/group.h). */
 static bool has_room(const Drmq__Proto__GroupMember *m) {
         return m->is_connected && m->n_leased < m->window &&
                m->window - m->n_leased >= m->window / 4;

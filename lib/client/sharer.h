@@ -3,7 +3,7 @@
 
 /*
  * A member of a consumer group, as the client sees it: it shares in the messages of its topics with all
- * others of the group. What the log has of it: state/group.h; what is said between the two:
+ * others of the group. What the log has of it: state/groups/group.h; what is said between the two:
  * proto/drmq.proto, "Consumer groups".
  *
  * It joins at the leader of each shard that has partitions of its topics, keeps a long poll there, and

@@ -9,8 +9,8 @@
 
 #include "base/macro.h"
 #include "drmq.h"
-#include "state/dead-letter.h"
-#include "state/failure-text.h"
+#include "state/groups/dead-letter.h"
+#include "state/groups/failure-text.h"
 
 struct dead_topic {
         char *name; /* dlq.GROUP.TOPIC */

@@ -3,7 +3,7 @@
 
 /*
  * A copy of the logged decisions that say which messages of a shard are deleted. The cleaner makes it from
- * the applied state (state/policy.h), because its jobs cannot look at the state itself. Rules apply only to
+ * the applied state (state/topics/policy.h), because its jobs cannot look at the state itself. Rules apply only to
  * batches of entries that the state had applied by then.
  */
 

@@ -27,7 +27,7 @@
  *  I4  A manifest is synced before the first pack is created. So packs without a manifest are corruption,
  *      and packs that the manifest does not list are leftovers.
  *  I5  I2 does not hold below store_partition.evicted_offset. Those messages are in the bucket
- *      (state/cold.h), and a missing row says nothing about them.
+ *      (state/topics/cold.h), and a missing row says nothing about them.
  *
  * Backups. Take a reference to shard_log_store() in the same event as the list of segments. The files of a
  * referenced pack are not unlinked. Hard-link them, and write the backup's manifest from that version with

@@ -21,7 +21,7 @@
  *     find no gap. On shard 0 partitions that have messages, and whose topic is lost, get one named
  *     lost.ID: else they would be taken for deleted, and go.
  *  4. A checkpoint of all that is good, up to the index in front of that record. Only it lets a
- *     start pass the gap. On shard 0, it also closes the cluster (state/review.h).
+ *     start pass the gap. On shard 0, it also closes the cluster (state/cluster/review.h).
  *
  * How far numbers can have been given: no lower than any good header, footer, index file,
  * checkpoint or batch names; for bytes that nobody can read, as many entries as would fit, and as
@@ -37,7 +37,7 @@
  */
 
 #include "io/io.h"
-#include "state/review.h"
+#include "state/cluster/review.h"
 
 /* More than a batch of 8 MiB, however compressed, can hold (7 bytes a message). */
 #define ACCEPT_MESSAGES_MAX (UINT64_C(1) << 21)

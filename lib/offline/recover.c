@@ -13,7 +13,7 @@
 #include "offline/accept-loss.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
-#include "state/shortfall.h"
+#include "state/cluster/shortfall.h"
 #include "state/state.h"
 
 #define ADDRESS_DEFAULT "127.0.0.1:9092"

@@ -21,7 +21,7 @@
 
 #include "io/io.h"
 #include "log/datadir.h"
-#include "state/review.h"
+#include "state/cluster/review.h"
 
 struct recover_shard {
         uint64_t number;

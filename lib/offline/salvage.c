@@ -24,9 +24,9 @@
 #include "offline/salvage-log.h"
 #include "offline/store-walk.h"
 #include "offline/walk.h"
-#include "state/jobs-moved.h"
+#include "state/groups/jobs-moved.h"
 #include "state/state.h"
-#include "state/topic-configs.h"
+#include "state/topics/topic-configs.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
 #define ACCESS_BYTES ((size_t) 256 << 10)

@@ -20,7 +20,7 @@
  * attribute, which hides them in a log that has no transactions.
  *
  * Users, rules, tokens and cluster settings are kept. If some may be missing, the copy is marked for review
- * (state/review.h).
+ * (state/cluster/review.h).
  *
  * It is built in a staging directory and published when all of it is synced (staging.h).
  */
@@ -28,7 +28,7 @@
 #include "io/io.h"
 #include "offline/staging.h"
 #include "offline/transactions.h"
-#include "state/review.h"
+#include "state/cluster/review.h"
 
 struct salvage_sums {
         uint64_t n_topics;

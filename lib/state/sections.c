@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/sections.h"
 
-#include "state/balancing.h"
-#include "state/group-keys.h"
-#include "state/position-metadata.h"
+#include "state/cluster/balancing.h"
+#include "state/groups/group-keys.h"
+#include "state/groups/position-metadata.h"
 #include "state/state.h"
-#include "state/timer-clock.h"
-#include "state/topic-configs.h"
+#include "state/groups/timer-clock.h"
+#include "state/topics/topic-configs.h"
 
 struct section {
         uint64_t tag;

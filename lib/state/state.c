@@ -20,12 +20,12 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/parse.h"
-#include "state/position-metadata.h"
-#include "state/balancing.h"
-#include "state/producers.h"
+#include "state/groups/position-metadata.h"
+#include "state/cluster/balancing.h"
+#include "state/topics/producers.h"
 #include "state/observer.h"
 #include "state/sections.h"
-#include "state/timer-clock.h"
+#include "state/groups/timer-clock.h"
 
 #define STATE_VERSION 7u
 #define STATE_VERSION_WITHOUT_SECTIONS 6u

@@ -3,7 +3,7 @@
 
 /*
  * The state machine of a shard: what its log means. Shard 0 knows topics, which partitions they have
- * and on which shards, and what the cluster is to look like (state/cluster.h); the other shards know
+ * and on which shards, and what the cluster is to look like (state/cluster/cluster.h); the other shards know
  * each partition's offsets, its producers and the positions that groups committed. Every shard knows
  * the last membership of its own that was committed. It changes by state_apply() alone, is the same
  * on every replica after the same entry, and is written as bytes at a checkpoint.
@@ -27,7 +27,7 @@
  *     producers, oldest first: partition id, producer id, epoch, last append ms, batches:
  *         base sequence, last sequence, base offset, append time |
  *     positions: partition id, group, offset
- * Version 4 has groups behind that (state/group.h); it is written where there ever was one, so that nodes
+ * Version 4 has groups behind that (state/groups/group.h); it is written where there ever was one, so that nodes
  * of before write the same as long as none of it is used. Version 5 has settings of the cluster behind
  * groups, also where there never was one of those: key, value. It is written where there are any. Version
  * 6 has calls behind settings, also where there are none of those: 8 bytes each, the oldest first. It is
@@ -56,18 +56,18 @@
  *                   feature level: level
  *                   setting: key, value (empty: it is not set any more)
  *                   call: number (8 bytes) of what asked for the operations before it
- *                   policy: see state/policy.h
- *                   ordered: see state/ordered.h
- *                   access: see state/access.h
- *                   node labels, shard class: see state/placement.h
- *                   balancing: see state/balancing.h
- *                   group config: see state/group-config.h
- *                   schedule: see state/schedules.h
- *                   mirror: see state/mirrors.h
- *                   cold: see state/cold.h
- *                   transaction slot: see state/transactions.h
+ *                   policy: see state/topics/policy.h
+ *                   ordered: see state/groups/ordered.h
+ *                   access: see state/cluster/access.h
+ *                   node labels, shard class: see state/cluster/placement.h
+ *                   balancing: see state/cluster/balancing.h
+ *                   group config: see state/groups/group-config.h
+ *                   schedule: see state/topics/schedules.h
+ *                   mirror: see state/topics/mirrors.h
+ *                   cold: see state/topics/cold.h
+ *                   transaction slot: see state/transactions/transactions.h
  *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
- *                   groups (state/group.h)
+ *                   groups (state/groups/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
  */
 
@@ -76,18 +76,18 @@
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/entry.h"
-#include "state/access.h"
-#include "state/cluster.h"
-#include "state/cold.h"
-#include "state/group-config.h"
-#include "state/group.h"
-#include "state/keys.h"
-#include "state/mirrors.h"
-#include "state/ordered.h"
-#include "state/policy.h"
-#include "state/position-metadata.h"
-#include "state/schedules.h"
-#include "state/transactions.h"
+#include "state/cluster/access.h"
+#include "state/cluster/cluster.h"
+#include "state/topics/cold.h"
+#include "state/groups/group-config.h"
+#include "state/groups/group.h"
+#include "state/topics/keys.h"
+#include "state/topics/mirrors.h"
+#include "state/groups/ordered.h"
+#include "state/topics/policy.h"
+#include "state/groups/position-metadata.h"
+#include "state/topics/schedules.h"
+#include "state/transactions/transactions.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
 #define PRODUCER_BATCHES 5u
@@ -100,7 +100,7 @@
 #define MEMBERSHIP_BYTES_MAX 4096u
 /* So many calls are known to have been carried out: the last ones. */
 #define CALLS_MAX 1024u
-/* Of no topic: each shard's own, for outcomes that are logged together with messages (state/group.h). */
+/* Of no topic: each shard's own, for outcomes that are logged together with messages (state/groups/group.h). */
 #define PARTITION_OUTCOMES 0u
 
 enum admin_op {
@@ -203,7 +203,7 @@ struct position {
         uint64_t partition_id;
         char *group;
         uint64_t offset;
-        char *metadata; /* NULL: none; see state/position-metadata.h */
+        char *metadata; /* NULL: none; see state/groups/position-metadata.h */
         struct position_extras extras;
         bool is_mirrored;     /* a mirror has set it, and no client since */
         int64_t committed_ms; /* by a client; not stored, so it may be 0 */

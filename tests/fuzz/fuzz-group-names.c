@@ -4,8 +4,8 @@
  * one for its group and its topic. */
 
 #include "cli/group-settings.h"
-#include "state/dead-letter.h"
-#include "state/group-stored.h"
+#include "state/groups/dead-letter.h"
+#include "state/groups/group-stored.h"
 #include "state/state.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

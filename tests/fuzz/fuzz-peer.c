@@ -9,7 +9,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/peer/peer-internal.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 #include "tests/sim/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

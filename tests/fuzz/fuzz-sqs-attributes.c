@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "drmq-gateway/sqs/attributes.h"
-#include "state/topic-configs.h"
+#include "state/topics/topic-configs.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

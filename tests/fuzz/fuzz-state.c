@@ -43,7 +43,7 @@ struct replicas {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
-/* I1 and I2 of state/group.h. */
+/* I1 and I2 of state/groups/group.h. */
 static void check_group(struct group *g) {
         uint64_t n_leased = 0, n_waiting = 0, n_done = 0;
 

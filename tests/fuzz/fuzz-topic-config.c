@@ -2,7 +2,7 @@
 /* Validates the input as the value of each topic config, and applies it as a change to a config text. */
 #include <stdlib.h>
 
-#include "state/topic-config-table.h"
+#include "state/topics/topic-config-table.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

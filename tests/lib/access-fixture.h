@@ -4,7 +4,7 @@
 /* A simulated broker with auth.anonymous=none, a topic "t" that has one message, and a group "g" on it. All
  * users have the password ACCESS_PASSWORD. */
 
-#include "state/access.h"
+#include "state/cluster/access.h"
 #include "tests/lib/broker-fixture.h"
 
 #define ACCESS_PASSWORD "correct horse"

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 #include "tests/sim/workers.h"
 
 #define TAKE_MAX 1000u

@@ -6,12 +6,12 @@
 #include <stdlib.h>
 
 #include "batch/envelope.h"
-#include "state/dead-letter.h"
-#include "state/group-keys.h"
-#include "state/jobs-moved.h"
+#include "state/groups/dead-letter.h"
+#include "state/groups/group-keys.h"
+#include "state/groups/jobs-moved.h"
 #include "state/observer.h"
 #include "state/state.h"
-#include "state/timer-clock.h"
+#include "state/groups/timer-clock.h"
 #include "tests/sim/image.h"
 
 #define OFFSETS_MAX 4096u

@@ -7,7 +7,7 @@
 
 #include "client/once.h"
 #include "proto/drmq.pb-c.h"
-#include "state/policy.h"
+#include "state/topics/policy.h"
 #include "tests/sim/image.h"
 #include "tests/sim/job-worker.h"
 

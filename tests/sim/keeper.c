@@ -8,7 +8,7 @@
 #include "client/call.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/table.h"
-#include "state/policy.h"
+#include "state/topics/policy.h"
 #include "tests/sim/image.h"
 
 #define CALL_USEC (3 * USEC_PER_SEC)

@@ -6,7 +6,7 @@
 
 #include "batch/builder.h"
 #include "proto/drmq.pb-c.h"
-#include "state/transactions.h"
+#include "state/transactions/transactions.h"
 #include "tests/sim/image.h"
 
 #define OP(name) DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_##name

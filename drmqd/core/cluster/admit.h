@@ -3,7 +3,7 @@
 
 /* The rules for node IDs and for the size of a cluster. They are pure; decide.c applies them. */
 
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 /* The number of nodes that the cluster may have at its feature level, not counting removed ones. */
 unsigned admit_nodes_max(const struct cluster *c);

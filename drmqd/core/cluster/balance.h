@@ -19,7 +19,7 @@
  *  I5  While more than a third of the nodes are unreachable, only drains and removals proceed.
  */
 
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define BALANCE_NONE UINT32_MAX
 /* The limit for the moves of rules 2 to 4 in one plan. */

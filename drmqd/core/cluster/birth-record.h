@@ -15,7 +15,7 @@
 #include "base/trace.h"
 #include "drmqd/core/node/config.h"
 #include "log/datadir.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define BIRTH_MEMBERS_MAX 32u
 #define BIRTH_SHARDS 2u

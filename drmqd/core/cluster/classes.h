@@ -3,7 +3,7 @@
 
 /*
  * On-demand shards. A topic that asks for a replica count goes to shards of that class
- * (state/placement.h), which are added as the class gains partitions. These pure functions say whether
+ * (state/cluster/placement.h), which are added as the class gains partitions. These pure functions say whether
  * a class can be provided and which shard to add next; decide.c logs it.
  *
  *  I1  A class has at most one usable shard per partition, and CLASS_SHARDS_PER_NODE per data node.
@@ -11,7 +11,7 @@
  *      majority of its nodes must be up.
  */
 
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define CLASS_SHARDS_PER_NODE 2u
 /* For a rack-aware topic that names no replica count. */

@@ -30,7 +30,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
-#include "state/balancing.h"
+#include "state/cluster/balancing.h"
 
 /* So long only one of two lives of a node is heard, where the other one has gone: while both are there each ends the
  * other's links. */

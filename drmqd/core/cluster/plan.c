@@ -318,7 +318,7 @@ uint64_t plan_find_place(const struct cluster *c,
         return best_id;
 }
 
-/* Those who could begin it still (state/cluster.h, I3). */
+/* Those who could begin it still (state/cluster/cluster.h, I3). */
 static unsigned count_founders(const struct cluster *c, const struct cluster_shard *s) {
         unsigned n_left = 0;
 

@@ -97,7 +97,7 @@ bool plan_placement(const struct cluster *c,
                     int64_t time_ms,
                     struct cluster_shard *ret);
 /* Whether so many of those who are to begin a shard are gone for ever, and others are not, that it will never be led
- * (state/cluster.h, I3). */
+ * (state/cluster/cluster.h, I3). */
 bool plan_is_stillborn(const struct cluster *c, const struct cluster_shard *s);
 /* Drops from @s the nodes that are more than it is to have: first those that are not heard, then those
  * that drain, then those that have most replicas; of equals the last, so that who is to lead stays.

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Lists and changes users, rules, tokens and quotas (lib/state/access.h). Changes are decisions of shard 0:
+/* Lists and changes users, rules, tokens and quotas (lib/state/cluster/access.h). Changes are decisions of shard 0:
  * decide.c validates them one at a time against the applied state. */
 
 #include "drmqd/core/conn/request.h"

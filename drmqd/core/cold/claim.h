@@ -3,7 +3,7 @@
 
 /*
  * Detects a second writer with the same cluster id, such as a copy of the data directories. The marker cannot tell
- * such copies apart, but their claims (state/cold.h) differ. Neither copy knows whether it is the original, so both
+ * such copies apart, but their claims (state/topics/cold.h) differ. Neither copy knows whether it is the original, so both
  * stop deleting until an operator chooses one. Uploads continue, because keys are never reused.
  *
  *  I1  A shard logs a new claim only if the bucket has its last one. So the newest claim in the bucket is one of
@@ -15,7 +15,7 @@
  */
 
 #include "io/bucket.h"
-#include "state/cold.h"
+#include "state/topics/cold.h"
 
 #define CLAIM_CONFLICT_NAME "writer-conflict"
 

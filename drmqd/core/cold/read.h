@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Reads evicted messages. A read looks up its extent in the catalog (state/cold.h) and verifies the batches
+ * Reads evicted messages. A read looks up its extent in the catalog (state/topics/cold.h) and verifies the batches
  * as in a local pack, but on the event loop and only from the cache (cold/cache.h). It never blocks, so the
  * bucket cannot hold up a thread that local reads need.
  *

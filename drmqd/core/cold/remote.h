@@ -7,7 +7,7 @@
  */
 
 #include "io/bucket.h"
-#include "state/cold.h"
+#include "state/topics/cold.h"
 
 /* A request is repeated if it fails in a way that may pass. */
 #define REMOTE_ATTEMPTS 3u

@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Tiering is the writing side of cold data (state/cold.h). It runs on the leader of each shard once a topic
+ * Tiering is the writing side of cold data (state/topics/cold.h). It runs on the leader of each shard once a topic
  * of the cluster has been tiered, and does one of these chores at a time:
  *
  *     upload       copy messages from the store into an object, read it back, and list it

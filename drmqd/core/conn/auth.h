@@ -4,7 +4,7 @@
 /*
  * A node's settings for access control, and the memory that goes with them.
  *
- * Access control has five parts. lib/state/access.h stores users and rules. front/login.h finds out who a
+ * Access control has five parts. lib/state/cluster/access.h stores users and rules. front/login.h finds out who a
  * client is, and principal.h says what that client may do. front/permit.h checks each request, and
  * filter.h removes from each response what the client may not see. audit.h writes to the journal.
  */

@@ -9,7 +9,7 @@
 #include "base/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 void principal_set(struct principal *p,
                    enum principal_kind kind,

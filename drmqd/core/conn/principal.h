@@ -15,7 +15,7 @@
  *      changed, unless it made the change itself.
  */
 
-#include "state/access.h"
+#include "state/cluster/access.h"
 
 struct conn;
 

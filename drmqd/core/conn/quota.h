@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Enforces the quotas of users (state/access.h). Each node keeps its own account for a user, which all
+ * Enforces the quotas of users (state/cluster/access.h). Each node keeps its own account for a user, which all
  * connections of that user share, whatever their protocol.
  *
  * A rate is a token bucket that holds one second's worth. A request is served if the bucket is not in

@@ -7,7 +7,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 /* Rights on topics, partitions and groups */
 

@@ -15,7 +15,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/timer-clock.h"
+#include "state/groups/timer-clock.h"
 
 /* An entry is proposed before it grows past this. */
 #define OPERATIONS_BYTES (UINT32_C(1) << 20)

@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * What the leader of a shard does for the groups on it (state/group.h): brings operations into the log,
+ * What the leader of a shard does for the groups on it (state/groups/group.h): brings operations into the log,
  * many requests in one entry; knows which connection a member has; ends leases whose time is up, and
  * membership of who is gone; makes what was delayed come again; buries dead letters (dead-letter.c).
  *
@@ -22,7 +22,7 @@
 #include "base/list.h"
 #include "drmqd/core/shard/waiters.h"
 #include "io/io.h"
-#include "state/group.h"
+#include "state/groups/group.h"
 
 struct broker;
 struct conn;

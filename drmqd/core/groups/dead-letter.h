@@ -10,7 +10,7 @@
  */
 
 #include "base/macro.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 struct broker;
 struct coordinator;

@@ -2,13 +2,13 @@
 #pragma once
 
 /* Builds a dead letter: a batch with a copy of one message, and headers that describe its failure
- * (state/dead-letter.h). */
+ * (state/groups/dead-letter.h). */
 
 #include "batch/builder.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/reader.h"
-#include "state/dead-letter.h"
-#include "state/failures.h"
+#include "state/groups/dead-letter.h"
+#include "state/groups/failures.h"
 
 struct letter_facts {
         const char *why, *group, *topic;

@@ -3,7 +3,7 @@
 
 /*
  * Operations on groups that are logged together with messages: a batch of their own, in the same entry
- * (state/group.h).
+ * (state/groups/group.h).
  */
 
 #include "base/bytes.h"

@@ -2,8 +2,8 @@
 #pragma once
 
 /*
- * Copies the stored settings of lease groups (state/group-stored.h) into the log of a data shard that this
- * node leads (state/group-limits.h). The shard gets a share of the rate and of the concurrency in proportion
+ * Copies the stored settings of lease groups (state/groups/group-stored.h) into the log of a data shard that this
+ * node leads (state/groups/group-limits.h). The shard gets a share of the rate and of the concurrency in proportion
  * to its partitions of the group's topics. The shard of a topic's first partition reports to shard 0 that
  * the group reads the topic, so that shards without a partition of it can count it.
  *

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* DescribeProducers and WriteTxnMarkers: the producers of a partition, and aborting the transaction of one. */
-#include "state/producers.h"
+#include "state/topics/producers.h"
 
 #include "drmqd/core/kafka/admin.h"
 #include "drmqd/core/kafka/apis.h"

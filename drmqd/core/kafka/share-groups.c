@@ -12,7 +12,7 @@
 #include "drmqd/core/kafka/positions.h"
 #include "drmqd/core/kafka/share-session.h"
 #include "drmqd/core/node/route.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 #define MEMBER_EPOCH 1
 #define MISSING_TOPIC_HEARTBEAT_MS 500

@@ -4,7 +4,7 @@
 /*
  * A Kafka share group (KIP-932) is a DRMQ consumer group, and a share session is one of its members.
  * The session belongs to a connection and only remembers the partitions. Leases, deliveries and
- * failures are those of state/group.h, so native members and share consumers work off one queue.
+ * failures are those of state/groups/group.h, so native members and share consumers work off one queue.
  *
  * The broker pushes leases to a member up to its window, whereas a Kafka client pulls.
  *

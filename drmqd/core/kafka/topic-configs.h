@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Translates between Kafka's topic configs and the topic settings of state/policy.h. */
+/* Translates between Kafka's topic configs and the topic settings of state/topics/policy.h. */
 
 #include "drmqd/core/kafka/admin.h"
-#include "state/topic-config-table.h"
+#include "state/topics/topic-config-table.h"
 
 enum kafka_config_operation {
         KAFKA_CONFIG_SET = 0,

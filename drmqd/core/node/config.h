@@ -6,7 +6,7 @@
 #include "base/macro.h"
 #include "base/time.h"
 #include "base/trace.h"
-#include "state/review.h"
+#include "state/cluster/review.h"
 
 #define REQUEST_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
 #define FETCH_BUDGET_BYTES_DEFAULT (UINT64_C(32) << 20)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Who may append to a partition of a mirrored topic (I1 of state/mirrors.h). */
+/* Who may append to a partition of a mirrored topic (I1 of state/topics/mirrors.h). */
 
 #include "drmqd/core/node/core.h"
 

@@ -27,7 +27,7 @@
 #include "base/bytes.h"
 #include "io/io.h"
 #include "proto/error.h"
-#include "state/placement.h"
+#include "state/cluster/placement.h"
 
 #define PEER_CLUSTER_ID_BYTES 16u
 #define PEER_NONCE_BYTES 32u

@@ -13,7 +13,7 @@
 #include "drmqd/core/peer/peer-internal.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define SECRET_DIFFERS "its cluster secret differs from this node's (cluster.secret_file)"
 

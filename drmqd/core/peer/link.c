@@ -26,7 +26,7 @@
 #include "log/format.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 
 #define CHUNK_BYTES (UINT32_C(64) << 10)
 /* One link reads so much before others have their turn. */

@@ -119,7 +119,7 @@ static bool fits_hole(struct refill *f, struct slice entries, uint64_t end_offse
 }
 
 /* Whether the other replica may have aborted batches that this one has reported as removed. Their ranges
- * could be forgotten before the next pass drops them again (I4 of state/horizons.h). */
+ * could be forgotten before the next pass drops them again (I4 of state/topics/horizons.h). */
 static bool may_bring_aborted(const struct refill *f,
                               const struct store_partition *own,
                               const struct store_partition *other) {

@@ -13,7 +13,7 @@
 #include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/service/mirrors.h"
 #include "raft/membership.h"
-#include "state/shortfall.h"
+#include "state/cluster/shortfall.h"
 
 struct reason {
         char *dest;

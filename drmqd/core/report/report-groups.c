@@ -12,7 +12,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
-#include "state/group-keys.h"
+#include "state/groups/group-keys.h"
 
 enum group_value {
         VALUE_LAG,

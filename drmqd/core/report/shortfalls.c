@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/node/route.h"
-#include "state/shortfall.h"
+#include "state/cluster/shortfall.h"
 
 struct row {
         Drmq__Proto__Shortfall m; /* first, so that its address is that of the allocation */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Fetches of members of groups. What they read are their leases, run by run, as far as they were not
- * sent (state/group.h); they park until they are given more. What turns out not to be due yet, or to
+ * sent (state/groups/group.h); they park until they are given more. What turns out not to be due yet, or to
  * have expired, is left out, and logged as such.
  */
 #include "batch/excerpt.h"

@@ -11,7 +11,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/service/topic-policy.h"
-#include "state/schedule-message.h"
+#include "state/topics/schedule-message.h"
 
 #define ITEMS_MAX 16384u
 #define MESSAGES_BYTES ((size_t) 2 << 20)

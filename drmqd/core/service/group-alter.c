@@ -9,7 +9,7 @@
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/group-stored.h"
+#include "state/groups/group-stored.h"
 
 struct alteration {
         struct waiter waiter;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores Kafka's group configs (state/group-config.h). */
+/* Stores Kafka's group configs (state/groups/group-config.h). */
 #include "base/alloc.h"
 #include "base/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/group-stored.h"
+#include "state/groups/group-stored.h"
 
 struct config_change {
         struct waiter waiter;

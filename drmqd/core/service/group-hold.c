@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * FRAME_GROUP_HOLD: gives leased messages a deadline of their own, so that they need no member and no
- * connection (see "held" in state/group.h). The same request extends a lease that is already held.
+ * connection (see "held" in state/groups/group.h). The same request extends a lease that is already held.
  */
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"

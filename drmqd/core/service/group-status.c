@@ -16,8 +16,8 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/shard/lag.h"
-#include "state/group-keys.h"
-#include "state/jobs-moved.h"
+#include "state/groups/group-keys.h"
+#include "state/groups/jobs-moved.h"
 
 #define ROWS_MAX 4096u
 /* Groups that are looked at for one answer. */

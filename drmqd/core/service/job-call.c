@@ -8,7 +8,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 /* Items that are at most this far apart share a read. */
 #define NEAR_OFFSETS 16u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * FRAME_JOB_CHANGE: cancels jobs, makes them due, and retries or deletes dead letters (state/jobs.h).
+ * FRAME_JOB_CHANGE: cancels jobs, makes them due, and retries or deletes dead letters (state/groups/jobs.h).
  *
  *  I1  A retry appends an envelope (batch/envelope.h) to the source topic and discards the letter in one
  *      entry, so the job is never in both places or in neither.
@@ -17,7 +17,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/job-call.h"
 #include "proto/table.h"
-#include "state/jobs-moved.h"
+#include "state/groups/jobs-moved.h"
 
 /* The result of a cancellation names this many groups. The others are reported without a name. */
 #define NAMED_GROUPS_MAX 100u

@@ -4,7 +4,7 @@
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors.h"
-#include "state/jobs-moved.h"
+#include "state/groups/jobs-moved.h"
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)

@@ -7,7 +7,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors.h"
 #include "drmqd/core/service/service.h"
-#include "state/jobs-moved.h"
+#include "state/groups/jobs-moved.h"
 
 /* A standalone consumer has no session, so it counts as active for this long after a commit. */
 #define ACTIVE_MS 10000

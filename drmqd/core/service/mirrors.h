@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The requests of mirrors (state/mirrors.h). mirrors.c runs on the leader of shard 0, and keeps the last report of
+ * The requests of mirrors (state/topics/mirrors.h). mirrors.c runs on the leader of shard 0, and keeps the last report of
  * each topic in memory. The files mirror-*.c run on the leaders of the other shards.
  */
 

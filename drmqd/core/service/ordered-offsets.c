@@ -18,7 +18,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/ordered.h"
 #include "drmqd/core/service/service.h"
-#include "state/position-metadata.h"
+#include "state/groups/position-metadata.h"
 
 #define OFFSETS_MAX 65536u
 

@@ -3,7 +3,7 @@
 
 /*
  * Produce requests with an idempotency key (FRAME_PRODUCE_ONCE). The first request with a key is an atomic
- * produce whose entry also logs the key (state/keys.h). A later request with the key appends nothing and
+ * produce whose entry also logs the key (state/topics/keys.h). A later request with the key appends nothing and
  * receives the stored offsets. client/once.h explains how a client uses this across shards.
  *
  *  I1  A key is looked up and proposed within one event, and is in the shard's head until it is applied.

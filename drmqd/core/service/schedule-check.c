@@ -6,7 +6,7 @@
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/record-rules.h"
-#include "state/schedule-message.h"
+#include "state/topics/schedule-message.h"
 
 /* At most what a record's framing and the broker's headers take, without the schedule's name. */
 #define OVERHEAD_BYTES 128u

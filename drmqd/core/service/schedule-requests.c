@@ -8,7 +8,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/scheduler.h"
 #include "drmqd/core/service/service.h"
-#include "state/schedule-message.h"
+#include "state/topics/schedule-message.h"
 
 static_assert(FEATURE_LEVEL_SCHEDULES == FEATURE_LEVEL_SHARE_GROUPS,
               "share_groups_are_known() checks it");

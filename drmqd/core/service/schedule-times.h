@@ -7,7 +7,7 @@
  */
 
 #include "base/cron.h"
-#include "state/schedules.h"
+#include "state/topics/schedules.h"
 
 struct broker;
 struct zone_cache;

@@ -3,7 +3,7 @@
 
 /*
  * Fires the schedules of one shard while this node leads it. It reads their definitions from this node's
- * replica of shard 0 (state/schedules.h), and keeps them ordered by due time.
+ * replica of shard 0 (state/topics/schedules.h), and keeps them ordered by due time.
  *
  *  I1  A message and the status that records it are one entry, and at most one such entry is in flight.
  *      The applied status therefore says what is due, and each occurrence is appended once.

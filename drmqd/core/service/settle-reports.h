@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Logs the reasons and exit statuses of a settle request together with its rows (state/failures.h). */
+/* Logs the reasons and exit statuses of a settle request together with its rows (state/groups/failures.h). */
 
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/shard/shard.h"

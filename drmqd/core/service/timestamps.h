@@ -8,7 +8,7 @@
  * them, a span of a few megabytes at a time. The node remembers the highest timestamp of each span
  * that it has read, and later searches skip the spans that cannot match.
  *
- * For evicted messages, the catalog has the highest timestamp of each extent (state/cold.h).
+ * For evicted messages, the catalog has the highest timestamp of each extent (state/topics/cold.h).
  *
  * Transaction markers and aborted messages never match.
  */

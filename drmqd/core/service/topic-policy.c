@@ -8,7 +8,7 @@
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 /* ---- Settings ---- */
 

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The requests and checks that concern topic settings (state/policy.h). */
+/* The requests and checks that concern topic settings (state/topics/policy.h). */
 
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/service/produce-open.h"
-#include "state/topic-configs.h"
+#include "state/topics/topic-configs.h"
 
 /* Whether the cluster is at FEATURE_LEVEL_TOPIC_CONFIGS. */
 bool has_topic_configs(const struct broker *b);

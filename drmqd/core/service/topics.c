@@ -26,7 +26,7 @@
 #include "drmqd/core/service/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 
 #define TOPICS_PER_REQUEST_MAX 100000u
 #define PARTITIONS_PER_REQUEST_MAX 100000u

@@ -3,7 +3,7 @@
 
 /*
  * Decides what the settings of one partition delete now, and writes that as operations of
- * state/policy.h. A decision may have to read the log, or to learn which groups the topic has on other
+ * state/topics/policy.h. A decision may have to read the log, or to learn which groups the topic has on other
  * shards. Whatever cannot be found out is kept, and examined again later.
  */
 

@@ -3,7 +3,7 @@
 
 /*
  * The cleaner frees the bytes of deleted messages, and the padding of a quiet log. Every replica runs its own,
- * and acts only on decisions that its shard has logged (state/policy.h). It sleeps until the shard has logged
+ * and acts only on decisions that its shard has logged (state/topics/policy.h). It sleeps until the shard has logged
  * the first of them. The leader logs one that changes nothing if cleaner_finds_padding().
  *
  *     adopt     move closed segments below the older checkpoint from the Raft log to the store
@@ -12,7 +12,7 @@
  *     flush     if deleted messages have waited in the Raft log for half of log.clean_within, close the
  *               segment and take checkpoints, so that it can be adopted
  *
- * For these tasks, messages below a partition's local offset (state/cold.h) count as deleted.
+ * For these tasks, messages below a partition's local offset (state/topics/cold.h) count as deleted.
  *
  * Each change to the store is a task. Other modules, such as compaction and repair, submit their own.
  *

@@ -3,7 +3,7 @@
 
 /*
  * The lag of a consumer: the messages that it has not finished and that still exist. It adds what the store
- * knows of compaction and expiry to state/backlog.h. Nothing is read from disk, so for a consumer in the
+ * knows of compaction and expiry to state/groups/backlog.h. Nothing is read from disk, so for a consumer in the
  * middle of a pack, the lag is only limited to the number of messages in that pack.
  */
 

@@ -10,7 +10,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "log/entry.h"
-#include "state/keys.h"
+#include "state/topics/keys.h"
 
 struct byte_writer;
 struct raft_membership;

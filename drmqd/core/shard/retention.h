@@ -81,7 +81,7 @@ struct retention *retention_free(struct retention *r);
 void retention_set_limits(struct retention *r, const struct retention_limits *limits);
 /* Something has changed: a segment was closed, a checkpoint was written, the shard leads. */
 void retention_check(struct retention *r);
-/* Whether max_bytes is reached although only messages that are exempt from it are left (state/policy.h).
+/* Whether max_bytes is reached although only messages that are exempt from it are left (state/topics/policy.h).
  * New messages are then rejected with -ENOSPC. */
 bool retention_is_full(const struct retention *r);
 /* A checkpoint failed: it is not asked for again at once. */

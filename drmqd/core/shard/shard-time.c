@@ -12,7 +12,7 @@
 
 #include "base/format.h"
 #include "base/messages.h"
-#include "state/timer-clock.h"
+#include "state/groups/timer-clock.h"
 
 int64_t shard_now_ms(const struct shard *s) {
         return s->clock ? clock_now_ms(s->clock) : io_wall_ms(s->io);

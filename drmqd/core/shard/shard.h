@@ -428,7 +428,7 @@ int64_t shard_now_ms(const struct shard *s);
  * the speed until it is not: so time never goes back, nor stands still for what waits for it. */
 uint64_t shard_next_ticket(const struct shard *s);
 int64_t shard_append_time_ms(struct shard *s);
-/* The time of delays, back-offs and held leases for the next proposal (state/timer-clock.h). */
+/* The time of delays, back-offs and held leases for the next proposal (state/groups/timer-clock.h). */
 int64_t shard_timer_ms(struct shard *s);
 /* For the leader. Entries whose append time is below the result are more than @age_ms old. */
 int64_t shard_age_cutoff_ms(struct shard *s, int64_t age_ms);

@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The leaders' part of transactions; state/transactions.h has the replicated part and the terms.
+ * The leaders' part of transactions; state/transactions/transactions.h has the replicated part and the terms.
  *
  * A batch or an offset commit is *admitted* if its shard has the transaction open. Otherwise the request is
  * deferred while the home logs the shard as a participant, and the shard then logs OPEN just before the

@@ -11,7 +11,7 @@
 #include "drmqd/core/cluster/birth-record.h"
 #include "log/appender.h"
 #include "log/hardstate.h"
-#include "state/cluster.h"
+#include "state/cluster/cluster.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -1126,7 +1126,7 @@ TEST(urgent_rows_pass_by_appends_that_wait) {
         cluster_done(&c);
 }
 
-/* As state/cluster.h has it, whose struct cluster is another one. */
+/* As state/cluster/cluster.h has it, whose struct cluster is another one. */
 #define FEATURE_LEVEL_PARTS 5u
 
 /* By a link that takes a second for a megabyte. Return: the longest time without a row, while one is sent each

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The balancer's pause and pins, in entries and in checkpoints. */
 #include "base/random.h"
-#include "state/balancing.h"
+#include "state/cluster/balancing.h"
 #include "state/state.h"
 #include "tests/lib/test.h"
 

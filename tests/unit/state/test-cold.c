@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Random operations on the catalog of cold data, valid or not, keep the invariants of state/cold.h. */
+/* Random operations on the catalog of cold data, valid or not, keep the invariants of state/topics/cold.h. */
 #include "base/alloc.h"
 #include "state/state.h"
 #include "tests/lib/broker-fixture.h"

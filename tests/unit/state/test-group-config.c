@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Group configs, and the names of dead-letter topics. */
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 #include "state/state.h"
 #include "tests/lib/test.h"
 

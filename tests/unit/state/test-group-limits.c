@@ -6,7 +6,7 @@
 #include "state/state.h"
 
 #include "base/random.h"
-#include "state/timer-clock.h"
+#include "state/groups/timer-clock.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

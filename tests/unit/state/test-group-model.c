@@ -7,7 +7,7 @@
 #include "state/state.h"
 
 #include "base/random.h"
-#include "state/group-keys.h"
+#include "state/groups/group-keys.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

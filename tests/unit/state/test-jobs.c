@@ -3,7 +3,7 @@
 #include "state/state.h"
 
 #include "base/random.h"
-#include "state/dead-letter.h"
+#include "state/groups/dead-letter.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sets of offsets, against plain arrays of bool. */
-#include "state/offsets.h"
+#include "state/groups/offsets.h"
 #include "base/random.h"
 #include "tests/lib/test.h"
 

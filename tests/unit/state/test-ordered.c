@@ -4,7 +4,7 @@
 
 #include "base/parse.h"
 #include "base/random.h"
-#include "state/position-metadata.h"
+#include "state/groups/position-metadata.h"
 #include "state/state.h"
 #include "tests/lib/test.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The operations of state/policy.h, compared with a model that has one flag for each message. */
+/* The operations of state/topics/policy.h, compared with a model that has one flag for each message. */
 
 #include "base/alloc.h"
 #include "base/random.h"

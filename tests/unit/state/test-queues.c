@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "state/state.h"
-#include "state/topic-configs.h"
+#include "state/topics/topic-configs.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* A participant's operations (state/transactions.h), compared with a model that has one outcome for each batch. */
+/* A participant's operations (state/transactions/transactions.h), compared with a model that has one outcome for each batch. */
 
 #include "base/alloc.h"
 #include "base/random.h"

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/groups/backlog.h"
+
+#include "base/alloc.h"
+#include "state/state.h"
+
+static void join(struct expiring_range *r, const struct expiring_range *next) {
+        r->end = next->end;
+        r->at_ms = MAX(r->at_ms, next->at_ms);
+}
+
+/* Frees at least a quarter of the table. It joins the adjacent ranges whose times are closest, and then, if
+ * that is not enough, forgets the oldest ranges. */
+static void make_room(struct expiring *e) {
+        const size_t n_max = EXPIRING_RANGES_MAX / 4 * 3;
+
+        for (uint64_t span_ms = 1024; e->n > n_max && span_ms < UINT64_C(1) << 40; span_ms *= 4) {
+                size_t n = 1;
+
+                for (size_t i = 1; i < e->n; i++) {
+                        struct expiring_range *last = e->ranges + n - 1;
+
+                        if (last->end == e->ranges[i].first &&
+                            (uint64_t) last->at_ms / span_ms ==
+                                    (uint64_t) e->ranges[i].at_ms / span_ms)
+                                join(last, e->ranges + i);
+                        else
+                                e->ranges[n++] = e->ranges[i];
+                }
+                e->n = n;
+        }
+        if (e->n > n_max) {
+                memmove(e->ranges, e->ranges + e->n - n_max, n_max * sizeof(*e->ranges));
+                e->n = n_max;
+        }
+}
+
+void expiring_add(struct expiring *e, struct expiring_range batch) {
+        if (e->n > 0) {
+                struct expiring_range *last = e->ranges + e->n - 1;
+
+                if (last->end == batch.first && last->at_ms / 256 == batch.at_ms / 256) {
+                        join(last, &batch);
+                        return;
+                }
+        }
+        if (e->n == EXPIRING_RANGES_MAX)
+                make_room(e);
+        if (grow(e->ranges, e->n_allocated, e->n + 1))
+                e->ranges[e->n++] = batch;
+}
+
+static uint64_t count_open(struct offsets *done, uint64_t first, uint64_t end) {
+        return first >= end ? 0 : end - first - (done ? offsets_count(done, first, end - 1) : 0);
+}
+
+static uint64_t
+count_undeleted(const struct partition *p, struct offsets *done, uint64_t first, uint64_t end) {
+        uint64_t n = 0;
+
+        for (first = partition_next_live(p, first); first < end;) {
+                const struct offset_range *dead = partition_dead_from(p, first);
+
+                n += count_open(done, first, dead ? MIN(dead->first, end) : end);
+                first = dead ? dead->end : end;
+        }
+        return n;
+}
+
+uint64_t partition_count_live(const struct partition *p,
+                              struct offsets *done,
+                              uint64_t first,
+                              uint64_t end,
+                              int64_t now_ms) {
+        const struct expiring *e = &p->policy.expiring;
+        uint64_t n = 0;
+
+        first = MAX(first, p->first_offset);
+        end = MIN(end, partition_data_end(p));
+        for (size_t i = 0; i < e->n && first < end; i++) {
+                const struct expiring_range *r = e->ranges + i;
+
+                if (r->at_ms > now_ms || r->end <= first)
+                        continue;
+                n += count_undeleted(p, done, first, MIN(r->first, end));
+                first = r->end;
+        }
+        n += count_undeleted(p, done, first, end);
+        return p->transactions.is_used
+                       ? MIN(n, partition_visible_share(p, partition_data_end(p) - p->first_offset))
+                       : n;
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Counts the messages of a partition that still exist, for lag and backlog. The result is only reported, and
+ * never decides anything. If it cannot be exact it is too high, so 0 means that nothing is left to read.
+ *
+ * To leave out expired messages, each partition remembers which ranges of offsets expire when. This table is
+ * not stored: after a restart it has only the batches that were applied since the checkpoint.
+ */
+
+#include "state/groups/offsets.h"
+
+#define EXPIRING_RANGES_MAX 256u
+
+struct partition;
+
+struct expiring_range {
+        uint64_t first, end;
+        int64_t at_ms; /* all of its messages have expired by then */
+};
+
+/* Part of struct partition_policy. */
+struct expiring {
+        struct expiring_range *ranges; /* ascending; mem_free() */
+        size_t n, n_allocated;
+};
+
+/* Records a batch that expires. If the table is full or memory has run out, some batches stay counted. */
+void expiring_add(struct expiring *e, struct expiring_range batch);
+
+/* Returns how many offsets from @first up to, but not including, @end are neither deleted, nor expired at
+ * @now_ms, nor in @done, which may be NULL. It does not know what compaction has removed. */
+uint64_t partition_count_live(const struct partition *p,
+                              struct offsets *done,
+                              uint64_t first,
+                              uint64_t end,
+                              int64_t now_ms);

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The delay index: the batches of a partition that are not due yet, stored once for all of its groups.
+ *
+ * A batch enters the index when it is applied, and its offsets become "pending". A group moves past
+ * pending offsets without leasing them and stores nothing about them. When a batch falls due, it leaves
+ * the index, and each group that has moved past it adds the offsets to its ready sets, bitmaps from which
+ * it leases them. A shard uses the index only after a GROUP_OP_INDEX_DELAYS, which needs feature level 6.
+ * Earlier batches are deferred by each group on its own, as struct waiting.
+ *
+ *  I1  `pending` holds exactly the offsets of the batches in `heap`. None is below the first offset.
+ *  I2  A pending offset is in no lease, no waiting run and no ready set.
+ *  I3  An index exists only while it has a batch.
+ *
+ * Checkpoint section: the number of indexes, and for each: partition id, the number of batches, and for
+ * each in heap order: first offset, number of offsets, due time in ms. Then, for every group by id, its
+ * ready set of level 0 as runs from its first offset (state/groups/offsets.h).
+ */
+
+#include "base/bytes.h"
+#include "state/groups/offsets.h"
+
+struct group;
+struct groups;
+struct partition;
+struct state;
+
+struct delays {
+        bool is_enabled;
+        struct map indexes; /* by partition id */
+        uint64_t n_pending;
+        int64_t due_ms; /* no batch is due earlier; INT64_MAX if there is none */
+};
+
+void delays_init(struct delays *d);
+void delays_done(struct delays *d);
+
+/* Returns the pending offsets of a partition, or NULL if there are none. */
+struct offsets *delays_pending(const struct delays *d, uint64_t partition_id);
+/* Returns when a pending offset is due, or 0 if it is not pending. Scans the partition's index. */
+int64_t delays_due_ms(const struct delays *d, uint64_t partition_id, uint64_t offset);
+/* Returns how many pending messages the group has moved past. */
+uint64_t group_n_pending(struct group *g);
+
+/* For group*.c and state.c. Those with a result return 0 or -ENOMEM. */
+int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);
+/* Removes the offsets of a partition that are lower than @below. */
+int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below);
+/* Removes one pending offset, which the caller then puts elsewhere in each group. Scans the index. */
+int delays_take(struct delays *d, uint64_t partition_id, uint64_t offset, int64_t *ret_due_ms);
+/* Hands the batches that are due to the groups. After a long pause, some are left for the next entry. */
+int delays_release(struct groups *gs, int64_t time_ms);
+
+bool delays_are_used(const struct state *s);
+void delays_encode(const struct state *s, struct byte_writer *w);
+int delays_decode(struct state *s, struct byte_reader *b);
+/* Whether I2, and I1 of state/groups/group.h, hold for a group. */
+bool group_is_complete(struct group *g);

@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Lease assignment: decides which member of a group gets which offsets, after each applied entry. The
+ * invariants are those of group.h. */
+#include "state/groups/group-internal.h"
+
+#include "base/bug.h"
+#include "state/groups/group-keys.h"
+#include "state/groups/jobs-moved.h"
+#include "state/state.h"
+
+/* A group that was created or reset below a dead range is done with that range when it gets there. */
+static int group_skip_dead(struct group *g) {
+        const uint64_t first = g->next_offset;
+
+        g->next_offset = partition_next_live(g->partition, first);
+        return g->next_offset > first ? group_finish(g, first, g->next_offset - 1) : 0;
+}
+
+/* Returns the first offset from the group's next one on that is cancelled or has moved, or UINT64_MAX. */
+static uint64_t group_next_cancelled(const struct group *g) {
+        return g->groups->jobs.n_marks > 0 ? jobs_next_skipped(g, g->next_offset) : UINT64_MAX;
+}
+
+/* Moves the group past the offsets that it must not lease now: dead, cancelled and pending ones. */
+static int group_skip(struct group *g, struct offsets *pending) {
+        for (;;) {
+                const int r = group_skip_dead(g);
+                const uint64_t first = g->next_offset, cancelled = group_next_cancelled(g);
+
+                if (r >= 0 && cancelled == first) {
+                        g->next_offset = jobs_skipped_end(g, first);
+                        if (group_finish(g, first, g->next_offset - 1) < 0)
+                                return -ENOMEM;
+                        continue;
+                }
+                if (r < 0 || !pending || !offsets_has(pending, first))
+                        return r;
+                g->next_offset = MIN(offsets_next_gap(pending, first), cancelled);
+        }
+}
+
+/* Returns the end of the offsets from the next one on that are stable, live, and neither cancelled nor pending. */
+static uint64_t group_new_end(const struct group *g, struct offsets *pending) {
+        const struct offset_range *dead = partition_dead_from(g->partition, g->next_offset);
+        uint64_t end = MIN(partition_stable_offset(g->partition), group_next_cancelled(g));
+
+        if (dead)
+                end = MIN(end, dead->first);
+        return pending ? MIN(end, offsets_next(pending, g->next_offset)) : end;
+}
+
+/* Makes all new messages ready, for a group that does not lease them in the order of their offsets. */
+int group_take_new(struct group *g, struct offsets *pending) {
+        for (;;) {
+                const int r = group_skip(g, pending);
+                const uint64_t first = g->next_offset, end = group_new_end(g, pending);
+
+                if (r < 0 || first >= end)
+                        return r;
+                g->next_offset = end;
+                if (group_add_ready(g, first, end - 1) < 0)
+                        return -ENOMEM;
+        }
+}
+
+/* The offsets that are leased next. They are all in one waiting run, all ready, or all new. */
+struct pick {
+        uint64_t first, last;
+        uint64_t n_held;         /* a waiting run may include offsets that are done */
+        struct waiting *waiting; /* NULL if they are ready or new */
+};
+
+static bool pick_run(uint64_t first, uint64_t last, uint64_t room, struct pick *ret) {
+        const uint64_t n = MIN(room, last - first + 1);
+
+        *ret = (struct pick){ .first = first, .last = first + n - 1, .n_held = n };
+        return true;
+}
+
+static bool pick_by_key(struct group *g, uint64_t room, struct pick *ret) {
+        uint64_t first, last, end;
+        struct waiting *w;
+
+        if (!group_keys_next_run(g, &first, &last))
+                return false;
+        w = group_waiting(g, first);
+        end = w ? w->last + 1
+                : offsets_next_gap(&g->ready[priority_of(g->partition, first)], first);
+        (void) pick_run(first, MIN(last, end - 1), room, ret);
+        ret->waiting = w;
+        return true;
+}
+
+/* Picks at most @room messages, in the order of I4. Returns false if there are none. */
+static bool group_pick(struct group *g, struct offsets *pending, uint64_t room, struct pick *ret) {
+        struct waiting *w = group_first_in_state(g, WAITING_READY);
+        uint64_t end;
+
+        if (g->keys)
+                return pick_by_key(g, room, ret);
+
+        for (unsigned level = g->partition->priorities ? PRIORITY_LEVELS : 1; level-- > 0;) {
+                const uint64_t first = offsets_next(&g->ready[level], g->first_offset);
+
+                if (BUG(LOWEST_FIRST) && level > 0 && g->ready[0].chunks.n_nodes > 0)
+                        continue;
+                if (w && w->level >= level && w->first < first) {
+                        *ret = (struct pick){ w->first, w->last, MIN(room, w->n_held), w };
+                        if (room < w->n_held)
+                                ret->last = offsets_nth_gap(&g->done, w->first, room);
+                        return true;
+                }
+                if (first != UINT64_MAX)
+                        return pick_run(
+                                first, offsets_next_gap(&g->ready[level], first) - 1, room, ret);
+        }
+
+        end = group_new_end(g, pending);
+        return g->next_offset < end && pick_run(g->next_offset, end - 1, room, ret);
+}
+
+/* Takes the picked offsets out of their place, for the caller to lease or finish them. */
+static int group_take(struct group *g, struct offsets *pending, const struct pick *pick) {
+        if (pick->waiting)
+                return waiting_cut(g, pick->waiting, pick->first, pick->last);
+        if (pick->first < g->next_offset)
+                return group_remove_ready(g, pick->first, pick->last);
+        g->next_offset = pick->last + 1;
+        return group_skip(g, pending);
+}
+
+/* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
+static int group_serve(struct groups *gs, struct group *g, struct member *m, uint64_t n_max) {
+        const uint64_t room = MIN(m->window - m->n_leased, n_max);
+        struct offsets *pending = delays_pending(&gs->delays, g->partition->id);
+        const struct waiting *w;
+        struct pick pick;
+        uint64_t n;
+        int r;
+
+        r = g->partition->priorities ? group_take_new(g, pending) : group_skip(g, pending);
+        if (r < 0)
+                return r;
+        if (!group_pick(g, pending, room, &pick))
+                return 0;
+
+        w = pick.waiting;
+        n = pick.n_held;
+        g->n_redelivered += w ? n : 0;
+        r = lease_new(m,
+                      pick.first,
+                      pick.last,
+                      n,
+                      w ? w->n_deliveries + 1 : 1,
+                      w ? w->n_failures : 0,
+                      NULL);
+        if (r >= 0)
+                r = group_take(g, pending, &pick);
+        if (r >= 0)
+                r = group_keys_on_leased(g, pick.first, pick.last);
+        if (r < 0)
+                return r;
+
+        m->n_leased += n;
+        g->n_leased += n;
+        list_remove(&m->in_turns);
+        if (m->n_leased < m->window)
+                list_append(&g->turns, &m->in_turns); /* behind the others (I2) */
+        if (list_is_empty(&m->assigned))
+                list_append(&gs->assigned, &m->assigned);
+        return 1;
+}
+
+/* Leases up to @n_max messages to the member whose turn it is. Returns as group_serve(). */
+static int group_serve_turn(struct groups *gs, struct group *g, uint64_t n_max) {
+        struct member *m = list_first(&g->turns, struct member, in_turns);
+        int r;
+
+        assert(m);
+
+        r = group_serve(gs, g, m, n_max);
+        if (r == 0)
+                list_append(&g->partition->hungry_groups, &g->hungry);
+        return r;
+}
+
+static int group_assign(struct groups *gs, struct group *g, int64_t time_ms) {
+        int r = 0;
+
+        group_make_ready(g, time_ms);
+        list_remove(&g->hungry);
+        /* The leader admits messages even while no member has room for them. */
+        if (g->limits.per_key > 0)
+                r = group_take_new(g, delays_pending(&gs->delays, g->partition->id));
+        if (r >= 0)
+                r = group_keys_update(g);
+        if (r < 0 || group_limits_defer(g))
+                return r;
+
+        for (r = 1; r > 0 && g->pause == GROUP_RUNS && !list_is_empty(&g->turns);)
+                r = group_serve_turn(gs, g, UINT64_MAX);
+        return r;
+}
+
+int groups_assign(struct groups *gs, int64_t time_ms) {
+        struct member *gone;
+        struct group *g;
+        int r;
+
+        while ((gone = list_first(&gs->vacant, struct member, vacant)))
+                member_free(gone);
+        r = delays_release(gs, time_ms);
+        while (r >= 0 && (g = list_pop(&gs->touched, struct group, touched)))
+                r = group_assign(gs, g, time_ms);
+        return r < 0 ? r : group_pools_serve(gs, time_ms, group_serve_turn);
+}

@@ -1,0 +1,592 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of group-keys.h. */
+#include "state/groups/group-keys.h"
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "state/groups/group-internal.h"
+#include "state/id-table.h"
+#include "state/state.h"
+
+/* The leader keeps at least this many messages of a level leasable, so that members do not wait for it. */
+#define LEASABLE_MIN UINT64_C(2048)
+
+struct key_queue {
+        struct id_item by_hash;
+        struct map queue; /* its unleased messages, in the order in which they get a place */
+        struct admitted *last_placed; /* in the queue; NULL if none has a place */
+        uint32_t n_placed;            /* in the queue */
+        uint32_t n_leased;
+};
+
+struct admitted {
+        struct id_item by_offset;
+        struct key_queue *key; /* NULL if the message has none */
+        struct map_node in_queue;
+        uint8_t level;
+        bool is_leased;
+        bool is_placed; /* only while it is not leased */
+        bool is_leasable;
+};
+
+struct group_keys {
+        uint32_t limit;
+        struct id_table messages, keys;
+        struct offsets admitted;
+        struct offsets unread[PRIORITY_LEVELS], leasable[PRIORITY_LEVELS];
+        uint64_t n_admitted[PRIORITY_LEVELS], n_leasable[PRIORITY_LEVELS];
+        uint64_t n_leased, n_blocked;
+        bool is_out_of_memory;
+};
+
+/* FNV-1a. Its weak low bits do not matter, because struct id_table mixes them. */
+uint64_t group_key_hash(const uint8_t *key, size_t size) {
+        uint64_t hash = UINT64_C(0xcbf29ce484222325);
+
+        if (!key)
+                return KEY_HASH_NONE;
+        for (size_t i = 0; i < size; i++)
+                hash = (hash ^ key[i]) * UINT64_C(0x100000001b3);
+        return hash == KEY_HASH_NONE ? 1 : hash;
+}
+
+static void check(struct group_keys *k, int r) {
+        if (r < 0)
+                k->is_out_of_memory = true;
+}
+
+/* ---- Places ---- */
+
+static struct admitted *admitted_of(const struct map_node *n) {
+        return n ? CONTAINER_OF(n, struct admitted, in_queue) : NULL;
+}
+
+static int rank_compare(const void *key, const struct map_node *n) {
+        const struct admitted *a = key, *b = admitted_of(n);
+
+        return a->level != b->level ? CMP(b->level, a->level)
+                                    : CMP(a->by_offset.id, b->by_offset.id);
+}
+
+/* I2 */
+static void update_leasable(struct group *g, struct admitted *a) {
+        const uint64_t offset = a->by_offset.id;
+        const struct waiting *w = a->is_placed ? group_waiting(g, offset) : NULL;
+        const bool is_leasable = a->is_placed && (!w || w->state == WAITING_READY);
+        struct group_keys *k = g->keys;
+
+        if (is_leasable == a->is_leasable)
+                return;
+        a->is_leasable = is_leasable;
+        if (is_leasable) {
+                k->n_leasable[a->level]++;
+                check(k, offsets_add(&k->leasable[a->level], offset, offset));
+        } else {
+                k->n_leasable[a->level]--;
+                check(k, offsets_remove(&k->leasable[a->level], offset, offset));
+        }
+}
+
+static void set_placed(struct group *g, struct admitted *a, bool is_placed) {
+        a->is_placed = is_placed;
+        if (a->key && is_placed) {
+                a->key->n_placed++;
+                g->keys->n_blocked--;
+        } else if (a->key) {
+                a->key->n_placed--;
+                g->keys->n_blocked++;
+        }
+        update_leasable(g, a);
+}
+
+/* Takes its place from a message that is the last to have one, or that is about to leave the queue. */
+static void take_place(struct group *g, struct admitted *a) {
+        if (a->key && a->key->last_placed == a)
+                a->key->last_placed = admitted_of(map_prev(&a->in_queue));
+        set_placed(g, a, false);
+}
+
+/* Gives the places that are not leased to the front of the queue, and to no other message. */
+static void key_balance(struct group *g, struct key_queue *key) {
+        while (key->last_placed && key->n_leased + key->n_placed > g->keys->limit)
+                take_place(g, key->last_placed);
+        while (key->n_placed < key->queue.n_nodes &&
+               key->n_leased + key->n_placed < g->keys->limit) {
+                key->last_placed =
+                        admitted_of(key->last_placed ? map_next(&key->last_placed->in_queue)
+                                                     : map_first(&key->queue));
+                set_placed(g, key->last_placed, true);
+        }
+}
+
+/* Counts a message as leased or queues it. The caller balances its key. */
+static void admitted_link(struct group *g, struct admitted *a, bool is_leased) {
+        struct key_queue *key = a->key;
+
+        a->is_leased = is_leased;
+        if (is_leased) {
+                g->keys->n_leased++;
+                if (key)
+                        key->n_leased++;
+                return;
+        }
+        if (key) {
+                (void) map_insert(&key->queue, a, &a->in_queue, NULL); /* offsets are unique */
+                g->keys->n_blocked++;
+        }
+        if (!key || (key->last_placed && rank_compare(a, &key->last_placed->in_queue) < 0))
+                set_placed(g, a, true);
+}
+
+/* Undoes admitted_link(). */
+static void admitted_unlink(struct group *g, struct admitted *a) {
+        if (a->is_leased) {
+                g->keys->n_leased--;
+                if (a->key)
+                        a->key->n_leased--;
+                return;
+        }
+        if (a->is_placed)
+                take_place(g, a);
+        if (a->key) {
+                map_remove(&a->key->queue, &a->in_queue);
+                g->keys->n_blocked--;
+        }
+}
+
+/* ---- Admitted messages ---- */
+
+/* The caller moves the offset from the unread set to the admitted set. Returns 0 or -ENOMEM. */
+static int admitted_new(struct group *g, uint64_t offset, unsigned level, uint64_t hash) {
+        struct group_keys *k = g->keys;
+        struct key_queue *key = hash == KEY_HASH_NONE ? NULL : id_table_find(&k->keys, hash);
+        struct admitted *a;
+
+        if (!key && hash != KEY_HASH_NONE) {
+                key = id_table_add(&k->keys, hash, sizeof(*key));
+                if (!key)
+                        return -ENOMEM;
+                map_init(&key->queue, rank_compare);
+        }
+        a = id_table_add(&k->messages, offset, sizeof(*a));
+        if (!a)
+                return -ENOMEM;
+
+        a->key = key;
+        a->level = (uint8_t) level;
+        k->n_admitted[level]++;
+        g->groups->n_admitted++;
+        admitted_link(g, a, g->n_leased > k->n_leased && group_lease(g, offset));
+        if (key)
+                key_balance(g, key);
+        return 0;
+}
+
+static void admitted_free(struct group *g, struct admitted *a) {
+        struct group_keys *k = g->keys;
+        struct key_queue *key = a->key;
+
+        admitted_unlink(g, a);
+        k->n_admitted[a->level]--;
+        g->groups->n_admitted--;
+        id_table_remove(&k->messages, &a->by_offset);
+        if (key && key->n_leased == 0 && key->queue.n_nodes == 0)
+                id_table_remove(&k->keys, &key->by_hash);
+        else if (key)
+                key_balance(g, key);
+}
+
+static void admitted_return(struct group *g, struct admitted *a) {
+        admitted_unlink(g, a);
+        admitted_link(g, a, /* is_leased= */ false);
+        if (a->key)
+                key_balance(g, a->key);
+}
+
+/* Calls @visit for each admitted message from @first to @last. It may free that message. */
+static void for_each_admitted(struct group *g,
+                              uint64_t first,
+                              uint64_t last,
+                              void (*visit)(struct group *g, struct admitted *a)) {
+        struct group_keys *k = g->keys;
+
+        while ((first = offsets_next(&k->admitted, first)) <= last) {
+                const uint64_t end = MIN(last + 1, offsets_next_gap(&k->admitted, first));
+
+                for (; first < end; first++) {
+                        struct admitted *a = id_table_find(&k->messages, first);
+
+                        if (a) /* always, unless memory has run out */
+                                visit(g, a);
+                }
+        }
+}
+
+/* Admits the unread offsets among the @n from @first on, whose hashes are at @hashes. Returns how many, or
+ * -ENOMEM. */
+static int64_t admit(struct group *g, uint64_t first, uint64_t n, const uint8_t *hashes) {
+        struct group_keys *k = g->keys;
+        int64_t n_admitted = 0;
+
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
+                struct offsets *unread = &k->unread[level];
+
+                for (uint64_t at = first; (at = offsets_next(unread, at)) < first + n;) {
+                        const uint64_t end = MIN(first + n, offsets_next_gap(unread, at));
+
+                        if (offsets_remove(unread, at, end - 1) < 0 ||
+                            offsets_add(&k->admitted, at, end - 1) < 0)
+                                return -ENOMEM;
+                        for (; at < end; at++, n_admitted++)
+                                if (admitted_new(
+                                            g, at, level, le64_load(hashes + (at - first) * 8)) < 0)
+                                        return -ENOMEM;
+                }
+        }
+        return n_admitted;
+}
+
+void group_write_admit(struct byte_writer *w,
+                       const struct group *g,
+                       uint64_t first,
+                       const uint64_t *hashes,
+                       size_t n) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_ADMIT);
+        byte_writer_uleb(w, g->id);
+        byte_writer_uleb(w, g->n_resets);
+        byte_writer_uleb(w, first);
+        byte_writer_uleb(w, n);
+        for (size_t i = 0; i < n; i++)
+                byte_writer_le64(w, hashes[i]);
+}
+
+/* Returns @n hashes, or NULL if the reader has fewer. */
+static const uint8_t *read_hashes(struct byte_reader *b, uint64_t n) {
+        return n <= byte_reader_left(b) / 8 ? byte_reader_take(b, (size_t) n * 8) : NULL;
+}
+
+int group_apply_admit(struct groups *gs, struct byte_reader *b) {
+        struct group *g = groups_find_id(gs, byte_reader_uleb(b));
+        const uint64_t n_resets = byte_reader_uleb(b), first = byte_reader_uleb(b);
+        const uint64_t n = byte_reader_uleb(b);
+        const uint8_t *hashes = read_hashes(b, n);
+
+        if (b->failed || !hashes || first > OFFSET_MAX)
+                return -EBADMSG;
+        if (!g || !g->keys || n_resets != g->n_resets)
+                return g ? GROUP_STALE : GROUP_UNKNOWN;
+
+        group_touch(gs, g);
+        return admit(g, first, n, hashes) < 0 ? -ENOMEM : GROUP_DONE;
+}
+
+/* ---- Changes to the group ---- */
+
+static void notify_leader(struct group *g) {
+        if (list_is_empty(&g->unread))
+                list_append(&g->groups->unread, &g->unread);
+}
+
+/* Makes the offsets in a range unread, except those that are finished or admitted. */
+static void add_unread(struct group *g, uint64_t first, uint64_t last) {
+        struct group_keys *k = g->keys;
+
+        while ((first = offsets_next_gap(&g->done, first)) <= last) {
+                const uint64_t end = MIN(offsets_next(&g->done, first),
+                                         MIN(offsets_next(&k->admitted, first), last + 1));
+
+                if (end > first)
+                        check(k, priorities_sort(g->partition, first, end - 1, k->unread));
+                first = offsets_next_gap(&k->admitted, end);
+        }
+}
+
+void group_keys_on_due(struct group *g, uint64_t first, uint64_t last) {
+        if (!g->keys)
+                return;
+        for_each_admitted(g, first, last, update_leasable);
+        add_unread(g, first, last);
+}
+
+int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last) {
+        struct group_keys *k = g->keys;
+        unsigned level;
+
+        if (!k)
+                return 0;
+
+        level = priority_of(g->partition, first);
+        k->n_leasable[level] -= last - first + 1;
+        for (uint64_t offset = first; offset <= last; offset++) {
+                struct admitted *a = id_table_find(&k->messages, offset);
+
+                a->is_leasable = false;
+                admitted_unlink(g, a);
+                admitted_link(g, a, /* is_leased= */ true);
+        }
+        notify_leader(g);
+        return offsets_remove(&k->leasable[level], first, last);
+}
+
+/* Whether a run waits for its own delay, which is not in the delay index (I1). */
+static bool is_before_its_time(const struct waiting *w) {
+        return w->state == WAITING_DELAYED && w->n_failures == 0;
+}
+
+void group_keys_on_returned(struct group *g, const struct waiting *w) {
+        if (is_before_its_time(w))
+                group_keys_on_finished(g, w->first, w->last);
+        else if (g->keys)
+                for_each_admitted(g, w->first, w->last, admitted_return);
+}
+
+void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last) {
+        struct group_keys *k = g->keys;
+
+        if (!k)
+                return;
+        for_each_admitted(g, first, last, admitted_free);
+        check(k, offsets_remove(&k->admitted, first, last));
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                check(k, offsets_remove(&k->unread[level], first, last));
+}
+
+void group_keys_free(struct group *g) {
+        struct group_keys *k = g->keys;
+
+        if (!k)
+                return;
+
+        g->groups->n_admitted -= k->messages.n_items;
+        id_table_done(&k->messages);
+        id_table_done(&k->keys);
+        offsets_done(&k->admitted);
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
+                offsets_done(&k->unread[level]);
+                offsets_done(&k->leasable[level]);
+        }
+        list_remove(&g->keyed);
+        list_remove(&g->unread);
+        g->keys = mem_free(k);
+}
+
+/* Starts with everything unread that the group has in flight. Returns 0 or -ENOMEM. */
+static int group_keys_new(struct group *g, uint32_t limit) {
+        struct group_keys *k = new0(struct group_keys, 1);
+
+        if (!k)
+                return -ENOMEM;
+
+        g->keys = k;
+        list_append(&g->partition->keyed_groups, &g->keyed);
+        notify_leader(g);
+        k->limit = limit;
+        offsets_init(&k->admitted);
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
+                offsets_init(&k->unread[level]);
+                offsets_init(&k->leasable[level]);
+                check(k, offsets_add_all(&k->unread[level], &g->ready[level]));
+        }
+        MAP_FOREACH(&g->leases, n) {
+                const struct lease *l = CONTAINER_OF(n, struct lease, by_offset);
+
+                add_unread(g, l->first, l->last);
+        }
+        MAP_FOREACH(&g->waiting, n) {
+                const struct waiting *w = CONTAINER_OF(n, struct waiting, by_offset);
+
+                if (!is_before_its_time(w))
+                        add_unread(g, w->first, w->last);
+        }
+        return k->is_out_of_memory ? -ENOMEM : 0;
+}
+
+int group_keys_update(struct group *g) {
+        const uint32_t limit = g->limits.per_key + (BUG(KEY_OVERRUN) && g->limits.per_key > 0);
+        struct group_keys *k = g->keys;
+
+        if (limit == 0) {
+                group_keys_free(g);
+                return 0;
+        }
+        if (!k)
+                return group_keys_new(g, limit);
+
+        notify_leader(g);
+        if (k->limit != limit) {
+                k->limit = limit;
+                for (struct key_queue *key = id_table_next(&k->keys, NULL); key;
+                     key = id_table_next(&k->keys, &key->by_hash))
+                        key_balance(g, key);
+        }
+        return k->is_out_of_memory ? -ENOMEM : 0;
+}
+
+/* ---- Queries ---- */
+
+/* I3 */
+static bool has_unread_leases(const struct group *g) {
+        return g->n_leased > g->keys->n_leased;
+}
+
+bool group_keys_next_run(const struct group *g, uint64_t *ret_first, uint64_t *ret_last) {
+        struct group_keys *k = g->keys;
+
+        for (unsigned level = PRIORITY_LEVELS; level-- > 0 && !has_unread_leases(g);)
+                if (k->n_leasable[level] > 0) {
+                        *ret_first = offsets_next(&k->leasable[level], g->first_offset);
+                        *ret_last = offsets_next_gap(&k->leasable[level], *ret_first) - 1;
+                        return true;
+                }
+        return false;
+}
+
+struct offsets *group_keys_unread(const struct group *g, unsigned level) {
+        return g->keys ? &g->keys->unread[level] : NULL;
+}
+
+static bool has_unread(const struct group *g, unsigned level) {
+        return g->keys && g->keys->unread[level].chunks.n_nodes > 0;
+}
+
+static uint64_t room_to_admit(const struct group *g, unsigned level) {
+        const uint64_t n_max = g->groups->n_admitted < SHARD_ADMITTED_MAX ? GROUP_ADMITTED_MAX
+                                                                          : GROUP_ADMITTED_MIN;
+
+        return n_max - MIN(n_max, g->keys->n_admitted[level]);
+}
+
+uint64_t group_keys_n_wanted(const struct group *g, unsigned level) {
+        const uint64_t n_enough = MAX(LEASABLE_MIN, g->n_leased);
+
+        if (!has_unread(g, level) ||
+            (g->keys->n_leasable[level] >= n_enough && !has_unread_leases(g)))
+                return 0;
+        return MIN(n_enough, room_to_admit(g, level));
+}
+
+static bool is_stalled(const struct group *g, unsigned level) {
+        return has_unread(g, level) && g->keys->n_blocked > 0 && room_to_admit(g, level) == 0;
+}
+
+bool group_keys_are_stalled(const struct group *g) {
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                if (is_stalled(g, level))
+                        return true;
+        return false;
+}
+
+uint64_t group_keys_n_blocked(const struct group *g) {
+        return g->keys ? g->keys->n_blocked : 0;
+}
+
+/* Returns the lowest offset of a key that has a place. */
+static uint64_t key_first_placed(const struct group_keys *k, const struct key_queue *key) {
+        uint64_t first = UINT64_MAX;
+
+        for (const struct admitted *a = id_table_next(&k->messages, NULL); a;
+             a = id_table_next(&k->messages, &a->by_offset))
+                if (a->key == key && (a->is_leased || a->is_placed))
+                        first = MIN(first, a->by_offset.id);
+        return first;
+}
+
+/* Returns the key with the most blocked messages, or NULL if no message is blocked. */
+static const struct key_queue *busiest_key(const struct group_keys *k) {
+        const struct key_queue *busiest = NULL;
+        size_t n_most = 0;
+
+        for (const struct key_queue *key = id_table_next(&k->keys, NULL); key;
+             key = id_table_next(&k->keys, &key->by_hash))
+                if (key->queue.n_nodes - key->n_placed > n_most) {
+                        n_most = key->queue.n_nodes - key->n_placed;
+                        busiest = key;
+                }
+        return busiest;
+}
+
+bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *ret_blocker) {
+        struct group_keys *k = g->keys;
+        const struct admitted *a = k ? id_table_find(&k->messages, offset) : NULL;
+        const unsigned level = priority_of(g->partition, offset);
+
+        if (a && !a->is_leased && !a->is_placed) {
+                *ret_blocker = key_first_placed(k, a->key);
+                return true;
+        }
+        if (!k || !is_stalled(g, level) || !offsets_has(&k->unread[level], offset))
+                return false;
+
+        *ret_blocker = key_first_placed(k, busiest_key(k));
+        return true;
+}
+
+/* ---- Checkpoint ---- */
+
+static uint64_t count_groups(const struct state *s) {
+        uint64_t n_groups = 0;
+
+        MAP_FOREACH(&s->groups.by_id, n)
+                n_groups += !!CONTAINER_OF(n, struct group, by_id)->keys;
+        return n_groups;
+}
+
+bool group_keys_are_used(const struct state *s) {
+        return count_groups(s) > 0;
+}
+
+void group_keys_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, count_groups(s));
+        MAP_FOREACH(&s->groups.by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+                struct group_keys *k = g->keys;
+
+                if (!k)
+                        continue;
+                byte_writer_uleb(w, g->id);
+                byte_writer_uleb(w, k->limit);
+                offsets_encode(&k->admitted, g->first_offset, w);
+                for (uint64_t at = 0; (at = offsets_next(&k->admitted, at)) != UINT64_MAX; at++) {
+                        const struct admitted *a = id_table_find(&k->messages, at);
+
+                        byte_writer_le64(w, a->key ? a->key->by_hash.id : KEY_HASH_NONE);
+                }
+        }
+}
+
+static int decode_group(struct state *s, struct byte_reader *b) {
+        struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
+        const uint64_t limit = byte_reader_uleb(b);
+        _cleanup_(offsets_done) struct offsets admitted;
+        int r;
+
+        offsets_init(&admitted);
+        if (!g || g->keys || limit == 0 || limit > UINT32_MAX)
+                return -EBADMSG;
+        r = group_keys_new(g, (uint32_t) limit);
+        if (r >= 0)
+                r = offsets_decode(&admitted, g->first_offset, g->next_offset, b);
+        if (r < 0)
+                return r;
+
+        for (uint64_t at = 0, n; (at = offsets_next(&admitted, at)) != UINT64_MAX; at += n) {
+                const uint8_t *hashes;
+                int64_t n_admitted;
+
+                n = offsets_next_gap(&admitted, at) - at;
+                hashes = read_hashes(b, n);
+                n_admitted = hashes ? admit(g, at, n, hashes) : -EBADMSG;
+                if (n_admitted != (int64_t) n)
+                        return n_admitted == -ENOMEM ? -ENOMEM : -EBADMSG;
+        }
+        return g->keys->is_out_of_memory ? -ENOMEM : 0;
+}
+
+int group_keys_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = decode_group(s, b);
+        return r;
+}

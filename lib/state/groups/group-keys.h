@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Order and concurrency per key, for a group whose limits have a `per_key` of N.
+ *
+ * Applying an entry does not open batches, so the state does not know a message's key. The leader reads the
+ * "unread" messages and logs a hash of each key, which "admits" them. Only admitted messages are leased.
+ *
+ * A key has N places. Its leased messages take theirs first. The remaining places go to its other admitted
+ * messages, by highest priority and then by lowest offset, and the rest is "blocked". A message therefore
+ * keeps its place during a back-off, and until its dead letter is written. A message without a key is never
+ * blocked. Two keys with the same hash share their places.
+ *
+ *  I1  An unfinished offset below the group's next offset is either unread or admitted, unless its own delay
+ *      has not passed. Then it is neither.
+ *  I2  An admitted offset is "leasable" if and only if it has a place, and is ready or in a waiting run that
+ *      is ready.
+ *  I3  Nothing is leased while an unread message is leased. That happens only after the limit is turned on.
+ *  I4  The admitted offsets and their hashes determine everything else, so a checkpoint stores only those.
+ *
+ * GROUP_OP_ADMIT: group id, resets, first offset, number of offsets, and a hash (8 bytes) for each. Offsets
+ * that are not unread are ignored.
+ *
+ * Checkpoint section: the number of groups that have a limit, and for each: its id, the limit, the admitted
+ * offsets as runs from its first offset (state/groups/offsets.h), and the hash (8 bytes) of each.
+ */
+
+#include "state/groups/group.h"
+
+#define KEY_HASH_NONE UINT64_C(0)
+/* The leader admits at most this many unfinished messages of each priority level of a group. */
+#define GROUP_ADMITTED_MAX 65536u
+/* Once a shard has SHARD_ADMITTED_MAX admitted messages, that limit falls to GROUP_ADMITTED_MIN. */
+#define SHARD_ADMITTED_MAX (UINT64_C(1) << 19)
+#define GROUP_ADMITTED_MIN 256u
+
+/* Returns the hash of a message's key, or KEY_HASH_NONE if @key is NULL. All leaders must agree on it, so it
+ * can never change. */
+uint64_t group_key_hash(const uint8_t *key, size_t size);
+void group_write_admit(struct byte_writer *w,
+                       const struct group *g,
+                       uint64_t first,
+                       const uint64_t *hashes,
+                       size_t n);
+
+/* The following functions accept a group without a limit. */
+
+/* Returns the unread offsets of a level, or NULL if the group has no limit. */
+struct offsets *group_keys_unread(const struct group *g, unsigned level);
+/* Returns how many unread messages of a level the leader should admit now, from the lowest offset on. */
+uint64_t group_keys_n_wanted(const struct group *g, unsigned level);
+/* Whether blocked messages take all the room for admitted ones, so that unread messages have to wait. */
+bool group_keys_are_stalled(const struct group *g);
+uint64_t group_keys_n_blocked(const struct group *g);
+/* Whether the limit keeps an unleased message from being leased. If so, *@ret_blocker is the unfinished message
+ * that it waits for. The time is proportional to the number of admitted messages. */
+bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *ret_blocker);
+
+/* ---- For group*.c. If a function without a result runs out of memory, group_keys_update() fails. ---- */
+
+/* Follows a change of the group's limit. Call it before leasing. Returns 0 or -ENOMEM. */
+int group_keys_update(struct group *g);
+/* Forgets all keys. group_keys_update() starts again. */
+void group_keys_free(struct group *g);
+/* Finds the first run of leasable offsets of the highest level that has any. Returns false if there is none. */
+bool group_keys_next_run(const struct group *g, uint64_t *ret_first, uint64_t *ret_last);
+/* Reports that leasable offsets have been leased. Returns 0 or -ENOMEM. */
+int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last);
+/* Each of these reports a change to the unfinished offsets in a range, after it has been made. */
+void group_keys_on_due(struct group *g, uint64_t first, uint64_t last);
+void group_keys_on_returned(struct group *g, const struct waiting *w);
+void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last);
+/* Returns an enum group_result, -EBADMSG or -ENOMEM. */
+int group_apply_admit(struct groups *gs, struct byte_reader *b);
+
+bool group_keys_are_used(const struct state *s);
+void group_keys_encode(const struct state *s, struct byte_writer *w);
+int group_keys_decode(struct state *s, struct byte_reader *b);

@@ -1,0 +1,449 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of group-limits.h. */
+#include "state/groups/group-limits.h"
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "state/groups/group-internal.h"
+#include "state/state.h"
+#include "state/groups/timer-clock.h"
+
+#define N_RULES (sizeof(struct group_rules) / sizeof(uint32_t))
+
+static const struct group_rules no_rules;
+
+/* ---- The token bucket ---- */
+
+static uint64_t token_cost(const struct group_rules *r) {
+        return (uint64_t) r->period_ms * r->total_weight;
+}
+
+static uint64_t gain_per_ms(const struct group_rules *r) {
+        return (uint64_t) r->rate * r->weight;
+}
+
+/* I2 */
+static uint64_t capacity(const struct group_rules *r) {
+        return token_cost(r) + GROUP_BURST_MS * gain_per_ms(r);
+}
+
+/* Returns the credit after @n more units of @size each. */
+static uint64_t credit_plus(const struct group_pool *p, uint64_t n, uint64_t size) {
+        const uint64_t room = capacity(&p->rules) - p->credit;
+
+        return p->credit + (size == 0 || n > room / size ? room : n * size);
+}
+
+static uint64_t credit_at(const struct group_pool *p, int64_t time_ms) {
+        return credit_plus(p,
+                           time_ms > p->refilled_ms ? (uint64_t) time_ms - (uint64_t) p->refilled_ms
+                                                    : 0,
+                           gain_per_ms(&p->rules));
+}
+
+static void pool_refill(struct group_pool *p, int64_t time_ms) {
+        p->credit = credit_at(p, time_ms);
+        p->refilled_ms = time_ms;
+}
+
+/* Converts the credit to another rate, so that changing the rate neither grants nor takes a token. */
+static uint64_t credit_under(const struct group_pool *p, const struct group_rules *to) {
+        const uint64_t cost = token_cost(&p->rules), new_cost = token_cost(to);
+
+        if (cost == 0 || new_cost == 0)
+                return new_cost;
+        return MIN(MIN(p->credit / cost, capacity(to) / new_cost) * new_cost +
+                           p->credit % cost * 1024 / cost * new_cost / 1024,
+                   capacity(to));
+}
+
+void group_limits_refund(struct group *g, uint64_t n) {
+        struct group_pool *p = g->limits.pool;
+
+        if (p)
+                p->credit = credit_plus(p, n, token_cost(&p->rules));
+}
+
+/* I3 */
+static uint64_t pool_n_slots(const struct group_pool *p) {
+        const uint64_t n_max = p->rules.concurrency;
+
+        return n_max == 0 ? UINT64_MAX : n_max - MIN(p->n_leased, n_max);
+}
+
+static uint64_t pool_n_tokens(const struct group_pool *p, uint64_t credit) {
+        return p->rules.rate == 0 ? UINT64_MAX : credit / token_cost(&p->rules);
+}
+
+enum group_throttle group_throttle_of(const struct group *g, int64_t now_ms) {
+        const struct group_pool *p = g->limits.pool;
+
+        if (p && pool_n_slots(p) == 0)
+                return THROTTLE_CONCURRENCY;
+        return p && (g->limits.is_queued || pool_n_tokens(p, credit_at(p, now_ms)) == 0)
+                       ? THROTTLE_RATE
+                       : THROTTLE_NONE;
+}
+
+/* ---- The queue ---- */
+
+static int turn_compare(const void *key, const struct map_node *n) {
+        const struct group *a = key, *b = CONTAINER_OF(n, struct group, limits.in_queue);
+
+        return CMP(a->limits.turn, b->limits.turn) ?: CMP(a->id, b->id);
+}
+
+static void group_set_queued(struct group *g, bool is_queued) {
+        struct group_pool *p = g->limits.pool;
+
+        if (g->limits.is_queued == is_queued)
+                return;
+        g->limits.is_queued = is_queued;
+        if (!is_queued) {
+                map_remove(&p->queue, &g->limits.in_queue);
+                return;
+        }
+        (void) map_insert(&p->queue, g, &g->limits.in_queue, NULL); /* ids are unique */
+        list_remove(&g->hungry);                                    /* I1 */
+        if (list_is_empty(&p->busy))
+                list_append(&g->groups->pools.busy, &p->busy);
+}
+
+/* A group is touched whenever it loses a lease, so it is enough to count it then. */
+static void group_count(struct group *g) {
+        g->limits.pool->n_leased += g->n_leased - g->limits.n_counted;
+        g->limits.n_counted = g->n_leased;
+}
+
+bool group_limits_defer(struct group *g) {
+        const struct group_pool *p = g->limits.pool;
+        bool is_limited;
+
+        if (!p)
+                return false;
+        is_limited = p->rules.rate > 0 || p->rules.concurrency > 0;
+        if (is_limited)
+                group_count(g);
+        group_set_queued(g, is_limited && g->pause == GROUP_RUNS && !list_is_empty(&g->turns));
+        return is_limited;
+}
+
+static int pool_serve(struct groups *gs,
+                      struct group_pool *p,
+                      int (*serve)(struct groups *gs, struct group *g, uint64_t n_max)) {
+        for (;;) {
+                const uint64_t n = MIN(pool_n_slots(p), pool_n_tokens(p, p->credit));
+                struct map_node *first = map_first(&p->queue);
+                struct group *g;
+                uint64_t n_before;
+                int r = 0;
+
+                if (n == 0 || !first)
+                        return 0;
+                g = CONTAINER_OF(first, struct group, limits.in_queue);
+                n_before = g->n_leased;
+                /* One member gets only its part, so that the first large window does not take all. */
+                if (!list_is_empty(&g->turns))
+                        r = serve(
+                                gs, g, MAX(n / p->queue.n_nodes / g->members.n_nodes, UINT64_C(1)));
+                group_set_queued(g, false);
+                if (r < 0)
+                        return r;
+                if (r == 0)
+                        continue;
+                p->credit -= (g->n_leased - n_before) * token_cost(&p->rules);
+                g->limits.turn = ++p->n_turns;
+                (void) group_limits_defer(g);
+        }
+}
+
+/* A pool that is at its concurrency needs no tick, because the end of a lease is an entry. */
+static int64_t pool_due_ms(const struct group_pool *p) {
+        const uint64_t cost = token_cost(&p->rules), gain = gain_per_ms(&p->rules);
+        uint64_t wait_ms;
+
+        if (p->queue.n_nodes == 0 || gain == 0 || pool_n_slots(p) == 0)
+                return INT64_MAX;
+        wait_ms = (cost - MIN(p->credit, cost) + gain - 1) / gain;
+        return MIN(p->refilled_ms, (int64_t) OFFSET_MAX) + MAX((int64_t) wait_ms, GROUP_TICK_MS);
+}
+
+int group_pools_serve(struct groups *gs,
+                      int64_t time_ms,
+                      int (*serve)(struct groups *gs, struct group *g, uint64_t n_max)) {
+        gs->pools.due_ms = INT64_MAX;
+        LIST_FOREACH(&gs->pools.busy, p, struct group_pool, busy) {
+                int r;
+
+                if (p->queue.n_nodes > 0)
+                        pool_refill(p, time_ms);
+                r = pool_serve(gs, p, serve);
+                if (r < 0)
+                        return r;
+                gs->pools.due_ms = MIN(gs->pools.due_ms, pool_due_ms(p));
+                if (p->queue.n_nodes == 0)
+                        list_remove(&p->busy);
+        }
+        return 0;
+}
+
+/* ---- Pools and their groups ---- */
+
+static int name_compare(const void *key, const struct map_node *n) {
+        return strcmp(key, CONTAINER_OF(n, struct group_pool, by_name)->name);
+}
+
+struct group_pool *group_pool_find(const struct groups *gs, const char *name) {
+        struct map_node *n = map_find(&gs->pools.by_name, name);
+
+        return n ? CONTAINER_OF(n, struct group_pool, by_name) : NULL;
+}
+
+const struct group_rules *group_rules_of(const struct group *g) {
+        return g->limits.pool ? &g->limits.pool->rules : &no_rules;
+}
+
+bool group_has_breaker(const struct group *g) {
+        const uint32_t breaker = group_rules_of(g)->breaker;
+
+        if (g->queue.lease_ms > 0)
+                return false;
+        return breaker == 0 ? !(g->flags & GROUP_NO_BREAKER) : breaker == BREAKER_ON;
+}
+
+void group_limits_impose(struct group *g) {
+        const struct group_rules *r = group_rules_of(g);
+
+        g->settings.lease_ms = r->lease_ms ?: g->settings.lease_ms;
+        g->settings.tries = r->tries ?: g->settings.tries;
+        g->settings.backoff_min_ms = r->backoff_min_ms ?: g->settings.backoff_min_ms;
+        g->settings.backoff_max_ms = r->backoff_max_ms ?: g->settings.backoff_max_ms;
+        g->limits.per_key = g->queue.is_fifo ? 1 : r->per_key;
+        if (g->queue.lease_ms > 0)
+                g->settings = (struct group_settings){ .lease_ms = g->queue.lease_ms,
+                                                       .tries = g->queue.tries,
+                                                       .backoff_min_ms = g->queue.lease_ms,
+                                                       .backoff_max_ms = g->queue.lease_ms };
+}
+
+/* Returns the settings that the rules have imposed to their defaults. */
+static void group_release(struct group *g) {
+        const struct group_rules *r = group_rules_of(g);
+
+        if (r->lease_ms > 0)
+                g->settings.lease_ms = GROUP_LEASE_MS_DEFAULT;
+        if (r->tries > 0)
+                g->settings.tries = GROUP_TRIES_DEFAULT;
+        if (r->backoff_min_ms > 0)
+                g->settings.backoff_min_ms = GROUP_BACKOFF_MIN_MS_DEFAULT;
+        if (r->backoff_max_ms > 0)
+                g->settings.backoff_max_ms = GROUP_BACKOFF_MAX_MS_DEFAULT;
+        g->limits.per_key = 0;
+}
+
+void group_limits_attach(struct group *g) {
+        struct group_pool *p = group_pool_find(g->groups, g->name);
+
+        g->groups->pools.n_changes++;
+        if (!p)
+                return;
+        g->limits.pool = p;
+        list_append(&p->groups, &g->limits.in_pool);
+        group_limits_impose(g);
+        group_count(g);
+}
+
+void group_limits_detach(struct group *g) {
+        g->groups->pools.n_changes++;
+        if (!g->limits.pool)
+                return;
+        group_set_queued(g, false);
+        list_remove(&g->limits.in_pool);
+        g->limits.pool->n_leased -= g->limits.n_counted;
+        g->limits = (struct group_limits){ .per_key = g->queue.is_fifo };
+}
+
+/* Takes *@name on success. */
+static struct group_pool *pool_new(struct groups *gs, char **name) {
+        struct group_pool *p = new0(struct group_pool, 1);
+
+        if (!p)
+                return NULL;
+        p->name = TAKE_PTR(*name);
+        list_init(&p->busy);
+        list_init(&p->groups);
+        map_init(&p->queue, turn_compare);
+        (void) map_insert(&gs->pools.by_name, p->name, &p->by_name, NULL); /* the caller looked */
+        return p;
+}
+
+static void pool_free(struct group_pools *ps, struct group_pool *p) {
+        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
+                group_limits_detach(g);
+        list_remove(&p->busy);
+        map_remove(&ps->by_name, &p->by_name);
+        mem_free(p->name);
+        mem_free(p);
+}
+
+void group_pools_init(struct group_pools *ps) {
+        map_init(&ps->by_name, name_compare);
+        list_init(&ps->busy);
+        ps->due_ms = INT64_MAX;
+}
+
+void group_pools_done(struct group_pools *ps) {
+        MAP_FOREACH(&ps->by_name, n)
+                pool_free(ps, CONTAINER_OF(n, struct group_pool, by_name));
+}
+
+/* Adds each group that has a pool and is not in it yet. */
+static void groups_attach_all(struct groups *gs) {
+        MAP_FOREACH(&gs->by_id, n) {
+                struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                if (!g->limits.pool)
+                        group_limits_attach(g);
+        }
+}
+
+/* ---- The operation ---- */
+
+static void write_rules(struct byte_writer *w, const char *group, const struct group_rules *rules) {
+        uint32_t values[N_RULES];
+
+        memcpy(values, rules, sizeof(values));
+        byte_writer_string(w, group);
+        for (size_t i = 0; i < N_RULES; i++)
+                byte_writer_uleb(w, values[i]);
+}
+
+bool group_rules_read(struct byte_reader *b, struct group_rules *ret) {
+        uint32_t values[N_RULES];
+        bool fits = true;
+
+        for (size_t i = 0; i < N_RULES; i++) {
+                const uint64_t v = byte_reader_uleb(b);
+
+                fits = fits && v <= UINT32_MAX;
+                values[i] = (uint32_t) v;
+        }
+        memcpy(ret, values, sizeof(values));
+        if (b->failed || !fits || ret->lease_ms > GROUP_LEASE_MS_MAX || ret->breaker > BREAKER_OFF)
+                return false;
+        if (ret->rate == 0)
+                return ret->period_ms == 0 && ret->weight == 0 && ret->total_weight == 0;
+        return ret->rate <= GROUP_RATE_MAX && ret->period_ms > 0 &&
+               ret->period_ms <= GROUP_PERIOD_MS_MAX && ret->weight > 0 &&
+               ret->weight <= ret->total_weight && ret->total_weight <= GROUP_WEIGHT_MAX;
+}
+
+void group_write_limits(struct byte_writer *w, const char *group, const struct group_rules *rules) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_LIMITS);
+        write_rules(w, group, rules);
+}
+
+int group_limits_apply(struct state *s, struct byte_reader *b) {
+        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
+        struct groups *gs = &s->groups;
+        struct group_rules rules;
+        struct group_pool *p;
+
+        if (!group_rules_read(b, &rules))
+                return b->failed ? byte_reader_result(b) : -EBADMSG;
+        p = group_pool_find(gs, name);
+        if (!p) {
+                p = pool_new(gs, &name);
+                if (!p)
+                        return -ENOMEM;
+                groups_attach_all(gs);
+        }
+
+        gs->pools.n_changes++;
+        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+                group_release(g);
+                group_touch(gs, g);
+        }
+        pool_refill(p, timer_clock_ms(s));
+        p->credit = credit_under(p, &rules);
+        p->rules = rules;
+        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
+                group_limits_impose(g);
+        if (memcmp(&rules, &no_rules, sizeof(rules)) == 0)
+                pool_free(&gs->pools, p);
+        return 0;
+}
+
+/* ---- The checkpoint section ---- */
+
+bool group_limits_are_used(const struct state *s) {
+        return s->groups.pools.by_name.n_nodes > 0;
+}
+
+void group_limits_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, s->groups.pools.by_name.n_nodes);
+        MAP_FOREACH(&s->groups.pools.by_name, n) {
+                const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
+
+                write_rules(w, p->name, &p->rules);
+                byte_writer_uleb(w, p->credit);
+                byte_writer_le64(w, (uint64_t) p->refilled_ms);
+                byte_writer_uleb(w, p->n_turns);
+        }
+        MAP_FOREACH(&s->groups.by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                if (!g->limits.pool)
+                        continue;
+                byte_writer_uleb(w, g->limits.turn);
+                byte_writer_u8(w, g->limits.is_queued);
+        }
+}
+
+static int decode_pool(struct groups *gs, struct byte_reader *b) {
+        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
+        struct group_rules rules;
+        struct group_pool *p;
+
+        if (!group_rules_read(b, &rules))
+                return b->failed ? byte_reader_result(b) : -EBADMSG;
+        if (group_pool_find(gs, name))
+                return -EBADMSG;
+        p = pool_new(gs, &name);
+        if (!p)
+                return -ENOMEM;
+        p->rules = rules;
+        p->credit = byte_reader_uleb(b);
+        p->refilled_ms = (int64_t) byte_reader_le64(b);
+        p->n_turns = byte_reader_uleb(b);
+        return b->failed || p->credit > capacity(&rules) ? -EBADMSG : 0;
+}
+
+int group_limits_decode(struct state *s, struct byte_reader *b) {
+        struct groups *gs = &s->groups;
+
+        for (uint64_t n = byte_reader_uleb(b); n > 0; n--) {
+                const int r = decode_pool(gs, b);
+
+                if (r < 0)
+                        return r;
+        }
+        groups_attach_all(gs);
+        MAP_FOREACH(&gs->by_id, n) {
+                struct group *g = CONTAINER_OF(n, struct group, by_id);
+                const struct group_rules *rules = group_rules_of(g);
+                uint8_t is_queued;
+
+                if (!g->limits.pool)
+                        continue;
+                g->limits.turn = byte_reader_uleb(b);
+                is_queued = byte_reader_u8(b);
+                if (is_queued > (g->pause == GROUP_RUNS && (rules->rate || rules->concurrency)))
+                        return -EBADMSG;
+                group_set_queued(g, is_queued);
+        }
+        LIST_FOREACH(&gs->pools.busy, p, struct group_pool, busy)
+                gs->pools.due_ms = MIN(gs->pools.due_ms, pool_due_ms(p));
+        return 0;
+}

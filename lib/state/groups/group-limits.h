@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The settings of a lease group as they hold on one data shard. Shard 0 stores them by group name
+ * (state/groups/group-config.h), and the shard's leader logs a copy with the shard's share of the limits
+ * (drmqd/core/groups/settings.h).
+ *
+ * All partitions of a group on a shard form a pool, which has one token bucket and one count of leases. A
+ * partition without work therefore leaves its share to the others. Groups that have no settings have no pool.
+ *
+ *  I1  A group of a pool with a rate or a concurrency is served only from the pool's queue, the least recently
+ *      served first. It is in the queue or hungry, never both.
+ *  I2  The bucket holds at most one token and GROUP_BURST_MS of the rate, however the clock moves.
+ *  I3  Nothing is leased while the pool has as many leased messages as its concurrency.
+ *
+ * GROUP_OP_LIMITS holds the group's name and the fields of struct group_rules in order. If all are 0, it
+ * removes the pool. The checkpoint section holds the number of pools, and for each: the same, the credit, the
+ * time of the last refill (8 bytes) and the number of turns. Then follow, for each group of any pool by id, its
+ * turn and whether it is queued (u8).
+ */
+
+#include "base/bytes.h"
+#include "base/list.h"
+#include "base/map.h"
+
+/* Each tick is a sync, so a rate causes at most ten in a second. */
+#define GROUP_TICK_MS INT64_C(100)
+/* Longer than a tick, so that a late one loses no tokens. */
+#define GROUP_BURST_MS UINT64_C(150)
+/* With these bounds, the arithmetic of the bucket cannot overflow. */
+#define GROUP_RATE_MAX 10000000u
+#define GROUP_PERIOD_MS_MAX (24u * 60 * 60 * 1000)
+#define GROUP_WEIGHT_MAX (1u << 24)
+
+struct group;
+struct groups;
+struct state;
+
+enum group_breaker {
+        BREAKER_ON = 1,
+        BREAKER_OFF = 2,
+};
+
+/* A field that is 0 is not set. */
+struct group_rules {
+        /* These replace what members ask for when they join. */
+        uint32_t lease_ms, tries, backoff_min_ms, backoff_max_ms;
+        uint32_t breaker; /* enum group_breaker */
+        uint32_t per_key;
+        uint32_t concurrency;          /* the share of this shard */
+        uint32_t rate, period_ms;      /* of the whole group */
+        uint32_t weight, total_weight; /* this shard has weight / total_weight of the rate */
+};
+
+struct group_pool {
+        struct map_node by_name;
+        struct list busy; /* pools.busy: the queue is not empty */
+        char *name;
+        struct group_rules rules;
+        struct list groups; /* by id */
+        struct map queue;   /* by turn, then by id */
+        uint64_t n_turns;
+        uint64_t n_leased;
+        uint64_t credit; /* a token costs period_ms * total_weight */
+        int64_t refilled_ms;
+};
+
+/* Part of struct groups. */
+struct group_pools {
+        struct map by_name;
+        struct list busy;
+        int64_t due_ms;     /* when a queued group needs a tick; INT64_MAX: none does */
+        uint64_t n_changes; /* of pools, and of the set of groups; in no checkpoint */
+};
+
+/* Part of struct group. */
+struct group_limits {
+        uint32_t per_key; /* unfinished deliveries of one key; 0: no limit */
+        struct group_pool *pool;
+        struct list in_pool;
+        struct map_node in_queue;
+        bool is_queued;
+        uint64_t turn;      /* pool.n_turns when it was last served */
+        uint64_t n_counted; /* its part of pool.n_leased */
+};
+
+enum group_throttle {
+        THROTTLE_NONE,
+        THROTTLE_RATE,
+        THROTTLE_CONCURRENCY,
+};
+
+struct group_pool *group_pool_find(const struct groups *gs, const char *name);
+/* Returns all zeroes for a group without settings. */
+const struct group_rules *group_rules_of(const struct group *g);
+bool group_has_breaker(const struct group *g);
+/* Returns the limit that keeps the group from leasing a message at @now_ms, whether or not it has one. */
+enum group_throttle group_throttle_of(const struct group *g, int64_t now_ms);
+
+/* Needs FEATURE_LEVEL_GROUP_LIMITS. It also applies to partitions that the group joins later. */
+void group_write_limits(struct byte_writer *w, const char *group, const struct group_rules *rules);
+/* Returns false if the rules are truncated or out of range. */
+bool group_rules_read(struct byte_reader *b, struct group_rules *ret);
+
+/* ---- For the rest of lib/state ---- */
+
+void group_pools_init(struct group_pools *ps);
+/* Call it after the groups have been freed. */
+void group_pools_done(struct group_pools *ps);
+void group_limits_attach(struct group *g);
+void group_limits_detach(struct group *g);
+/* Restores the settings that a join may have overwritten. */
+void group_limits_impose(struct group *g);
+/* Returns the tokens of @n leased messages that no member has seen. */
+void group_limits_refund(struct group *g, uint64_t n);
+
+/* Queues a touched group if it has a rate or a concurrency (I1). Returns false if it has neither. */
+bool group_limits_defer(struct group *g);
+/* Serves the queues. @serve leases up to @n_max messages to the member whose turn it is. It returns 1, or 0
+ * after it has made the group hungry, or a negative errno, which this function passes on. */
+int group_pools_serve(struct groups *gs,
+                      int64_t time_ms,
+                      int (*serve)(struct groups *gs, struct group *g, uint64_t n_max));
+
+/* These return 0, -EBADMSG or -ENOMEM. */
+int group_limits_apply(struct state *s, struct byte_reader *b);
+int group_limits_decode(struct state *s, struct byte_reader *b);
+bool group_limits_are_used(const struct state *s);
+void group_limits_encode(const struct state *s, struct byte_writer *w);

@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/groups/group-stored.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/parse.h"
+#include "state/state.h"
+
+#define TOPIC_PREFIX "drmq.topic."
+#define DAY_MS (24u * 60 * 60 * 1000)
+
+/* clang-format off */
+static const struct {
+        const char *name;
+        uint32_t min, max, second_max;
+        bool may_be_off;
+        const char *rule;
+} types[_STORED_KEY_MAX] = {
+        [STORED_LEASE] = { "lease", 1000, GROUP_LEASE_MS_MAX, 0, false, "must be between 1s and 12h" },
+        [STORED_TRIES] = { "tries", 1, UINT32_MAX, 0, false, "must be a positive number" },
+        [STORED_BACKOFF] = { "backoff", 1, DAY_MS, DAY_MS, false, "must be between 1ms and a day, with a maximum that is not below the minimum" },
+        [STORED_BREAKER] = { "breaker", 1, 1, 0, true, "must be on or off" },
+        [STORED_PER_KEY] = { "per-key", 1, GROUP_WINDOW_MAX, 0, true, "must be between 1 and 65536" },
+        [STORED_RATE] = { "rate", 1, GROUP_RATE_MAX, GROUP_PERIOD_MS_MAX, true, "must be 1 to 10000000 messages in a period of 1ms to a day" },
+        [STORED_CONCURRENCY] = { "concurrency", 1, UINT32_MAX - 1, 0, true, "must be a positive number" },
+};
+/* clang-format on */
+
+const char *stored_name(enum stored_key key) {
+        return types[key].name;
+}
+
+const char *stored_check(enum stored_key key, uint32_t value, uint32_t second) {
+        const uint32_t second_min = key == STORED_BACKOFF ? value : key == STORED_RATE;
+
+        if (value == STORED_OFF && types[key].may_be_off && second == 0)
+                return NULL;
+        return value >= types[key].min && value <= types[key].max && second >= second_min &&
+                               second <= types[key].second_max
+                       ? NULL
+                       : types[key].rule;
+}
+
+static const struct group_config *config_of(const struct map_node *n) {
+        return n ? CONTAINER_OF(n, struct group_config, by_key) : NULL;
+}
+
+/* Returns the group's first config whose key is not below @key, or NULL. */
+static const struct group_config *
+config_from(const struct state *s, const char *group, const char *key) {
+        const struct group_config wanted = { .group = (char *) group, .key = (char *) key };
+        const struct group_config *c = config_of(map_find_ge(&s->group_configs, &wanted));
+
+        return c && streq(c->group, group) ? c : NULL;
+}
+
+bool stored_has_any(const struct state *s, const char *group) {
+        return config_from(s, group, "");
+}
+
+static void setting_key(char ret[static GROUP_CONFIG_TEXT_MAX],
+                        enum stored_key key,
+                        enum stored_source source) {
+        (void) snprintf(ret,
+                        GROUP_CONFIG_TEXT_MAX,
+                        "drmq.%s%s",
+                        source == STORED_BY_WORKER ? "worker." : "",
+                        types[key].name);
+}
+
+struct stored stored_by(const struct state *s,
+                        const char *group,
+                        enum stored_key key,
+                        enum stored_source source) {
+        char text[GROUP_CONFIG_TEXT_MAX + 1], *colon;
+        const struct group_config *c;
+        uint64_t value, second;
+
+        setting_key(text, key, source);
+        c = config_from(s, group, text);
+        if (!c || !streq(c->key, text))
+                return (struct stored){};
+        (void) snprintf(text, sizeof(text), "%s", c->value);
+        colon = strchr(text, ':');
+        if (!colon)
+                return (struct stored){};
+        *colon = '\0';
+        if (parse_uint64_range(text, 0, UINT32_MAX, &value) < 0 ||
+            parse_uint64_range(colon + 1, 0, UINT32_MAX, &second) < 0 ||
+            stored_check(key, (uint32_t) value, (uint32_t) second))
+                return (struct stored){};
+        return (struct stored){ (uint32_t) value, (uint32_t) second, source };
+}
+
+struct stored stored_get(const struct state *s, const char *group, enum stored_key key) {
+        const struct stored v = stored_by(s, group, key, STORED_BY_ADMIN);
+
+        return v.value > 0 ? v : stored_by(s, group, key, STORED_BY_WORKER);
+}
+
+void stored_write(struct byte_writer *w, const char *group, enum stored_key key, struct stored v) {
+        char name[GROUP_CONFIG_TEXT_MAX], value[GROUP_CONFIG_TEXT_MAX] = "";
+
+        setting_key(name, key, v.source);
+        if (v.value > 0)
+                (void) snprintf(value, sizeof(value), "%" PRIu32 ":%" PRIu32, v.value, v.second);
+        group_config_write(w, group, name, value);
+}
+
+/* ---- Topics ---- */
+
+uint64_t stored_topic_id(const struct group_config *c) {
+        const size_t n = strlen(TOPIC_PREFIX);
+        uint64_t id = 0;
+
+        if (strncmp(c->key, TOPIC_PREFIX, n) == 0)
+                (void) parse_uint64(c->key + n, &id);
+        return id;
+}
+
+const struct group_config *stored_first_topic(const struct state *s, const char *group) {
+        const struct group_config *c = config_from(s, group, TOPIC_PREFIX);
+
+        return c && stored_topic_id(c) > 0 ? c : NULL;
+}
+
+const struct group_config *stored_next_topic(const struct group_config *c) {
+        const struct group_config *next = config_of(map_next(&c->by_key));
+
+        return next && streq(next->group, c->group) && stored_topic_id(next) > 0 ? next : NULL;
+}
+
+static void topic_key(char ret[static GROUP_CONFIG_TEXT_MAX], uint64_t id) {
+        (void) snprintf(ret, GROUP_CONFIG_TEXT_MAX, TOPIC_PREFIX "%" PRIu64, id);
+}
+
+bool stored_has_topic(const struct state *s, const char *group, uint64_t id) {
+        char key[GROUP_CONFIG_TEXT_MAX];
+        const struct group_config *c;
+
+        topic_key(key, id);
+        c = config_from(s, group, key);
+        return c && streq(c->key, key);
+}
+
+void stored_write_topic(struct byte_writer *w, const char *group, uint64_t id, bool is_read) {
+        char key[GROUP_CONFIG_TEXT_MAX];
+
+        topic_key(key, id);
+        group_config_write(w, group, key, is_read ? "1" : "");
+}

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The settings of lease groups that shard 0 stores. They are group configs (state/groups/group-config.h) with keys
+ * that Kafka clients do not see:
+ *
+ *     drmq.NAME          set by an administrator; the value is two numbers, VALUE:SECOND
+ *     drmq.worker.NAME   set by a worker; it holds only if there is no drmq.NAME
+ *     drmq.topic.ID      the group reads the topic whose first partition has this id
+ *
+ * The topics are listed only while the group has a rate or a concurrency, which shards divide by them.
+ */
+
+#include "state/groups/group-config.h"
+
+#define STORED_OFF UINT32_MAX
+
+/* The numbers are those of the protocol. */
+enum stored_key {
+        STORED_LEASE,
+        STORED_TRIES,
+        STORED_BACKOFF,
+        STORED_BREAKER,
+        STORED_PER_KEY, /* workers may set this and the following ones */
+        STORED_RATE,
+        STORED_CONCURRENCY,
+        _STORED_KEY_MAX,
+};
+
+enum stored_source {
+        STORED_NOT_SET,
+        STORED_BY_ADMIN,
+        STORED_BY_WORKER,
+        STORED_BY_KAFKA,
+};
+
+struct stored {
+        uint32_t value, second;
+        enum stored_source source;
+};
+
+const char *stored_name(enum stored_key key);
+/* Returns NULL if the value is valid, and otherwise the rule that it breaks. */
+const char *stored_check(enum stored_key key, uint32_t value, uint32_t second);
+
+/* Returns what an administrator or a worker has set, as @source says. */
+struct stored
+stored_by(const struct state *s, const char *group, enum stored_key key, enum stored_source source);
+/* Returns the administrator's setting, or else the worker's. */
+struct stored stored_get(const struct state *s, const char *group, enum stored_key key);
+/* Returns whether the group has any config, of this kind or of Kafka's. */
+bool stored_has_any(const struct state *s, const char *group);
+/* A value of 0 removes the setting. */
+void stored_write(struct byte_writer *w, const char *group, enum stored_key key, struct stored v);
+
+/* Returns the partition id of a topic entry, or 0 for any other config. */
+uint64_t stored_topic_id(const struct group_config *c);
+/* These iterate over the topic entries of a group, and return NULL at the end. */
+const struct group_config *stored_first_topic(const struct state *s, const char *group);
+const struct group_config *stored_next_topic(const struct group_config *c);
+bool stored_has_topic(const struct state *s, const char *group, uint64_t id);
+void stored_write_topic(struct byte_writer *w, const char *group, uint64_t id, bool is_read);

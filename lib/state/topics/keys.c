@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/topics/keys.h"
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "state/state.h"
+
+static int key_compare(const void *hash, const struct map_node *n) {
+        return memcmp(hash, &CONTAINER_OF(n, struct key, by_hash)->hash, sizeof(struct key_hash));
+}
+
+void keys_init(struct keys *ks) {
+        *ks = (struct keys){ .window = { .n_max = KEYS_MAX, .age_ms = KEY_AGE_MS_MAX } };
+        map_init(&ks->by_hash, key_compare);
+        list_init(&ks->by_age);
+}
+
+static void key_remove(struct keys *ks, struct key *k) {
+        ks->n_results -= k->n_results;
+        map_remove(&ks->by_hash, &k->by_hash);
+        list_remove(&k->by_age);
+        mem_free(k);
+}
+
+void keys_clear(struct keys *ks) {
+        LIST_FOREACH(&ks->by_age, k, struct key, by_age)
+                key_remove(ks, k);
+}
+
+static bool key_has_expired(const struct keys *ks, const struct key *k, int64_t time_ms) {
+        return time_ms > ks->window.age_ms && k->time_ms < time_ms - ks->window.age_ms;
+}
+
+const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms) {
+        const struct map_node *n = map_find(&ks->by_hash, hash);
+        const struct key *k = n ? CONTAINER_OF(n, struct key, by_hash) : NULL;
+
+        return k && !key_has_expired(ks, k, time_ms) ? k : NULL;
+}
+
+void keys_expire(struct keys *ks, int64_t time_ms) {
+        const uint64_t n_results_max = MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX);
+
+        LIST_FOREACH(&ks->by_age, k, struct key, by_age) {
+                if (!key_has_expired(ks, k, time_ms)) {
+                        if (ks->by_hash.n_nodes <= ks->window.n_max &&
+                            ks->n_results <= n_results_max)
+                                return;
+                        ks->n_evicted++;
+                }
+                key_remove(ks, k);
+        }
+}
+
+int64_t keys_oldest_ms(const struct keys *ks, int64_t time_ms) {
+        const struct key *k = list_first(&ks->by_age, struct key, by_age);
+
+        /* An idle shard removes expired keys only with its next entry. */
+        return k ? MIN(MAX(time_ms - k->time_ms, INT64_C(0)), ks->window.age_ms) : 0;
+}
+
+static void window_encode(const struct key_window *window, struct byte_writer *w) {
+        byte_writer_uleb(w, window->n_max);
+        byte_writer_uleb(w, (uint64_t) window->age_ms);
+        byte_writer_uleb(w, (uint64_t) window->as_of_ms);
+}
+
+void key_window_write(struct byte_writer *w, const struct key_window *window) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_KEY_WINDOW);
+        window_encode(window, w);
+}
+
+int key_window_apply(struct state *s, struct byte_reader *b) {
+        const uint64_t n_max = byte_reader_uleb(b), age_ms = byte_reader_uleb(b);
+        const uint64_t as_of_ms = byte_reader_uleb(b);
+
+        if (b->failed || n_max == 0 || n_max > KEY_WINDOW_KEYS_MAX || age_ms == 0 ||
+            age_ms > KEY_WINDOW_AGE_MS_MAX || as_of_ms == 0 || as_of_ms > INT64_MAX)
+                return -EBADMSG;
+        s->keys.window = (struct key_window){ n_max, (int64_t) age_ms, (int64_t) as_of_ms };
+        return 0;
+}
+
+bool key_window_is_used(const struct state *s) {
+        return s->keys.window.as_of_ms > 0;
+}
+
+void key_window_encode(const struct state *s, struct byte_writer *w) {
+        window_encode(&s->keys.window, w);
+}
+
+static void key_encode(const struct key *k, struct byte_writer *w) {
+        byte_writer_bytes(w, &k->hash, sizeof(k->hash));
+        byte_writer_le64(w, k->fingerprint);
+        byte_writer_uleb(w, k->n_partitions);
+        byte_writer_uleb(w, k->n_results);
+        for (uint32_t i = 0; i < k->n_results; i++) {
+                byte_writer_uleb(w, k->results[i].partition_id);
+                byte_writer_uleb(w, k->results[i].offset);
+        }
+}
+
+void key_write(struct byte_writer *w, const struct key *k) {
+        byte_writer_uleb(w, 0); /* an empty group name introduces an operation */
+        byte_writer_u8(w, GROUP_OP_KEY);
+        key_encode(k, w);
+}
+
+/* Reads a key and adds it as the newest. It replaces an expired key with the same hash. */
+static int key_add(struct keys *ks, struct byte_reader *b, int64_t time_ms) {
+        const uint8_t *hash = byte_reader_take(b, sizeof(struct key_hash));
+        const uint64_t fingerprint = byte_reader_le64(b);
+        const uint64_t n_partitions = byte_reader_uleb(b);
+        const uint64_t n_results = byte_reader_uleb(b);
+        struct map_node *old;
+        struct key *k;
+
+        if (b->failed || n_partitions == 0 || n_partitions > PARTITIONS_PER_TOPIC_MAX ||
+            n_results > n_partitions)
+                return -EBADMSG;
+        k = mem_alloc0(sizeof(*k) + n_results * sizeof(k->results[0]));
+        if (!k)
+                return -ENOMEM;
+
+        memcpy(&k->hash, hash, sizeof(k->hash));
+        k->fingerprint = fingerprint;
+        k->time_ms = time_ms;
+        k->n_partitions = (uint32_t) n_partitions;
+        k->n_results = (uint32_t) n_results;
+        for (uint64_t i = 0; i < n_results; i++) {
+                k->results[i].partition_id = byte_reader_uleb(b);
+                k->results[i].offset = byte_reader_uleb(b);
+        }
+        if (b->failed) {
+                mem_free(k);
+                return -EBADMSG;
+        }
+
+        old = map_find(&ks->by_hash, hash);
+        if (old)
+                key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
+        (void) map_insert(&ks->by_hash, hash, &k->by_hash, NULL); /* the hash is free now */
+        list_append(&ks->by_age, &k->by_age);
+        ks->n_results += n_results;
+        return 0;
+}
+
+int keys_apply(struct state *s, struct byte_reader *b) {
+        return key_add(&s->keys, b, s->time_ms);
+}
+
+bool keys_are_used(const struct state *s) {
+        return s->keys.by_hash.n_nodes > 0 && !BUG(FORGET_IDS);
+}
+
+void keys_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, s->keys.by_hash.n_nodes);
+        LIST_FOREACH(&s->keys.by_age, k, struct key, by_age) {
+                byte_writer_le64(w, (uint64_t) k->time_ms);
+                key_encode(k, w);
+        }
+}
+
+int keys_decode(struct state *s, struct byte_reader *b) {
+        const uint64_t n = byte_reader_uleb(b);
+
+        if (n > KEY_WINDOW_KEYS_MAX)
+                return -EBADMSG;
+        for (uint64_t i = 0; i < n; i++) {
+                const int r = key_add(&s->keys, b, (int64_t) byte_reader_le64(b));
+
+                if (r < 0)
+                        return r;
+        }
+        return s->keys.by_hash.n_nodes == n ? 0 : -EBADMSG;
+}

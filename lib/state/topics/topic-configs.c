@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/topics/topic-configs.h"
+
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/parse.h"
+#include "state/state.h"
+
+const char *policy_config_name(enum policy_setting tag) {
+        static const char *const names[_POLICY_SETTING_MAX] = {
+                [POLICY_RETENTION_MS] = "retention.ms",
+                [POLICY_RETENTION_BYTES] = "retention.bytes",
+                [POLICY_CLEANUP] = "cleanup.policy",
+                [POLICY_TOMBSTONE_MS] = "delete.retention.ms",
+                [POLICY_MIN_LAG_MS] = "min.compaction.lag.ms",
+                [POLICY_MAX_LAG_MS] = "max.compaction.lag.ms",
+                [POLICY_MESSAGE_BYTES] = "max.message.bytes",
+                [POLICY_TIMESTAMPS] = "message.timestamp.type",
+                [POLICY_BEFORE_MS] = "message.timestamp.before.max.ms",
+                [POLICY_AFTER_MS] = "message.timestamp.after.max.ms",
+                [POLICY_LOCAL_RETENTION_MS] = "local.retention.ms",
+        };
+
+        return names[tag];
+}
+
+bool policy_setting_is_cleanup(enum policy_setting tag) {
+        return tag <= POLICY_MAX_LAG_MS;
+}
+
+/* ---- The text ---- */
+
+static const char *find_line(const char *text, const char *name, size_t n) {
+        for (; text && text[0]; text = strchr(text, '\n') + 1)
+                if (strncmp(text, name, n) == 0 && text[n] == '=')
+                        return text;
+        return NULL;
+}
+
+static bool is_queue_line(const char *line) {
+        return strncmp(line, QUEUE_PREFIX, strlen(QUEUE_PREFIX)) == 0;
+}
+
+/* Kafka's configs and the attributes of a queue each have a limit of their own. */
+static bool has_room(const char *text, const char *line) {
+        size_t size = strlen(line) + 1;
+
+        if (size > CONFIG_ALL_MAX - strlen(text))
+                return false;
+        for (size_t n; text[0]; text += n) {
+                n = strcspn(text, "\n") + 1;
+                size += is_queue_line(text) == is_queue_line(line) ? n : 0;
+        }
+        return size <= (is_queue_line(line) ? QUEUE_TEXT_MAX : CONFIG_TEXT_MAX);
+}
+
+static bool line_is_valid(const char *line, size_t n) {
+        for (size_t i = 0; i < n; i++)
+                if (line[i] < ' ' || line[i] > '~')
+                        return false;
+        return n > 0 && line[0] != '=';
+}
+
+static bool text_is_valid(const char *text) {
+        for (size_t n; text[0]; text += n + 1) {
+                n = strcspn(text, "\n");
+                if (!text[n] || !line_is_valid(text, n) || !memchr(text, '=', n))
+                        return false;
+        }
+        return true;
+}
+
+int config_text_change(char text[static CONFIG_ALL_MAX + 1], const char *change) {
+        const size_t n = strlen(change), n_name = strcspn(change, "=");
+        char *line;
+
+        if (!line_is_valid(change, n))
+                return -EINVAL;
+        line = (char *) find_line(text, change, n_name);
+        if (line) {
+                const char *rest = strchr(line, '\n') + 1;
+
+                memmove(line, rest, strlen(rest) + 1);
+        }
+        if (n_name == n)
+                return 0;
+
+        if (!has_room(text, change))
+                return -E2BIG;
+        line = text + queue_tags_offset(text);
+        memmove(line + n + 1, line, strlen(line) + 1);
+        memcpy(line, change, n + 1);
+        line[n] = '\n';
+        return 0;
+}
+
+void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_setting tag) {
+        for (enum policy_setting i = 0; i < _POLICY_SETTING_MAX; i++)
+                if (i == tag || (policy_setting_is_cleanup(i) && policy_setting_is_cleanup(tag)))
+                        (void) config_text_change(text, policy_config_name(i));
+        if (tag == POLICY_LOCAL_RETENTION_MS)
+                (void) config_text_change(text, "remote.storage.enable");
+}
+
+/* ---- Operations ---- */
+
+static const char *configs_of(const struct topic *t) {
+        return t && t->policy.configs ? t->policy.configs : "";
+}
+
+void topic_draft_init(struct topic_draft *d, const struct topic *t) {
+        d->policy = t ? t->policy.policy : (struct policy){};
+        d->was_tiered = t && t->policy.was_tiered;
+        (void) snprintf(d->configs, sizeof(d->configs), "%s", configs_of(t));
+}
+
+void topic_draft_write(struct byte_writer *w,
+                       const char *name,
+                       const struct topic *t,
+                       const struct topic_draft *d) {
+        if (!policy_equal(&d->policy, t ? &t->policy.policy : &(struct policy){}))
+                policy_write_topic(w, name, &d->policy);
+        if (streq(d->configs, configs_of(t)))
+                return;
+        byte_writer_u8(w, ADMIN_POLICY);
+        byte_writer_u8(w, POLICY_OP_CONFIGS);
+        byte_writer_string(w, name);
+        byte_writer_string(w, d->configs);
+}
+
+static int read_text(struct state *s, struct byte_reader *b, struct topic *t) {
+        _cleanup_(mem_freep) char *text = byte_reader_string(b, CONFIG_ALL_MAX);
+
+        if (b->failed)
+                return byte_reader_result(b);
+        if (!t || !text_is_valid(text))
+                return -EBADMSG;
+        if (queue_state_of(text) != QUEUE_UNMARKED) {
+                s->policies.has_queues = true;
+                s->n_group_config_changes++;
+        }
+        mem_free(t->policy.configs);
+        t->policy.configs = text[0] ? TAKE_PTR(text) : NULL;
+        return 0;
+}
+
+int topic_configs_apply_op(struct state *s, struct byte_reader *b) {
+        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
+
+        return b->failed ? byte_reader_result(b) : read_text(s, b, state_topic(s, name));
+}
+
+/* ---- The checkpoint section ---- */
+
+bool topic_configs_are_used(const struct state *s) {
+        MAP_FOREACH(&s->topics, n) {
+                const struct topic_policy *tp = &CONTAINER_OF(n, struct topic, by_name)->policy;
+
+                if (tp->configs || policy_is_extended(&tp->policy))
+                        return true;
+        }
+        MAP_FOREACH(&s->partitions, n)
+                if (policy_is_extended(&CONTAINER_OF(n, struct partition, by_id)->policy.policy))
+                        return true;
+        return false;
+}
+
+void topic_configs_encode(const struct state *s, struct byte_writer *w) {
+        MAP_FOREACH(&s->topics, n) {
+                const struct topic *t = CONTAINER_OF(n, struct topic, by_name);
+
+                policy_encode(&t->policy.policy, w);
+                byte_writer_string(w, configs_of(t));
+        }
+        MAP_FOREACH(&s->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                policy_encode(&p->policy.policy, w);
+                if (partition_min_lag_ms(p) > 0)
+                        horizons_encode_lag(p, w);
+        }
+}
+
+/* Adds the extended settings to those that the policies' section has given @p. */
+static int extend_policy(struct byte_reader *b, struct policy *p) {
+        struct policy all;
+
+        if (policy_decode(b, &all) < 0 ||
+            memcmp(all.values, p->values, POLICY_FIRST_EXTENDED * sizeof(p->values[0])) != 0)
+                return -EBADMSG;
+        *p = all;
+        return 0;
+}
+
+int topic_configs_decode(struct state *s, struct byte_reader *b) {
+        int r = s->policies.is_enabled ? 0 : -EBADMSG;
+
+        for (struct map_node *n = map_first(&s->topics); r >= 0 && n; n = map_next(n)) {
+                struct topic *t = CONTAINER_OF(n, struct topic, by_name);
+
+                r = extend_policy(b, &t->policy.policy) ?: read_text(s, b, t);
+                if (policy_is_extended(&t->policy.policy))
+                        policies_set_topic(s, t, &t->policy.policy);
+        }
+        for (struct map_node *n = map_first(&s->partitions); r >= 0 && n; n = map_next(n)) {
+                struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                /* Tiering alone makes a policy, so the partition is counted again. */
+                s->policies.n_exempt -= policy_is_set(&p->policy.policy);
+                r = extend_policy(b, &p->policy.policy);
+                s->policies.n_exempt += policy_is_set(&p->policy.policy);
+                partition_recount(s, p);
+                if (r >= 0 && partition_min_lag_ms(p) > 0)
+                        r = horizons_decode_lag(p, b);
+        }
+        return r;
+}
