@@ -14,9 +14,9 @@
 #include "drmq-snapshot/source.h"
 #include "io/io-posix.h"
 #include "log/datadir.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "log/shard-log.h"
-#include "log/store.h"
+#include "log/store/store.h"
 #include "offline/offline.h"
 
 #define CHECKPOINT_PREFIX "checkpoint-"

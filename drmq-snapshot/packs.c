@@ -11,7 +11,7 @@
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/format.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 /* A batch begins with its base offset and with the length of what follows these two fields. */
 #define BATCH_LENGTH_POS 8u

@@ -2,14 +2,14 @@
 #pragma once
 
 /*
- * Checks the store of each shard (log/store.h) while an archive streams by: every row and batch of every
+ * Checks the store of each shard (log/store/store.h) while an archive streams by: every row and batch of every
  * pack, and that the packs are exactly those that the shard's manifest lists. It keeps the rows of one pack
  * in memory, but not its batches.
  *
  * The functions return 0, or -EBADMSG, -EPROTONOSUPPORT or -ENOMEM, which they log.
  */
 
-#include "log/pack.h"
+#include "log/store/pack.h"
 #include "snapshot/manifest.h"
 
 /* Zero-initialize it. */

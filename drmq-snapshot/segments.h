@@ -14,7 +14,7 @@
 #include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/packs.h"
 #include "log/entry.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "snapshot/archive.h"
 
 struct segments {

@@ -21,7 +21,7 @@
 #include "drmqctl/entry-text.h"
 #include "drmqctl/view.h"
 #include "io/io-posix.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "offline/accept-loss.h"
 #include "offline/offline.h"
 #include "offline/recover.h"

@@ -22,7 +22,7 @@ struct checkpoint {
         int64_t append_time_ms;
         uint8_t *body; /* mem_free() */
         size_t body_bytes;
-        /* For checkpoint_write(): use a format version that releases without packs reject (log/store.h). */
+        /* For checkpoint_write(): use a format version that releases without packs reject (log/store/store.h). */
         bool may_have_store;
 };
 

@@ -7,9 +7,9 @@
 
 #include "base/alloc.h"
 #include "base/map.h"
-#include "log/index.h"
+#include "log/segments/index.h"
 #include "log/shard-log-internal.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 struct log_ends {
         struct io *io;

@@ -11,7 +11,7 @@
 
 #include "log/datadir.h"
 #include "log/shard-log.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define FILE_CHECK_RANGES_MAX 256u
 #define FILE_CHECK_CHECKPOINTS_MAX 4u

@@ -95,7 +95,7 @@
  *     …    …  per point, by partition and offset, 24 bytes: base offset 8, append time 8, position
  *     of its entry 8
  *
- * Pack, file "ID.pack": batches | rows | extents | trailer (log/pack.h). Row, 96 bytes
+ * Pack, file "ID.pack": batches | rows | extents | trailer (log/store/pack.h). Row, 96 bytes
  *     0    4  checksum of the pack's id (8), the row's number (4) and bytes 4..95
  *     4    4  checksum of the first 21 bytes of the batch, which include the batch's own checksum
  *     8    8  partition id

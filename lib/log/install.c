@@ -11,11 +11,11 @@
 
 #include "base/alloc.h"
 #include "log/checkpoint.h"
-#include "log/cursor.h"
-#include "log/index.h"
-#include "log/recovery.h"
+#include "log/segments/cursor.h"
+#include "log/segments/index.h"
+#include "log/segments/recovery.h"
 #include "log/shard-log-internal.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define REPLACES_NAME "replaces"
 #define JOINS_NAME "joins"

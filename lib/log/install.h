@@ -24,7 +24,7 @@
  *     6. where what was received goes on behind the index of the intent, the log is cut there
  *     7. the intent is cleared; what is left under incoming/ goes
  *
- * If incoming/ has a manifest, step 5 also moves it and its packs, and so replaces the store (log/store.h).
+ * If incoming/ has a manifest, step 5 also moves it and its packs, and so replaces the store (log/store/store.h).
  * The packs that it no longer lists are left for store_sweep(). Otherwise the store stays as it is.
  *
  * Readers that hold files of before go on reading them.

@@ -11,7 +11,7 @@
 #include "log/mend.h"
 
 #include "base/alloc.h"
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 #include "log/shard-log-internal.h"
 
 struct log_mend {

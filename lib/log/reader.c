@@ -31,9 +31,9 @@
 #include "batch/filler.h"
 #include "base/map.h"
 #include "batch/batch.h"
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 #include "log/shard-log-internal.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 /* Of one look into an index. As many batches, or this many times INDEX_DISTANCE_BYTES, come from
  * it. */

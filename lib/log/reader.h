@@ -14,7 +14,7 @@
  * What is read from disk is verified before it is handed out: the entry's checksum and, for a
  * fetch, the batches'. A place that cannot be read counts as damaged.
  *
- * How a batch is found. Each segment has an index (log/index.h): per partition, points (offset,
+ * How a batch is found. Each segment has an index (log/segments/index.h): per partition, points (offset,
  * append time, position). A batch without a point of its own begins less than INDEX_DISTANCE_BYTES
  * behind a point of the same partition. So a fetch reads on from a point for that distance, then
  * goes to the partition's next point: with one topic that is one long run, with ten thousand
@@ -24,7 +24,7 @@
  * Where an index is missing or bad, a fetch that may block builds it anew from the segment and goes
  * on.
  *
- * A fetch of messages that have moved to the store (log/store.h) reads them there, always in a job. It
+ * A fetch of messages that have moved to the store (log/store/store.h) reads them there, always in a job. It
  * ends where the store ends, and returns an empty batch for each range that the cleaner has removed.
  * If the messages have been evicted from there, it fails with -EREMOTE unless log_read_fill() supplies them.
  */

@@ -10,9 +10,9 @@
 #include "base/messages.h"
 #include "log/install.h"
 #include "log/intent.h"
-#include "log/recovery.h"
+#include "log/segments/recovery.h"
 #include "log/shard-log-internal.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 static int run_save(struct io_job *job) {
         struct hardstate_job *j = CONTAINER_OF(job, struct hardstate_job, job);

@@ -10,7 +10,7 @@
 #include "log/reader.h"
 
 #include "base/alloc.h"
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 #include "log/shard-log-internal.h"
 
 /* Small while groups are passed over by their headers, large once entries are read. */

@@ -17,9 +17,9 @@
 #include "base/trace.h"
 #include "io/io.h"
 #include "log/hardstate.h"
-#include "log/index.h"
+#include "log/segments/index.h"
 #include "log/reader.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "log/shard-log.h"
 
 /* So long after the last write an empty one names what is durable and committed since. */

@@ -9,12 +9,12 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "log/appender.h"
+#include "log/segments/appender.h"
 #include "log/intent.h"
 #include "log/reader.h"
-#include "log/recovery.h"
+#include "log/segments/recovery.h"
 #include "log/shard-log-internal.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 void shard_log_fail(struct shard_log *l, int error, const char *what) {
         if (l->has_failed)

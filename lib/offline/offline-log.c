@@ -11,10 +11,10 @@
 
 #include "base/alloc.h"
 #include "log/checkpoint.h"
-#include "log/cursor.h"
-#include "log/index.h"
-#include "log/segment.h"
-#include "log/store.h"
+#include "log/segments/cursor.h"
+#include "log/segments/index.h"
+#include "log/segments/segment.h"
+#include "log/store/store.h"
 #include "state/state.h"
 
 /* A file that is listed and not there is looked for again so often. */

@@ -6,10 +6,10 @@
 
 #include "base/alloc.h"
 #include "base/format.h"
-#include "log/appender.h"
+#include "log/segments/appender.h"
 #include "log/checkpoint.h"
 #include "log/hardstate.h"
-#include "log/recovery.h"
+#include "log/segments/recovery.h"
 #include "offline/accept-loss.h"
 #include "offline/walk.h"
 #include "raft/membership.h"

@@ -2,7 +2,7 @@
 #include "offline/salvage-cold.h"
 
 #include "base/alloc.h"
-#include "log/store-rewrite.h"
+#include "log/store/store-rewrite.h"
 
 static int copy_partition(struct state *to, const struct partition *from) {
         struct partition *p = state_partition(to, from->id);

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "log/cursor.h"
-#include "log/segment.h"
+#include "log/segments/cursor.h"
+#include "log/segments/segment.h"
 #include "state/state.h"
 
 /* ---- Opening ---- */

@@ -2,14 +2,14 @@
 #pragma once
 
 /*
- * Reads the store of a shard (log/store.h) without its lock, while the daemon's cleaner may replace packs.
+ * Reads the store of a shard (log/store/store.h) without its lock, while the daemon's cleaner may replace packs.
  * A walk returns batches in the order in which they were appended, each at most once. It knows nothing of
  * deletions, so it also returns deleted messages whose bytes are still there. Everything blocks, and nothing
  * is written.
  */
 
 #include "log/entry.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 struct state;
 struct store_walk;

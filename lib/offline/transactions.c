@@ -8,7 +8,7 @@
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "log/appender.h"
+#include "log/segments/appender.h"
 #include "log/datadir.h"
 #include "offline/recover.h"
 

@@ -6,7 +6,7 @@
  *
  *  I1  A finding names a place, and what it costs: entries by index, and where what follows tells,
  *      messages by offset.
- *  I2  The judgement of an open file's end is that of a start (log/recovery.h): unfinished is a
+ *  I2  The judgement of an open file's end is that of a start (log/segments/recovery.h): unfinished is a
  *      note, what a start would not cut is damage.
  */
 #include "offline/verify.h"
@@ -18,13 +18,13 @@
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/checkpoint.h"
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 #include "log/datadir.h"
 #include "log/entry.h"
 #include "log/hardstate.h"
-#include "log/index.h"
-#include "log/recovery.h"
-#include "log/segment.h"
+#include "log/segments/index.h"
+#include "log/segments/recovery.h"
+#include "log/segments/segment.h"
 #include "offline/offline-log.h"
 #include "offline/store-walk.h"
 #include "state/state.h"

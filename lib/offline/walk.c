@@ -3,8 +3,8 @@
 #include "offline/walk.h"
 
 #include "base/alloc.h"
-#include "log/cursor.h"
-#include "log/segment.h"
+#include "log/segments/cursor.h"
+#include "log/segments/segment.h"
 
 #define COUNT_BYTES (64u << 10)
 

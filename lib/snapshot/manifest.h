@@ -28,7 +28,7 @@
  * of a shard that is listed; they ascend, so that none is there twice. So a path that was parsed is
  * safe to make below a folder of one's own.
  *
- * The version is 2 if and only if a shard has a store (log/store.h), whose files are then listed too.
+ * The version is 2 if and only if a shard has a store (log/store/store.h), whose files are then listed too.
  * Such a shard may have no segment. Its first index is then its last index plus one, and it has a
  * checkpoint at its last index.
  */

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/format.h"
-#include "log/cold-marker.h"
+#include "log/store/cold-marker.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

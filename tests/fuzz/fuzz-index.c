@@ -12,8 +12,8 @@
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
-#include "log/index.h"
-#include "log/segment.h"
+#include "log/segments/index.h"
+#include "log/segments/segment.h"
 #include "tests/fuzz/memory-file.h"
 
 #define SELECTOR_BYTES 17u

@@ -9,7 +9,7 @@
 
 #include "base/crc32c.h"
 #include "batch/batch.h"
-#include "log/store.h"
+#include "log/store/store.h"
 #include "tests/fuzz/memory-file.h"
 
 #define SHARD 1u

@@ -14,8 +14,8 @@
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "log/recovery.h"
-#include "log/segment.h"
+#include "log/segments/recovery.h"
+#include "log/segments/segment.h"
 #include "tests/sim/disk.h"
 
 #define FIX_CHECKSUMS 1u

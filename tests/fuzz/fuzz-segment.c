@@ -12,7 +12,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "log/entry.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 
 #define FIX_CHECKSUMS 1u
 #define SALT UINT32_C(0xc0ffee)

@@ -11,8 +11,8 @@
 
 #include "base/alloc.h"
 #include "log/checkpoint.h"
-#include "log/segment.h"
-#include "log/store.h"
+#include "log/segments/segment.h"
+#include "log/store/store.h"
 #include "offline/walk.h"
 #include "snapshot/manifest.h"
 #include "state/state.h"

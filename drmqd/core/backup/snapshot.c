@@ -31,8 +31,8 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "log/checkpoint.h"
-#include "log/segment.h"
-#include "log/store.h"
+#include "log/segments/segment.h"
+#include "log/store/store.h"
 
 /* A temporary snapshot that nobody reads for so long belongs to nobody any more. */
 #define TEMPORARY_USEC (15 * USEC_PER_MINUTE)

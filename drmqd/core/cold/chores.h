@@ -13,7 +13,7 @@
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/copy.h"
 #include "drmqd/core/cold/tiering.h"
-#include "log/cold-marker.h"
+#include "log/store/cold-marker.h"
 
 #define TIERING_BATCH_MAX 64u
 

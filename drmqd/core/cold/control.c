@@ -22,7 +22,7 @@
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "log/cold-marker.h"
+#include "log/store/cold-marker.h"
 #include "proto/message.h"
 
 #define CALLS_IN_PROGRESS_MAX 256u

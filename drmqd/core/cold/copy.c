@@ -2,8 +2,8 @@
 #include "drmqd/core/cold/copy.h"
 
 #include "base/alloc.h"
-#include "log/pack-scratch.h"
-#include "log/store-rewrite.h"
+#include "log/store/pack-scratch.h"
+#include "log/store/store-rewrite.h"
 
 #define AHEAD_BYTES ((size_t) 256 << 10)
 /* The minimum cost of a row or a range, so that a step is short even if it copies little. */

@@ -7,7 +7,7 @@
  */
 
 #include "drmqd/core/cold/remote.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define COPY_SOURCES_MAX 8u
 /* The writer keeps all rows in memory. */
@@ -41,7 +41,7 @@ struct copy {
         int64_t expiry_horizon_ms;
         uint64_t max_bytes;
         size_t max_extents;
-        bool is_scratch; /* log/pack-scratch.h */
+        bool is_scratch; /* log/store/pack-scratch.h */
         struct copy_range *ranges;
         size_t n_ranges;
 

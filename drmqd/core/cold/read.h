@@ -15,7 +15,7 @@
 
 #include "drmqd/core/cold/cache.h"
 #include "drmqd/core/node/core.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define COLD_UNAVAILABLE_TEXT "the messages are in cold storage, which cannot be read at the moment"
 

@@ -10,7 +10,7 @@
  */
 
 #include "drmqd/core/node/core.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define COLD_FINDINGS_MAX 64u
 

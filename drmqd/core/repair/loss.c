@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "batch/batch.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define READ_BYTES ((size_t) 1 << 20)
 

@@ -6,7 +6,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/refill.h"
 #include "drmqd/core/repair/scrub.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define READS_MAX 8u
 #define READ_BYTES ((size_t) 1 << 20)

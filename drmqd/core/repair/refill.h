@@ -13,7 +13,7 @@
  */
 
 #include "drmqd/core/conn/request.h"
-#include "log/pack.h"
+#include "log/store/pack.h"
 
 struct refill;
 struct range_reads;

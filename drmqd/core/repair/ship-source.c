@@ -10,7 +10,7 @@
 #include "log/checkpoint.h"
 #include "log/format.h"
 #include "log/hold.h"
-#include "log/store.h"
+#include "log/store/store.h"
 #include "proto/table.h"
 
 /* How often it is looked whether what was rolled is committed. */

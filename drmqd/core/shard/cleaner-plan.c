@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/shard/cleaner-plan.h"
 
-#include "log/store-rewrite.h"
+#include "log/store/store-rewrite.h"
 
 /* Half-dead packs stop waiting if they waste this many segments together. */
 #define WASTE_SEGMENTS 4u

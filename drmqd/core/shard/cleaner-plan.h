@@ -12,7 +12,7 @@
  *  - A run of small packs is merged, so that the number of files follows the live bytes.
  */
 
-#include "log/store.h"
+#include "log/store/store.h"
 
 struct clean_situation {
         uint64_t segment_bytes; /* the size to aim for */

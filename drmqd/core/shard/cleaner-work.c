@@ -182,7 +182,7 @@ adopt_begin(struct cleaner_task *t, struct store *next, const struct store_rules
         struct shard *s = c->shard;
         const bool is_first = shard_log_store(s->log)->sequence == 0;
 
-        /* The first manifest is empty (I4 of log/store.h). Corruption is accepted only if it has been met
+        /* The first manifest is empty (I4 of log/store/store.h). Corruption is accepted only if it has been met
          * before, and no other replica can help. */
         c->adoption_error = 0;
         return store_adoption_new(s->log,

@@ -28,7 +28,7 @@
 
 #include "base/list.h"
 #include "base/time.h"
-#include "log/store-rewrite.h"
+#include "log/store/store-rewrite.h"
 
 struct cleaner;
 struct shard;

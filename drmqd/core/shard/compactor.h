@@ -3,7 +3,7 @@
 
 /*
  * The compactor runs key compaction for one replica. It moves the messages below the logged horizons
- * (state/topics/horizons.h) to the store, hands passes (log/compaction.h) to the cleaner, and reports its progress
+ * (state/topics/horizons.h) to the store, hands passes (log/store/compaction.h) to the cleaner, and reports its progress
  * to the other members. On the leader it also decides when the horizons move; the enforcer logs that.
  *
  * The compaction horizons of all partitions move together, because the partitions share files. They move
@@ -17,7 +17,7 @@
  *  I3  Only one compactor of a node has a key map at a time.
  */
 
-#include "log/compaction.h"
+#include "log/store/compaction.h"
 
 struct cleaner;
 struct compactor;

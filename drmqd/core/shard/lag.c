@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/shard/lag.h"
 
-#include "log/store.h"
+#include "log/store/store.h"
 
 static uint64_t count_cold(const struct partition *p,
                            struct offsets *done,

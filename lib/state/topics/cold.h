@@ -3,7 +3,7 @@
 
 /*
  * The catalog of a shard's cold data: the objects that its leaders have uploaded to the bucket. An object is
- * a pack (log/pack.h) without a segment, and holds at most one extent of each partition. Keys are relative
+ * a pack (log/store/pack.h) without a segment, and holds at most one extent of each partition. Keys are relative
  * to the configured prefix, and are never reused:
  *
  *     CLUSTER/SHARD/TERM-ID.pack        an object
@@ -27,7 +27,7 @@
  */
 
 #include "base/map.h"
-#include "log/pack.h"
+#include "log/store/pack.h"
 
 #define FEATURE_LEVEL_COLD 8u
 

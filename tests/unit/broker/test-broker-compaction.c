@@ -4,7 +4,7 @@
 #include "batch/filter.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/compactor.h"
-#include "log/key-map.h"
+#include "log/store/key-map.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

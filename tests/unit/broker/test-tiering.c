@@ -8,7 +8,7 @@
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/route.h"
-#include "log/cold-marker.h"
+#include "log/store/cold-marker.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

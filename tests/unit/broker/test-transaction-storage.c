@@ -4,7 +4,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/compactor.h"
-#include "log/cold-marker.h"
+#include "log/store/cold-marker.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -8,7 +8,7 @@
 #include "drmqd/core/repair/ship-source.h"
 #include "log/checkpoint.h"
 #include "log/install.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "proto/message.h"
 #include "proto/table.h"
 #include "tests/lib/broker-fixture.h"

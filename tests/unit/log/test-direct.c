@@ -2,8 +2,8 @@
 /* When the log writer bypasses the page cache, and how it paces its zeroes. */
 #include "base/bytes.h"
 #include "base/random.h"
-#include "log/direct.h"
-#include "log/segment.h"
+#include "log/segments/direct.h"
+#include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 

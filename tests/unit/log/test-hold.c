@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Held segments: which ones, and that they stay what they were. */
 #include "log/hold.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 

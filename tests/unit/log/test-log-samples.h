@@ -11,8 +11,8 @@
 #include "base/random.h"
 #include "batch/batch.h"
 #include "log/entry.h"
-#include "log/index.h"
-#include "log/segment.h"
+#include "log/segments/index.h"
+#include "log/segments/segment.h"
 #include "tests/lib/test.h"
 
 /* Writes a batch of @size bytes to @p: whole and verifiable, its records are noise made of

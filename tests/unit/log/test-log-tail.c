@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What Raft is told of a log at a start: terms and memberships behind the commit index, and whether
  * the replica may vote. */
-#include "log/index.h"
-#include "log/segment.h"
+#include "log/segments/index.h"
+#include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 

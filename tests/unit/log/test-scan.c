@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/random.h"
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 #include "log/reader.h"
 #include "log/shard-log-internal.h"
 #include "tests/lib/log-fixture.h"

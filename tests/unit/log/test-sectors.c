@@ -5,8 +5,8 @@
  * sector. Each scenario cuts the power at every one of its disk operations.
  */
 
-#include "log/appender.h"
-#include "log/recovery.h"
+#include "log/segments/appender.h"
+#include "log/segments/recovery.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 

@@ -2,7 +2,7 @@
 /* The blocks of a segment file, and the steps by which a file is made, begun and closed. */
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "tests/lib/test.h"
 #include "tests/sim/disk.h"
 

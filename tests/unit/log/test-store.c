@@ -3,8 +3,8 @@
 #include "base/random.h"
 #include "batch/builder.h"
 #include "log/install.h"
-#include "log/segment.h"
-#include "log/store-rewrite.h"
+#include "log/segments/segment.h"
+#include "log/store/store-rewrite.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 

@@ -6,7 +6,7 @@
 #include "base/alloc.h"
 #include "base/random.h"
 #include "drmqd/core/shard/shard.h"
-#include "log/appender.h"
+#include "log/segments/appender.h"
 #include "batch/filler.h"
 #include "offline/walk.h"
 #include "raft/membership.h"

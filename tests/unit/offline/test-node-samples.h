@@ -10,7 +10,7 @@
 
 #include "log/checkpoint.h"
 #include "log/datadir.h"
-#include "log/index.h"
+#include "log/segments/index.h"
 #include "offline/verify.h"
 #include "state/state.h"
 #include "tests/unit/log/test-log-samples.h"

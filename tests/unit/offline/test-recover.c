@@ -9,7 +9,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/cluster/birth-record.h"
-#include "log/appender.h"
+#include "log/segments/appender.h"
 #include "log/hardstate.h"
 #include "state/cluster/cluster.h"
 #include "tests/lib/broker-fixture.h"

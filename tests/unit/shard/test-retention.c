@@ -10,7 +10,7 @@
 #include "drmqd/core/shard/shard.h"
 #include "log/checkpoint.h"
 #include "log/ends.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -14,7 +14,7 @@
 #include "log/checkpoint.h"
 #include "log/hold.h"
 #include "log/install.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

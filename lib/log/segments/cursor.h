@@ -20,7 +20,7 @@
 #include "base/buf.h"
 #include "base/macro.h"
 #include "log/entry.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 
 #define SEGMENT_CURSOR_READ_BYTES_MAX (UINT32_C(1) << 20)
 

@@ -2,14 +2,14 @@
 #pragma once
 
 /*
- * The store holds the messages of a shard that have left the Raft log. It is a list of packs (log/pack.h)
+ * The store holds the messages of a shard that have left the Raft log. It is a list of packs (log/store/pack.h)
  * and the file "manifest" in the shard's directory, which names them. Each replica has its own store, and
  * a shard has none until something is deleted in it at feature level 6. drmq-log(5) specifies the format.
  *
  * A struct store is one version of the manifest and never changes once it is shared, so jobs read it
  * without locks. To change the store:
  *
- *     write a pack                 pack_writer_…(), or log/store-rewrite.h    (job)
+ *     write a pack                 pack_writer_…(), or log/store/store-rewrite.h    (job)
  *     make the next version        store_copy(), store_replace(), …           (loop)
  *     switch the manifest          store_save()                               (job)
  *     publish it                   shard_log_set_store()                      (loop)
@@ -40,7 +40,7 @@
  * lower compacted_offset of the two. See incoming_build_store() in log/install.h.
  */
 
-#include "log/pack.h"
+#include "log/store/pack.h"
 #include "log/reader.h"
 
 #define STORE_MANIFEST_NAME "manifest"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/cold-marker.h"
+#include "log/store/cold-marker.h"
 
 #include "base/alloc.h"
 #include "base/format.h"

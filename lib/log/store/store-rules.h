@@ -7,7 +7,7 @@
  * batches of entries that the state had applied by then.
  */
 
-#include "log/store.h"
+#include "log/store/store.h"
 
 struct store_range {
         uint64_t first, end;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-#include "log/direct.h"
+#include "log/segments/direct.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define WINDOW_USEC (100 * USEC_PER_MSEC)

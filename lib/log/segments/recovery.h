@@ -51,8 +51,8 @@
 #include "base/macro.h"
 #include "base/trace.h"
 #include "io/io.h"
-#include "log/index.h"
-#include "log/segment.h"
+#include "log/segments/index.h"
+#include "log/segments/segment.h"
 #include "log/shard-log.h"
 
 /* The first step of zeroing ahead: what a new file begins with. */

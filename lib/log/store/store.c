@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The manifest and the versions of a store. Reading messages is in store-read.c. */
-#include "log/store.h"
+#include "log/store/store.h"
 
 #include <stdlib.h>
 

@@ -7,11 +7,11 @@
  *
  * Both are made and freed on the event loop, and run as a series of short steps in jobs. A step returns
  * 1 if more is left, 0 at the end, or an error, and adds the bytes that it has read to @io_bytes. Neither
- * switches the manifest or unlinks anything (log/store.h).
+ * switches the manifest or unlinks anything (log/store/store.h).
  */
 
-#include "log/store-rules.h"
-#include "log/store.h"
+#include "log/store/store-rules.h"
+#include "log/store/store.h"
 
 #define STORE_STEP_BYTES (UINT64_C(2) << 20)
 #define STORE_REWRITE_PACKS_MAX 16u

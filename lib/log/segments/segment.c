@@ -10,7 +10,7 @@
  *  I3  A footer is synced before a file that follows gets its header.
  *  I4  A closed file ends behind its footer, but for zeroes that are still to be cut off.
  */
-#include "log/segment.h"
+#include "log/segments/segment.h"
 
 #include <inttypes.h>
 

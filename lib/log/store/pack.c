@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/pack.h"
+#include "log/store/pack.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,8 +9,8 @@
 #include "base/map.h"
 #include "batch/batch.h"
 #include "log/format.h"
-#include "log/pack-scratch.h"
-#include "log/segment.h"
+#include "log/store/pack-scratch.h"
+#include "log/segments/segment.h"
 
 #define PACK_MAGIC UINT32_C(0x4b505244) /* "DRPK" */
 #define PACK_VERSION 1u

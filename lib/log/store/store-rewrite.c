@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/store-rewrite.h"
+#include "log/store/store-rewrite.h"
 
 #include "base/alloc.h"
 

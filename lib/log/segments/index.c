@@ -9,15 +9,15 @@
  *  I3  No number read from a file is used before it has been compared with the size of the file or
  *      of the segment.
  */
-#include "log/index.h"
+#include "log/segments/index.h"
 
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/map.h"
 #include "batch/batch-format.h"
-#include "log/cursor.h"
-#include "log/segment.h"
+#include "log/segments/cursor.h"
+#include "log/segments/segment.h"
 
 #define INDEX_MAGIC UINT32_C(0x58495244) /* "DRIX" */
 #define INDEX_BLOCK_BYTES 8192u

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Moves closed segments into the store: log/store-rewrite.h. */
+/* Moves closed segments into the store: log/store/store-rewrite.h. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/map.h"
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 #include "log/shard-log-internal.h"
-#include "log/store-rewrite.h"
+#include "log/store/store-rewrite.h"
 
 struct store_adoption {
         struct io *io;

@@ -12,7 +12,7 @@
 
 #include "base/macro.h"
 #include "io/io.h"
-#include "log/segment.h"
+#include "log/segments/segment.h"
 
 struct window {
         struct io_file *file;   /* past the page cache */

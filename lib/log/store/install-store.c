@@ -2,8 +2,8 @@
 /* Builds the store that goes with a received log: log/install.h. */
 #include "base/alloc.h"
 #include "log/install.h"
-#include "log/segment.h"
-#include "log/store-rewrite.h"
+#include "log/segments/segment.h"
+#include "log/store/store-rewrite.h"
 
 struct building {
         struct io *io;

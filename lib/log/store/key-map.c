@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/key-map.h"
+#include "log/store/key-map.h"
 
 #include "base/alloc.h"
 #include "base/bytes.h"

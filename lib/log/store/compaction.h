@@ -20,7 +20,7 @@
  *      and the empty batches of a mirror are not messages, and are dropped together with the tombstones around them.
  */
 
-#include "log/store-rewrite.h"
+#include "log/store/store-rewrite.h"
 
 struct compaction;
 

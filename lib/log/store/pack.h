@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * A pack is one immutable file of the store (log/store.h). It holds the batches of a range of entries, and
+ * A pack is one immutable file of the store (log/store/store.h). It holds the batches of a range of entries, and
  * one row for each batch, sorted by partition and offset. drmq-log(5) specifies the format.
  *
  *     ID.pack   batches | rows | extents | trailer
@@ -77,7 +77,7 @@ enum pack_health {
         PACK_UNREADABLE, /* it is missing or too corrupt to tell what it held; it has no extents */
 };
 
-/* How much of a pack is still needed. Only the cleaner uses this (log/store-rules.h). */
+/* How much of a pack is still needed. Only the cleaner uses this (log/store/store-rules.h). */
 struct pack_usage {
         bool is_known;
         uint64_t signature;  /* of the rules that it was counted under */

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Group writes without a log writer: appender.h. The bytes are those of log/format.h. */
-#include "log/appender.h"
+#include "log/segments/appender.h"
 
 #include "base/alloc.h"
 #include "log/hardstate.h"
 #include "log/intent.h"
-#include "log/recovery.h"
-#include "log/segment.h"
+#include "log/segments/recovery.h"
+#include "log/segments/segment.h"
 
 void appender_init(struct appender *a, struct segment *s) {
         assert(!s->is_closed);

@@ -8,7 +8,7 @@
  *      it is right.
  *  I4  A place that cannot be read counts as damaged.
  */
-#include "log/cursor.h"
+#include "log/segments/cursor.h"
 
 #include "base/alloc.h"
 #include "base/bytes.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/store-rules.h"
+#include "log/store/store-rules.h"
 
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/compaction.h"
+#include "log/store/compaction.h"
 
 #include <stdlib.h>
 
@@ -7,7 +7,7 @@
 #include "base/bug.h"
 #include "base/map.h"
 #include "batch/filter.h"
-#include "log/key-map.h"
+#include "log/store/key-map.h"
 
 #define AHEAD_BYTES ((size_t) 256 << 10)
 /* A task that only reads ends after this many steps, so that the cleaner's other tasks get their turn. */

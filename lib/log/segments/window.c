@@ -7,7 +7,7 @@
  *      not on disk, and nothing is written after it.
  *  I2  A place that cannot be read counts as damaged, never as zero.
  */
-#include "log/window.h"
+#include "log/segments/window.h"
 
 #include "base/alloc.h"
 #include "base/bug.h"

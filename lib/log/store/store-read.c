@@ -2,7 +2,7 @@
 /* Reads the batches of one partition from the store. The invariants are those of store.h. */
 #include "base/alloc.h"
 #include "batch/filler.h"
-#include "log/store.h"
+#include "log/store/store.h"
 
 #define BUF_BYTES_MIN ((size_t) 4 << 10)
 #define BUF_BYTES_MAX ((size_t) 256 << 10)
