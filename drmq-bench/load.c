@@ -9,7 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
 #include "base/random.h"
 #include "cli/interrupt.h"

@@ -4,7 +4,7 @@
 
 #include "drmq-bench/plan.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/rate.h"
 #include "cli/verbs.h"

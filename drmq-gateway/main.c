@@ -8,7 +8,7 @@
 
 #include "base/fs.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/options.h"

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "cli/exit-code.h"
 #include "drmq-mirror/mirror.h"
 

@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/ini.h"
+#include "base/text/ini.h"
 #include "base/logging.h"
 #include "state/cluster/access.h"
 

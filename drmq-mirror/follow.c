@@ -10,9 +10,9 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "drmq-mirror/mirror.h"

@@ -7,7 +7,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmq-mirror/mirror.h"
 #include "state/cluster/cluster.h"
 #include "state/groups/group-stored.h"

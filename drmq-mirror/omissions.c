@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "drmq-mirror/mirror.h"
 #include "state/topics/schedules.h"
 

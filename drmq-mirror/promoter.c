@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "cli/connect.h"
 
 struct promoter {

@@ -7,9 +7,9 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "drmq-mirror/mirror.h"
 #include "drmq-mirror/settings.h"
 #include "state/groups/dead-letter.h"

@@ -8,7 +8,7 @@
 #include "base/alloc.h"
 #include "base/dead-letter-name.h"
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/time.h"
 #include "cli/connect.h"
 #include "cli/interrupt.h"

@@ -12,7 +12,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

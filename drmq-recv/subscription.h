@@ -9,7 +9,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "drmq.h"
 

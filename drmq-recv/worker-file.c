@@ -11,9 +11,9 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/ini.h"
+#include "base/text/ini.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 /* The command becomes one argument of the shell, and Linux limits an argument to 128 KiB. */
 #define FILE_BYTES_MAX ((size_t) 64 << 10)

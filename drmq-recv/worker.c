@@ -21,13 +21,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/fs.h"
 #include "base/list.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/interrupt.h"

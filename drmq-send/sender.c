@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
 #include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"

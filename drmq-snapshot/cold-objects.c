@@ -2,7 +2,7 @@
 #include "drmq-snapshot/cold-objects.h"
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"

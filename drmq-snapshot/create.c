@@ -7,7 +7,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"

@@ -7,8 +7,8 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
-#include "base/nearest.h"
+#include "base/text/parse.h"
+#include "base/text/nearest.h"
 #include "base/time.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

@@ -4,7 +4,7 @@
 
 #include <inttypes.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 

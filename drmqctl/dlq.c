@@ -6,10 +6,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqctl/entry-text.h"
 #include "state/topics/mirror-codec.h"
 

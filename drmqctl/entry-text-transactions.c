@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqctl/entry-text.h"
 
 #define PRODUCER_TEXT_BYTES 64u

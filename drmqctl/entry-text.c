@@ -8,8 +8,8 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "batch/batch.h"
 #include "drmqctl/schedule-text.h"
 #include "state/groups/jobs-moved.h"

@@ -6,7 +6,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/survey.h"

@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/text.h"
+#include "base/text/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
 #include "batch/batch.h"
 #include "batch/filler.h"

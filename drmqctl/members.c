@@ -8,7 +8,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "state/cluster/cluster.h"
 
 /* Room for ", and 12345 more". */

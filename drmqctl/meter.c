@@ -3,7 +3,7 @@
 #include "drmqctl/meter.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 struct name {
         const char *p;

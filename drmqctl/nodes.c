@@ -8,9 +8,9 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "drmqctl/gather.h"

@@ -7,9 +7,9 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/time.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

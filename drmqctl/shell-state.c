@@ -15,8 +15,8 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
-#include "base/text.h"
+#include "base/text/parse.h"
+#include "base/text/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"

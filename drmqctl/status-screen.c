@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/text.h"
+#include "base/text/text.h"
 #include "cli/writer.h"
 
 #define COLUMNS 80u

@@ -12,7 +12,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"

@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "state/topics/policy.h"
 
 static const char *const cleanup_names[] = { "delete", "compact", "acked", NULL };

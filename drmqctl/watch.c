@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/text.h"
+#include "base/text/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"

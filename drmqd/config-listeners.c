@@ -2,7 +2,7 @@
 #include "drmqd/config-listeners.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/cluster/cluster.h"
 
 static int parse_item(char *item, struct broker_listener *ret) {

@@ -19,9 +19,9 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/fs.h"
-#include "base/ini.h"
+#include "base/text/ini.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-names.h"
 #include "drmqd/config-peers.h"

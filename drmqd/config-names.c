@@ -6,7 +6,7 @@
 #include <strings.h>
 
 #include "base/alloc.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 
 /* So much of a key is a guess. */
 #define PREFIX_MIN 4u

@@ -8,7 +8,7 @@
 #include <syslog.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/config-listeners.h"
 #include "log/shard-log.h"
 #include "loop/stream-threads.h"

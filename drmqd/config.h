@@ -14,7 +14,7 @@
  */
 
 #include "base/macro.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "drmqd/core/broker.h"
 

@@ -4,7 +4,7 @@
 /* The cluster's secret: from the file that cluster.secret_file names, else from the credential
  * "cluster-secret" of the service manager. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/config.h"
 
 struct secret {

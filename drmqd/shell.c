@@ -9,9 +9,9 @@
 #include <sysexits.h>
 #include <unistd.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/messages.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "loop/notify.h"
 
 #define INTERVAL_USEC (500 * USEC_PER_MSEC)

@@ -4,7 +4,7 @@
 
 #include <inttypes.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"

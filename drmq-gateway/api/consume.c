@@ -11,7 +11,7 @@
 
 #include "api/start-offsets.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/api/cursor.h"

@@ -3,7 +3,7 @@
 #include "drmq-gateway/api/cursor.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 void cursor_done(struct cursor *c) {
         mem_free(c->offsets);

@@ -2,7 +2,7 @@
 
 /* The routes for the stored settings of a lease group. They run in the thread pool. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/group-settings.h"
 #include "drmq-gateway/server/areas.h"
 

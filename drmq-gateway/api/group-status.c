@@ -7,7 +7,7 @@
 
 #include <inttypes.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/survey.h"
 
 #include "drmq-gateway/server/areas.h"

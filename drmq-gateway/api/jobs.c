@@ -4,7 +4,7 @@
  * thread pool. */
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "dlq/job-text.h"
 #include "dlq/letters.h"
 

@@ -5,7 +5,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 struct token {
         le32_t shard, n_resets, delivery;

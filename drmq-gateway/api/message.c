@@ -3,7 +3,7 @@
 #include "drmq-gateway/api/message.h"
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "cli/shown.h"
 
 #include "drmq-gateway/server/http.h"

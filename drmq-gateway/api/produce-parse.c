@@ -8,8 +8,8 @@
 
 #include "auth/token.h"
 #include "base/alloc.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/api/ingest-headers.h"
 #include "drmq-gateway/backend/produce.h"

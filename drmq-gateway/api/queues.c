@@ -5,7 +5,7 @@
  * occupies no thread.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes for schedules. */
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/schedule-state.h"
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/areas.h"

@@ -9,7 +9,7 @@
 #include <strings.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 /* Room for both fields with every byte escaped. */
 #define JSON_BYTES_MAX 8192u

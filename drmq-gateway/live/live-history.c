@@ -5,7 +5,7 @@
 
 #include "api/history.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 
 #include "drmq-gateway/backend/backend.h"

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 /* Larger values are not counts, and their sums could overflow. */
 #define VALUE_MAX 1e20

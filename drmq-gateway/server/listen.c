@@ -13,7 +13,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/server/server.h"
 

@@ -4,8 +4,8 @@
 
 #include <inttypes.h>
 
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/server/http.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/caller.h"

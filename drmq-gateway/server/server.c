@@ -14,7 +14,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/compress.h"
 
 #include "drmq-gateway/backend/backend.h"

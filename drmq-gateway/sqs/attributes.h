@@ -5,7 +5,7 @@
  * It does no I/O. A function that takes @error returns 0 or -EINVAL. */
 
 #include "api/queues.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/sqs/queue.h"
 

@@ -14,8 +14,8 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "dlq/letters.h"
 
 #include "drmq-gateway/sqs/actions.h"

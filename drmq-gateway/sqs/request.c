@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include "drmq-gateway/sqs/actions.h"
 

@@ -8,7 +8,7 @@
  */
 
 #include "auth/scram.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmq-mirror/kafka/properties.h"
 #include "drmq-mirror/kafka/wire.h"
 #include "loop/io-loop.h"

@@ -8,8 +8,8 @@
 #include "api/api.h"
 #include "api/topics.h"
 #include "base/alloc.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 
 /* How many topics one request makes. */
 #define TOPICS_PER_REQUEST 10000u

@@ -21,7 +21,7 @@
 #include "api/api.h"
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "loop/tls.h"
 
 #define DEFAULT_PORT 9092u

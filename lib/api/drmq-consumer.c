@@ -7,7 +7,7 @@
 #include "api/api.h"
 #include "api/start-offsets.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/consumer.h"
 
 struct drmq_consumer {

@@ -4,7 +4,7 @@
 
 #include "api/api.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "proto/drmq.pb-c.h"
 
 struct reading {

@@ -11,7 +11,7 @@
 
 #include "api/api.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/sharer.h"
 #include "proto/table.h"
 

@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "api/api.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/sharer.h"
 
 /* Answers are looked for this often, though there are messages at hand. */

@@ -8,7 +8,7 @@
 
 #include "api/topics.h"
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 #define POLL_USEC (100 * USEC_PER_MSEC)
 /* A running mirror that can read its source reports within this time. */

@@ -14,7 +14,7 @@
 #include "api/api.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/once.h"
 #include "client/receiver.h"
 

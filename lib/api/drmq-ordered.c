@@ -7,7 +7,7 @@
 
 #include "api/drmq-producer.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #define PARTITIONS_PER_REQUEST 10000u
 

@@ -11,7 +11,7 @@
 #include <time.h>
 
 #include "api/drmq-producer.h"
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 

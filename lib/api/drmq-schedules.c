@@ -6,7 +6,7 @@
 
 #include "api/topics.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 struct row {
         struct drmq_schedule_info info;

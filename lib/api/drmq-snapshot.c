@@ -8,8 +8,8 @@
 #include "api/api.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 
 #define CHUNK_BYTES (UINT32_C(2) << 20)
 #define NAME_MAX_BYTES 64u

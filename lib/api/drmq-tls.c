@@ -6,7 +6,7 @@
 
 #include "api/api.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "loop/tls.h"
 
 static const char *or_environment(const char *value, const char *name) {

@@ -14,7 +14,7 @@
 
 #include "api/drmq-producer.h"
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 #define DEFAULT_TIMEOUT_USEC (60 * USEC_PER_SEC)
 /* The longest that drmq_producer_free() waits. */

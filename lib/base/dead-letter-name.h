@@ -3,7 +3,7 @@
 
 /* The name of a group's dead-letter topic, which state/groups/dead-letter.h describes. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #define DEAD_LETTER_PREFIX "dlq."
 /* Holds the dead-letter name of any valid group and topic, even if it is too long for a topic. */

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "base/fs.h"
-#include "base/text.h"
+#include "base/text/text.h"
 
 /* What a program is by name, to whom and how much it talks: the one thing here that is per
  * process. */

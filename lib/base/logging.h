@@ -17,7 +17,7 @@
 
 #include <syslog.h>
 
-#include "base/field.h"
+#include "base/text/field.h"
 #include "base/macro.h"
 
 /* One event: a sentence without a full stop, and for an event of note its MESSAGE_ID

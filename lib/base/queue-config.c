@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 const char *config_text_find(const char *text, const char *name) {
         const size_t n = strlen(name);

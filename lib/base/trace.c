@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "base/logging.h"
-#include "base/text.h"
+#include "base/text/text.h"
 
 void trace(const struct tracer *t,
            int level,

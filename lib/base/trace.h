@@ -9,7 +9,7 @@
 
 #include <syslog.h>
 
-#include "base/field.h"
+#include "base/text/field.h"
 #include "base/macro.h"
 
 struct log_record;

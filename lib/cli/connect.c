@@ -11,8 +11,8 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
-#include "base/plural.h"
+#include "base/text/parse.h"
+#include "base/text/plural.h"
 #include "cli/local-member.h"
 #include "cli/options.h"
 #include "cli/prompt.h"

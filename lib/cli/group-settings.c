@@ -6,9 +6,9 @@
 #include <strings.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 /* The limits of drmq_group_alter(). */
 #define LEASE_MAX_USEC (12 * USEC_PER_HOUR)

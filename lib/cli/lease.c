@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 char *lease_format(char dest[static LEASE_TEXT_MAX + 1], const struct drmq_lease *l) {
         assert(l);

@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 
 #include "base/fs.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 
 #define SILENT_USEC (500 * USEC_PER_MSEC)

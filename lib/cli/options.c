@@ -9,9 +9,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/exit-code.h"
 #include "cli/help.h"
 

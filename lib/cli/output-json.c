@@ -3,7 +3,7 @@
 /* For programs: an object a line, members in the order of the columns. What is not UTF-8 becomes
  * U+FFFD, byte by byte. */
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "cli/output-internal.h"
 
 static void put_string(struct writer *w, const char *s) {

@@ -12,7 +12,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "cli/output-internal.h"
 
 #define GAP "  "

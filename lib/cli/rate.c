@@ -2,7 +2,7 @@
 
 #include "cli/rate.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 int options_rate(const struct options *o, const char *value, double *ret_per_second) {
         static const struct {

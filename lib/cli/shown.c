@@ -10,7 +10,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 /* Up to this many headers are grouped by name without an allocation. */
 #define FEW_HEADERS 32u

@@ -2,7 +2,7 @@
 
 #include "cli/topic-list.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #define UTF8_BOM "\xef\xbb\xbf"
 #define UNICODE_BOM 0xfeff

@@ -2,7 +2,7 @@
 
 #include "cli/where.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 int where_parse(const char *s, enum drmq_from *ret, int64_t *ret_value) {
         enum drmq_from from;

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
-#include "base/text.h"
+#include "base/text/text.h"
 #include "cli/interrupt.h"
 
 int writer_init(struct writer *w, int fd, size_t n_max) {

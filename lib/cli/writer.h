@@ -55,7 +55,7 @@ static inline void writer_put_byte(struct writer *w, char c) {
 }
 
 void writer_put_string(struct writer *w, const char *s);
-/* For text from other people: writes a space for each control byte (base/text.h). */
+/* For text from other people: writes a space for each control byte (base/text/text.h). */
 void writer_put_text(struct writer *w, const char *s);
 void writer_put_uint(struct writer *w, uint64_t v);
 void writer_put_int(struct writer *w, int64_t v);

@@ -11,7 +11,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 static int address_copy(const struct address *a, struct address *ret) {
         struct address copy = { .port = a->port, .is_tls = a->is_tls };

@@ -6,7 +6,7 @@
  * It remembers what became of each, so that "nobody answers" can be said in full.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "io/io.h"
 
 struct bootstrap {

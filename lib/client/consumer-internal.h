@@ -21,7 +21,7 @@
  */
 
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/consumer.h"
 #include "client/long-poll.h"
 

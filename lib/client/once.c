@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/builder.h"
 
 #define FNV_OFFSET UINT64_C(0xcbf29ce484222325)

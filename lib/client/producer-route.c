@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 static void route_drop_call(struct route *route) {
         call_done(route->call);

@@ -19,7 +19,7 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "client/call.h"
 
 #define ROSTER_ID_BYTES 16u

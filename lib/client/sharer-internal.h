@@ -21,7 +21,7 @@
  */
 
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/holdings.h"
 #include "client/long-poll.h"
 #include "client/sharer.h"

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/macro.h"
-#include "base/parse.h"
-#include "base/text.h"
+#include "base/text/parse.h"
+#include "base/text/text.h"
 
 int job_state_parse(const char *text, enum drmq_job_state *ret) {
         static const char *const names[] = {

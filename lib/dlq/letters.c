@@ -6,8 +6,8 @@
 
 #include "api/job-outlines.h"
 #include "base/alloc.h"
-#include "base/parse.h"
-#include "base/plural.h"
+#include "base/text/parse.h"
+#include "base/text/plural.h"
 #include "base/time.h"
 
 #define POLL_USEC (500 * USEC_PER_MSEC)

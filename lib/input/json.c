@@ -10,8 +10,8 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 
 /* Timestamps in these ranges are probably seconds (1973 to 2286), or microseconds or finer. */
 #define SECONDS_MIN INT64_C(100000000)

@@ -15,7 +15,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "io/fd-cache.h"
 #include "loop/loop.h"
 #include "loop/stream.h"

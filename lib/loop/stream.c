@@ -37,7 +37,7 @@
 #include "base/crc32c.h"
 #include "base/fs.h"
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "loop/loop.h"
 #include "loop/stream-threads.h"
 #include "loop/tls-conn.h"

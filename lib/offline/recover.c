@@ -5,7 +5,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "log/segments/appender.h"
 #include "log/checkpoint.h"
 #include "log/hardstate.h"

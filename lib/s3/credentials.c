@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/ini.h"
+#include "base/text/ini.h"
 
 #define FIELD_OF(name, member, forbidden)                                                          \
         {                                                                                          \

@@ -10,7 +10,7 @@
 #include <strings.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "s3/backend.h"
 
 #define IDLE_CONNECTIONS_MAX (IO_UPLOAD_THREADS + IO_DOWNLOAD_THREADS)

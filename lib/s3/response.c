@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 /* Called at the end of each element. Returns false to reject the document. */
 typedef bool (*element_handler_t)(void *userdata, const char *path, const char *value);

@@ -9,7 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/file-stamp.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "s3/backend.h"
 #include "s3/http.h"
 #include "s3/response.h"

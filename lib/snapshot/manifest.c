@@ -9,7 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 #define INDEX_DIGITS 20u
 #define LINE_MAX_BYTES 1024u

@@ -19,7 +19,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/groups/position-metadata.h"
 #include "state/cluster/balancing.h"
 #include "state/topics/producers.h"

@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 #include "base/macro.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "drmq.h"
 

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "tests/lib/large-fixture.h"
 #include "tests/lib/test.h"
 

@@ -22,7 +22,7 @@
 
 #include "base/fs.h"
 #include "base/map.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 
 #define N_WRITERS 3u

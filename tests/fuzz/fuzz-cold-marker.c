@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "log/store/cold-marker.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

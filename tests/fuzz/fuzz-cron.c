@@ -3,7 +3,7 @@
 /* A cron expression and, after a NUL, a zone file. Occurrences must come in order. */
 
 #include "base/alloc.h"
-#include "base/cron.h"
+#include "base/text/cron.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

@@ -7,8 +7,8 @@
 
 #include "auth/auth.h"
 #include "base/alloc.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "cli/where.h"
 #include "dlq/job-text.h"
 

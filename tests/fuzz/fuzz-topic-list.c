@@ -3,7 +3,7 @@
 /* For any input, the reader of topic lists ends, returns only valid names, and quotes a rejected line as
  * printable text. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/topic-list.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

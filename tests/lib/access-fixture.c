@@ -3,7 +3,7 @@
 
 #include "auth/scram.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "proto/message.h"
 #include "tests/lib/test.h"
 #include "tests/sim/net.h"

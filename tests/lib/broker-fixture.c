@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "log/shard-log.h"
 #include "proto/message.h"
 #include "tests/lib/test.h"

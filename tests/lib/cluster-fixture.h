@@ -6,7 +6,7 @@
  * of them. What goes wrong on the way fails the test.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/sim/check.h"
 #include "tests/sim/server.h"

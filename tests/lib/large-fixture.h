@@ -6,7 +6,7 @@
  * server's position says nothing about its node ID. Whatever goes wrong fails the test.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/sim/server.h"
 

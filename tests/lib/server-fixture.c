@@ -10,7 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/broker.h"
 #include "loop/io-loop.h"
 #include "loop/listen.h"

@@ -52,8 +52,8 @@ files 'lib/*.c' 'drmqd/*.c' | grep -vE '^(lib/cli/|lib/base/(logging|trace)\.c|d
                 grep -vE 'LOG_\w+, (DRMQ_MESSAGE_\w+|id),' || true
 done | rule "each event from notice up has an id"
 
-sed -n 's/^#define FIELD_.*//; s/^.*\.name = "\(DRMQ_[A-Z]*\)".*/\1/p' lib/base/field.h >"$expected"
-sed -n 's/^\.It Va \(DRMQ_[A-Z]*\)$/\1/p' man/drmqd.8 | compare lib/base/field.h man/drmqd.8 |
+sed -n 's/^#define FIELD_.*//; s/^.*\.name = "\(DRMQ_[A-Z]*\)".*/\1/p' lib/base/text/field.h >"$expected"
+sed -n 's/^\.It Va \(DRMQ_[A-Z]*\)$/\1/p' man/drmqd.8 | compare lib/base/text/field.h man/drmqd.8 |
         rule "drmqd(8) lists each field, in their order"
 grep -oE '@[A-Z_]+@' systemd/drmq.catalog | tr -d @ | sort -u | grep -vxFf "$expected" | rule "the catalog names fields that there are"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "kafka/codec.h"
 #include "tests/sim/image.h"
 #include "tests/sim/server.h"

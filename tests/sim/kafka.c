@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/crc32c.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/builder.h"
 #include "kafka/codec.h"
 #include "tests/sim/image.h"

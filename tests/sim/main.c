@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/bug.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "tests/sim/run.h"
 

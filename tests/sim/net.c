@@ -16,7 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "tests/sim/image.h"
 
 #define MILLION 1000000u

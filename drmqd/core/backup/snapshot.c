@@ -26,7 +26,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/transactions/transactions.h"

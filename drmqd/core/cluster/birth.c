@@ -8,7 +8,7 @@
 #include <syslog.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/messages.h"
 #include "drmqd/core/cluster/admit.h"
 #include "proto/drmq.pb-c.h"

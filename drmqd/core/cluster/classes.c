@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "drmqd/core/cluster/plan.h"
 
 static bool has_shard(const struct cluster *c, struct shard_class k) {

@@ -19,7 +19,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/cluster/admit.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/balancer.h"

@@ -7,7 +7,7 @@
 
 #include "auth/token.h"
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/cluster/birth-record.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"

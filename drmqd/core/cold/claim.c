@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 
 #define KEY_MAX (COLD_KEY_MAX + 64)
 #define TOKEN_DIGITS 20u

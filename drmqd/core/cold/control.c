@@ -15,7 +15,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/status.h"
 #include "drmqd/core/cold/takeover.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/envelope.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/coordinator.h"

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/messages.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"

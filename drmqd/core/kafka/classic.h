@@ -14,7 +14,7 @@
  *      CLASSIC_BYTES_MAX in all. A member id that is handed out takes no memory until it is used.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/kafka/members.h"
 
 #define CLASSIC_GROUP_BYTES_MAX ((size_t) 4 << 20)

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 
 void kafka_write_text(struct byte_writer *w, const char *text) {

@@ -3,7 +3,7 @@
  * missing topics. */
 #include <stdlib.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/kafka/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/leaders.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/kafka/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/positions.h"

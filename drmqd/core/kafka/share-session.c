@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/front/dispatch.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/hooks.h"

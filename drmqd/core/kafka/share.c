@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/share-call.h"
 #include "drmqd/core/node/route.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
 

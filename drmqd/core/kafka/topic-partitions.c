@@ -2,7 +2,7 @@
 /* DescribeTopicPartitions: the topics of Metadata, in pages. */
 #include <stdlib.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/kafka/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/leaders.h"

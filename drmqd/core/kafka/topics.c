@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* CreateTopics, DeleteTopics and CreatePartitions. */
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/topic-configs.h"

@@ -7,7 +7,7 @@
  */
 
 #include "base/budget.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "drmqd/core/node/chronicle.h"

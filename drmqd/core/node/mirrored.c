@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/node/mirrored.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 
 bool mirror_rejects_writers(const struct broker *b, uint64_t partition_id) {

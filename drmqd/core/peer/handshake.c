@@ -6,7 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "log/datadir.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"

@@ -33,7 +33,7 @@
  */
 
 #include "base/macro.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "base/trace.h"
 #include "drmqd/core/peer/link.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/messages.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"

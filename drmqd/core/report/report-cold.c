@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/core/cold/cache.h"
 #include "drmqd/core/cold/status.h"
 #include "drmqd/core/cold/tiering.h"

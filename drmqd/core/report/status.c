@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What a node says of itself, its shards, its partitions and its configuration. */
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"

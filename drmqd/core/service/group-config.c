@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stores Kafka's group configs (state/groups/group-config.h). */
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"

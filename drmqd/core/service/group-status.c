@@ -8,7 +8,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"

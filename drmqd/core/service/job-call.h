@@ -9,7 +9,7 @@
  *  I2  A call holds no pointer into a shard while it reads: the shard may go away.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/batch.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/service/service.h"

@@ -2,7 +2,7 @@
 /* Stores what a mirror copies besides messages: committed offsets, lease groups and the marks of jobs. The fence, which
  * ends these writes and its appends, is here too. */
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors.h"

@@ -11,7 +11,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/node/route.h"
 

@@ -11,7 +11,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/letter.h"

@@ -21,7 +21,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/scheduler.h"

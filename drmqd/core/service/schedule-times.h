@@ -6,7 +6,7 @@
  * again. A clock that jumps forward therefore looks like an outage, and one that jumps back repeats nothing.
  */
 
-#include "base/cron.h"
+#include "base/text/cron.h"
 #include "state/topics/schedules.h"
 
 struct broker;

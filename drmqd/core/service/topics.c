@@ -15,8 +15,8 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "base/parse.h"
-#include "base/plural.h"
+#include "base/text/parse.h"
+#include "base/text/plural.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"

@@ -2,7 +2,7 @@
 /* The clocks of the nodes, held against each other; invariants are those of clock.h. */
 #include "drmqd/core/shard/clock.h"
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/messages.h"
 
 /* 9999-12-31: what is said to be later is no time. */

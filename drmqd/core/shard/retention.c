@@ -5,7 +5,7 @@
 
 #include <inttypes.h>
 
-#include "base/plural.h"
+#include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"

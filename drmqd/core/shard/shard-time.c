@@ -10,7 +10,7 @@
 
 #include <inttypes.h>
 
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/messages.h"
 #include "state/groups/timer-clock.h"
 

@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/transactions/internal.h"
 

@@ -2,7 +2,7 @@
 #include "log/store/cold-marker.h"
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 
 #define HEADER "drmq-cold 1\n"
 #define HEADER_BYTES (sizeof(HEADER) - 1)

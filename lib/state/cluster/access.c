@@ -2,7 +2,7 @@
 #include "state/cluster/access.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 #define DIGITS "0123456789"

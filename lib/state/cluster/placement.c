@@ -2,7 +2,7 @@
 #include "state/cluster/placement.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 bool node_labels_equal(const struct node_labels *a, const struct node_labels *b) {

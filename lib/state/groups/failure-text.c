@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text.h"
+#include "base/text/text.h"
 
 char *failure_text(const struct failure *f, char dest[static FAILURE_SUMMARY_SIZE]) {
         const char *separator = "";

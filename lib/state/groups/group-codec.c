@@ -8,7 +8,7 @@
 #include "state/groups/group-internal.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 static void encode_member(const struct member *m, struct byte_writer *w) {

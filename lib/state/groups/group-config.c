@@ -2,7 +2,7 @@
 #include "state/groups/group-config.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 #define BY_DURATION "by_duration:"

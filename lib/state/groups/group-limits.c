@@ -3,7 +3,7 @@
 #include "state/groups/group-limits.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/groups/group-internal.h"
 #include "state/state.h"
 #include "state/groups/timer-clock.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 #define TOPIC_PREFIX "drmq.topic."

@@ -4,7 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/groups/group-keys.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/position-metadata.h"

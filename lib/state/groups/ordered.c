@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 static int group_compare(const void *key, const struct map_node *n) {

@@ -2,7 +2,7 @@
 #include "state/groups/position-metadata.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 static struct position *find(const struct state *s, const char *group, uint64_t partition_id) {

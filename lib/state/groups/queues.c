@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/groups/queues.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/groups/group-internal.h"
 #include "state/state.h"
 

@@ -2,7 +2,7 @@
 #include "state/topics/mirror-codec.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/state.h"
 
 /* ---- Shard 0 ---- */

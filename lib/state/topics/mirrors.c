@@ -3,7 +3,7 @@
 #include "state/topics/mirrors.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/groups/group-internal.h"
 #include "state/topics/mirror-codec.h"
 #include "state/state.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes the operations of state/topics/policy.h, and encodes and decodes its checkpoint section. */
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/topics/policy.h"
 #include "state/state.h"
 

@@ -3,7 +3,7 @@
 #include "state/topics/policy.h"
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "state/groups/dead-letter.h"
 #include "state/state.h"
 #include "state/topics/topic-configs.h"

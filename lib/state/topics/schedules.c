@@ -3,8 +3,8 @@
 #include "state/topics/schedules.h"
 
 #include "base/alloc.h"
-#include "base/cron.h"
-#include "base/parse.h"
+#include "base/text/cron.h"
+#include "base/text/parse.h"
 #include "state/topics/schedule-codec.h"
 #include "state/topics/schedule-message.h"
 #include "state/state.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #define LONG_MAX_TEXT "9223372036854775807"
 #define DIGITS "0123456789"

@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 struct range_key {
         uint64_t partition_id;

@@ -13,7 +13,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 /* The largest frame. Only the pages that are used take memory. */
 #define INPUT_BYTES ((size_t) 32 << 20)

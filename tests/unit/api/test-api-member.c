@@ -9,7 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "tests/lib/server-fixture.h"
 #include "tests/lib/test.h"

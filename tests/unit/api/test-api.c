@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/bytes.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/time.h"
 #include "proto/frame.h"
 #include "tests/lib/server-fixture.h"

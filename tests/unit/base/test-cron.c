@@ -3,9 +3,9 @@
 #include <inttypes.h>
 #include <time.h>
 
-#include "base/cron.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/cron.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "base/random.h"
 #include "io/io-posix.h"
 #include "tests/lib/test.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/field.h"
+#include "base/text/field.h"
 
 #include "tests/lib/test.h"
 

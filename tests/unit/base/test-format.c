@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests base/format.h: what people see, and that parse.h reads it back. */
+/* Tests base/text/format.h: what people see, and that parse.h reads it back. */
 
 #include <limits.h>
 
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "base/random.h"
 #include "tests/lib/test.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/ini.h"
+#include "base/text/ini.h"
 #include "tests/lib/test.h"
 
 /* Lines as text, "3 [log] size=1M", so that a case shows what it expects. */

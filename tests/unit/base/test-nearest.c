@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <limits.h>
 
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "tests/lib/test.h"
 
 TEST(the_same_is_at_no_distance) {

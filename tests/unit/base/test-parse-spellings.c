@@ -5,8 +5,8 @@
 #include <inttypes.h>
 
 #include "auth/auth.h"
-#include "base/format.h"
-#include "base/parse.h"
+#include "base/text/format.h"
+#include "base/text/parse.h"
 #include "base/random.h"
 #include "tests/lib/test.h"
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests base/parse.h: what is accepted, what is refused, and that a refusal leaves the result
+/* Tests base/text/parse.h: what is accepted, what is refused, and that a refusal leaves the result
  * alone. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "tests/lib/test.h"
 
 #define UNTOUCHED 0x5ca1ab1e

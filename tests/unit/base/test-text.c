@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/logging.h"
-#include "base/text.h"
+#include "base/text/text.h"
 #include "base/trace.h"
 #include "tests/lib/test.h"
 

@@ -16,7 +16,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "batch/batch.h"
 #include "client/roster.h"
 #include "proto/error.h"

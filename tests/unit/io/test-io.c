@@ -7,7 +7,7 @@
 
 #include <fcntl.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/zone.h"
 #include "io/io-posix.h"
 #include "loop/io-loop.h"

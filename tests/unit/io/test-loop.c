@@ -19,7 +19,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "client/session.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"

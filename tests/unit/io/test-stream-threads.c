@@ -2,7 +2,7 @@
 
 /* Streams on I/O threads, plain and encrypted. `make check-threads` runs this under ThreadSanitizer. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/random.h"
 #include "loop/io-loop.h"
 #include "loop/listen.h"

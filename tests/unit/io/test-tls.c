@@ -2,7 +2,7 @@
 
 /* An encrypted stream keeps the contract of struct io_stream, whatever the sizes of reads and writes. */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/random.h"
 #include "loop/io-loop.h"
 #include "loop/listen.h"

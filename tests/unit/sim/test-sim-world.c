@@ -5,7 +5,7 @@
 #include "tests/lib/test.h"
 #include "tests/sim/world.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #define ADDRESS "broker:9092"
 

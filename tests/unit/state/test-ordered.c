@@ -2,7 +2,7 @@
 /* The replicated rules of ordered groups. Every step also goes through a checkpoint. */
 #include <stdio.h>
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "base/random.h"
 #include "state/groups/position-metadata.h"
 #include "state/state.h"

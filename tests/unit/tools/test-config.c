@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/fs.h"
-#include "base/ini.h"
+#include "base/text/ini.h"
 #include "drmqd/config-load.h"
 #include "drmqd/config-names.h"
 #include "log/shard-log.h"

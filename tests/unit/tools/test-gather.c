@@ -5,7 +5,7 @@
 
 #include "drmqctl/gather.h"
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 #include "cli/connect.h"
 #include "drmqctl/members.h"
 #include "tests/lib/test.h"

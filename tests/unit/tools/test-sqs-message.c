@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/format.h"
+#include "base/text/format.h"
 #include "base/random.h"
 #include "drmq-gateway/sqs/message.h"
 #include "tests/lib/test.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/cron.h"
+#include "base/text/cron.h"
 
 #include <stdio.h>
 

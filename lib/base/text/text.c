@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/text.h"
+#include "base/text/text.h"
 
 size_t utf8_sequence_length(const void *p, size_t n) {
         const uint8_t *s = p, c = s[0];

@@ -2,12 +2,12 @@
 
 /* Fields as text. Nothing here allocates: a record that says "Out of memory" has fields too. */
 
-#include "base/field.h"
+#include "base/text/field.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/text.h"
+#include "base/text/text.h"
 
 static int field_format(const struct field *f, char *buffer, size_t n) {
         const char *name;

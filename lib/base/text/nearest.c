@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The distance of two names: optimal string alignment, with three rows of its table. */
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 
 #include <limits.h>
 

@@ -7,7 +7,7 @@
  * place of its newline: the copy has @n + 1 bytes and is never outgrown.
  */
 
-#include "base/ini.h"
+#include "base/text/ini.h"
 
 #include "base/alloc.h"
 

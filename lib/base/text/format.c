@@ -6,12 +6,12 @@
  * I1: what is written fits in FORMAT_MAX for every value.
  */
 
-#include "base/format.h"
+#include "base/text/format.h"
 
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 char *format_bytes(char dest[static FORMAT_MAX], uint64_t n_bytes) {
         static const char prefixes[] = "BKMGTPE";

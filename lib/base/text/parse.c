@@ -7,7 +7,7 @@
  * I2: no sum or product of what was typed wraps: it is checked, or done in 128 bits.
  */
 
-#include "base/parse.h"
+#include "base/text/parse.h"
 
 #include <arpa/inet.h>
 #include <strings.h>
