@@ -6,7 +6,7 @@
 #include "cli/output.h"
 #include "drmq.h"
 #include "state/cluster/review.h"
-#include "drmqctl/topic-settings.h"
+#include "drmqctl/topics/topic-settings.h"
 
 struct view {
         drmq_client *client;

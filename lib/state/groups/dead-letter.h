@@ -9,7 +9,7 @@
 
 #include "base/dead-letter-name.h"
 
-/* Sends dead letters back (drmqctl/dlq.c). Nothing dies of that: it needs no dead-letter topics of its own. */
+/* Sends dead letters back (drmqctl/groups/dlq.c). Nothing dies of that: it needs no dead-letter topics of its own. */
 #define REDRIVE_GROUP "drmqctl-redrive"
 /* What all of the headers begin with. */
 #define DEAD_HEADER_PREFIX "drmq-dead-"

@@ -1,0 +1,422 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqctl/access/users.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "auth/auth.h"
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/prompt.h"
+#include "drmqctl/view.h"
+
+#define TOKEN_ID_DIGITS 16u
+
+static const char *const role_names[] = { "user", "monitor", "admin" };
+static const char *const right_names[] = { "read", "write", "manage" };
+
+static enum drmq_role arg_role;
+static bool arg_no_password;
+static const char *arg_password_file, *arg_label;
+static usec_t arg_expires_usec;
+static struct drmq_token_limit arg_limit;
+static struct drmq_rule *arg_rules;
+static size_t arg_n_rules, arg_n_rules_allocated;
+
+int users_parse_option(struct options *o, int id, const char *value) {
+        int r;
+
+        switch (id) {
+        case ARG_ADMIN:
+        case ARG_MONITOR:
+                arg_role = id == ARG_ADMIN ? DRMQ_ROLE_ADMIN : DRMQ_ROLE_MONITOR;
+                return options_exclude(o, ARG_ADMIN, ARG_MONITOR);
+        case ARG_NO_PASSWORD:
+                arg_no_password = true;
+                return 0;
+        case ARG_PASSWORD_FILE:
+                arg_password_file = value;
+                return 0;
+        case ARG_LABEL:
+                arg_label = value;
+                return 0;
+        case ARG_TOKEN_READ:
+        case ARG_TOKEN_WRITE:
+                if (arg_limit.topic)
+                        return options_error(o, "A token can have only one --read or --write");
+                arg_limit = (struct drmq_token_limit){ value,
+                                                       id == ARG_TOKEN_READ ? DRMQ_RIGHT_READ
+                                                                            : DRMQ_RIGHT_WRITE };
+                return 0;
+        case ARG_EXPIRES:
+                r = options_duration(o, value, &arg_expires_usec);
+                if (r >= 0 && arg_expires_usec == 0)
+                        return options_error(o, "Option --expires: the time must not be 0");
+                if (arg_expires_usec == USEC_INFINITY)
+                        arg_expires_usec = 0;
+                return r;
+        default:
+                if (!grow(arg_rules, arg_n_rules_allocated, arg_n_rules + 1))
+                        return log_oom();
+                arg_rules[arg_n_rules++] = (struct drmq_rule){
+                        .resource = id == ARG_TOPIC_PATTERN   ? DRMQ_RESOURCE_TOPIC
+                                    : id == ARG_GROUP_PATTERN ? DRMQ_RESOURCE_GROUP
+                                                              : DRMQ_RESOURCE_TRANSACTION,
+                        .pattern = value,
+                };
+                return 0;
+        }
+}
+
+int users_finish_options(const struct options *o, const char *verb) {
+        if (streq(verb, "users add") || streq(verb, "users passwd"))
+                return options_exclude(o, ARG_PASSWORD_FILE, ARG_NO_PASSWORD);
+        if ((streq(verb, "acl allow") || streq(verb, "acl revoke")) && arg_n_rules == 0)
+                return options_error(o, "%s needs --topic, --group or --transactional-id", verb);
+        return arg_password_file && setenv("DRMQ_PASSWORD_FILE", arg_password_file, 1) < 0
+                       ? log_oom()
+                       : 0;
+}
+
+static const char *role_name(enum drmq_role role) {
+        return (size_t) role < ELEMENTSOF(role_names) ? role_names[role] : "unknown";
+}
+
+static int show(const struct view *v, const struct output *o) {
+        const int r = view_show(v, o);
+
+        return r < 0 ? r : EXIT_DONE;
+}
+
+/* Users */
+
+struct password {
+        char text[PASSWORD_BYTES_MAX + 1], repeated[PASSWORD_BYTES_MAX + 1];
+};
+
+static void password_done(struct password *p) {
+        auth_forget(p, sizeof(*p));
+}
+
+/* Leaves it empty for --no-password. Return: 0; EXIT_USAGE or EXIT_FAILED, logged. */
+static int get_new_password(const char *user, struct password *p) {
+        int r;
+
+        if (arg_no_password)
+                return 0;
+        if (arg_password_file) {
+                r = password_read(streq(arg_password_file, "-") ? "/dev/stdin" : arg_password_file,
+                                  p->text);
+                if (r < 0)
+                        log_error("Cannot read the password from %s: %s",
+                                  arg_password_file,
+                                  password_error(r));
+                return r < 0 ? EXIT_FAILED : 0;
+        }
+        if (!prompt_is_possible()) {
+                log_error(
+                        "There is no terminal to ask for the password; give --password-file or --no-password");
+                return EXIT_USAGE;
+        }
+        if (prompt_password(p->text, "New password for %s: ", user) < 0 ||
+            prompt_password(p->repeated, "Repeat it: ") < 0)
+                return EXIT_FAILED;
+        if (!streq(p->text, p->repeated)) {
+                log_error("The passwords differ");
+                return EXIT_FAILED;
+        }
+        return 0;
+}
+
+int users_add(char **args, size_t n_args, void *userdata) {
+        _cleanup_(password_done) struct password p = { 0 };
+        const struct view *v = userdata;
+        int r = get_new_password(args[0], &p);
+
+        (void) n_args;
+        if (r != 0)
+                return r;
+        r = drmq_user_add(v->client, args[0], p.text[0] ? p.text : NULL, arg_role);
+        if (r < 0 && !(r == -EEXIST && v->if_not_exists))
+                return connect_error(v->client, r, "Cannot add the user");
+        return EXIT_DONE;
+}
+
+int users_passwd(char **args, size_t n_args, void *userdata) {
+        _cleanup_(password_done) struct password p = { 0 };
+        const struct view *v = userdata;
+        int r = get_new_password(args[0], &p);
+
+        (void) n_args;
+        if (r != 0)
+                return r;
+        r = drmq_user_set_password(v->client, args[0], p.text[0] ? p.text : NULL);
+        return r < 0 ? connect_error(v->client, r, "Cannot change the password") : EXIT_DONE;
+}
+
+int users_role(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+
+        (void) n_args;
+        for (size_t i = 0; i < ELEMENTSOF(role_names); i++)
+                if (word_is(args[1], role_names[i])) {
+                        const int r = drmq_user_set_role(v->client, args[0], (enum drmq_role) i);
+
+                        return r < 0 ? connect_error(v->client, r, "Cannot change the role")
+                                     : EXIT_DONE;
+                }
+        log_error("'%s' is not a role; use user, monitor or admin", args[1]);
+        return EXIT_USAGE;
+}
+
+int users_remove(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        int r;
+
+        (void) n_args;
+        /* Unlike the deletion of a topic, this loses no message, so a script needs no --yes. */
+        if (!v->yes && prompt_is_possible() && isatty(STDIN_FILENO)) {
+                r = view_confirm(v, "Remove user %s with its permissions and tokens?", args[0]);
+                if (r != 0)
+                        return r;
+        }
+        r = drmq_user_remove(v->client, args[0]);
+        return r < 0 ? connect_error(v->client, r, "Cannot remove the user") : EXIT_DONE;
+}
+
+int users_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "USER", "user", OUTPUT_TEXT },
+                { "ROLE", "role", OUTPUT_TEXT },
+                { "PASSWORD", "has_password", OUTPUT_YES_NO },
+                { "RULES", "rules", OUTPUT_NUMBER },
+                { "TOKENS", "tokens", OUTPUT_NUMBER },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_user_info *users;
+        size_t n;
+        const int r = drmq_users_list(v->client, n_args > 0 ? args[0] : NULL, &users, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the users");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        for (size_t i = 0; i < n; i++) {
+                output_text(o, users[i].name);
+                output_text(o, role_name(users[i].role));
+                output_number(o, users[i].has_password);
+                output_number(o, users[i].n_rules);
+                output_number(o, users[i].n_tokens);
+        }
+        return show(v, o);
+}
+
+int whoami_show(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "USER", "user", OUTPUT_TEXT },
+                { "ROLE", "role", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_caller_info *caller;
+        const int r = drmq_caller(v->client, &caller);
+
+        (void) args;
+        (void) n_args;
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot get the identity");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        if (caller->note[0])
+                log_warning("%s", caller->note);
+        output_text(o, caller->name);
+        output_text(o, role_name(caller->role));
+        return show(v, o);
+}
+
+/* Permissions */
+
+#define RIGHT_SEPARATORS ", \t\r"
+
+/* Returns 0 if the list is malformed. */
+static unsigned parse_rights(const char *list) {
+        unsigned rights = 0;
+
+        if (word_is(list, "all"))
+                return DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE | DRMQ_RIGHT_MANAGE;
+        if (strstr(list, ",,"))
+                return 0;
+        while (*(list += strspn(list, RIGHT_SEPARATORS))) {
+                const size_t n = strcspn(list, RIGHT_SEPARATORS);
+                unsigned right = 0;
+
+                for (unsigned i = 0; i < ELEMENTSOF(right_names); i++)
+                        if (strlen(right_names[i]) == n &&
+                            strncasecmp(list, right_names[i], n) == 0)
+                                right = 1u << i;
+                if (right == 0)
+                        return 0;
+                rights |= right;
+                list += n;
+        }
+        return rights;
+}
+
+static int change_rules(const struct view *v, char **args, bool allows) {
+        const unsigned rights = parse_rights(args[1]);
+        int r;
+
+        if (rights == 0) {
+                log_error(
+                        "'%s' is not a list of rights; use read, write and manage with commas, or all",
+                        args[1]);
+                return EXIT_USAGE;
+        }
+        for (size_t i = 0; i < arg_n_rules; i++)
+                arg_rules[i].rights = rights;
+        r = (allows ? drmq_acl_allow : drmq_acl_revoke)(v->client, args[0], arg_rules, arg_n_rules);
+        return r < 0 ? connect_error(v->client, r, "Cannot change the permissions") : EXIT_DONE;
+}
+
+int acl_allow(char **args, size_t n_args, void *userdata) {
+        (void) n_args;
+        return change_rules(userdata, args, /* allows= */ true);
+}
+
+int acl_revoke(char **args, size_t n_args, void *userdata) {
+        (void) n_args;
+        return change_rules(userdata, args, /* allows= */ false);
+}
+
+static void output_rights(struct output *o, unsigned rights) {
+        char text[32] = "";
+        size_t n = 0;
+
+        for (unsigned i = 0; i < ELEMENTSOF(right_names); i++)
+                if (rights & 1u << i)
+                        n += (size_t) snprintf(text + n,
+                                               sizeof(text) - n,
+                                               "%s%s",
+                                               n > 0 ? "," : "",
+                                               right_names[i]);
+        output_text(o, text);
+}
+
+int acl_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "USER", "user", OUTPUT_TEXT },
+                { "RESOURCE", "resource", OUTPUT_TEXT },
+                { "PATTERN", "pattern", OUTPUT_TEXT },
+                { "RIGHTS", "rights", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_rule *rules;
+        size_t n;
+        const int r = drmq_acl_list(v->client, n_args > 0 ? args[0] : NULL, &rules, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the permissions");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        for (size_t i = 0; i < n; i++) {
+                output_text(o, rules[i].user);
+                output_text(o,
+                            rules[i].resource == DRMQ_RESOURCE_TOPIC   ? "topic"
+                            : rules[i].resource == DRMQ_RESOURCE_GROUP ? "group"
+                                                                       : "transactional-id");
+                output_text(o, rules[i].pattern);
+                output_rights(o, rules[i].rights);
+        }
+        return show(v, o);
+}
+
+/* Tokens */
+
+static void output_token_id(struct output *o, uint64_t id) {
+        char text[TOKEN_ID_DIGITS + 1];
+
+        (void) snprintf(text, sizeof(text), "%016" PRIx64, id);
+        output_text(o, text);
+}
+
+int tokens_create(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "TOKEN", "token", OUTPUT_TEXT },
+                { NULL, "id", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const char *token;
+        uint64_t id;
+        const int r = drmq_token_create_limited(v->client,
+                                                args[0],
+                                                arg_label,
+                                                arg_expires_usec,
+                                                arg_limit.topic ? &arg_limit : NULL,
+                                                &token,
+                                                &id);
+
+        (void) n_args;
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot create a token");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        output_text(o, token);
+        output_token_id(o, id);
+        return show(v, o);
+}
+
+int tokens_revoke(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        int r;
+
+        (void) n_args;
+        /* The argument is not repeated, because it may be the token itself. */
+        if (strlen(args[0]) != TOKEN_ID_DIGITS ||
+            strspn(args[0], "0123456789abcdef") != TOKEN_ID_DIGITS) {
+                log_error("That is not the id of a token; see drmqctl tokens list");
+                return EXIT_USAGE;
+        }
+        r = drmq_token_revoke(v->client, strtoull(args[0], NULL, 16));
+        return r < 0 ? connect_error(v->client, r, "Cannot revoke the token") : EXIT_DONE;
+}
+
+int tokens_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "ID", "id", OUTPUT_TEXT },           { "USER", "user", OUTPUT_TEXT },
+                { "CREATED", "created", OUTPUT_TIME }, { "EXPIRES", "expires", OUTPUT_TIME },
+                { "LABEL", "label", OUTPUT_TEXT },     { "RIGHT", "right", OUTPUT_TEXT },
+                { "TOPIC", "topic", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_token_info *tokens;
+        const struct drmq_token_limit *limits;
+        size_t n;
+        const int r = drmq_tokens_list_limits(
+                v->client, n_args > 0 ? args[0] : NULL, &tokens, &limits, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the tokens");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        for (size_t i = 0; i < n; i++) {
+                output_token_id(o, tokens[i].id);
+                output_text(o, tokens[i].user);
+                output_time(o, tokens[i].created_ms);
+                output_time(o, tokens[i].expires_ms);
+                output_text(o, tokens[i].label[0] ? tokens[i].label : NULL);
+                output_text(o,
+                            limits[i].topic[0] ? right_names[limits[i].right == DRMQ_RIGHT_WRITE]
+                                               : NULL);
+                output_text(o, limits[i].topic[0] ? limits[i].topic : NULL);
+        }
+        return show(v, o);
+}

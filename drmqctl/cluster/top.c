@@ -1,0 +1,772 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * drmqctl top: the cluster at a glance, again and again. Each look asks the first node for nodes, replicas and
+ * groups, and every node for what it counts; rates are what came between two looks.
+ */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/interrupt.h"
+#include "cli/survey.h"
+#include "cli/writer.h"
+#include "drmqctl/gather.h"
+#include "drmqctl/members.h"
+#include "drmqctl/cluster/meter.h"
+#include "drmqctl/cluster/top-screen.h"
+#include "drmqctl/view.h"
+
+#define STATE_MAX 512u
+#define FOOTER_MAX 256u /* room for four counts of 20 digits */
+/* On the screen; a node that does not answer so soon is left out. */
+#define ANSWER_USEC (2 * USEC_PER_SEC)
+#define OTHER_USEC (500 * USEC_PER_MSEC)
+#define OUTPUT_BYTES_MAX ((size_t) 64 << 10)
+#define SHORTEST_USEC (200 * USEC_PER_MSEC)
+#define N_RATES 4u /* the first of enum meter_kind */
+#define KEYS "q: quit   s: sort by name or by activity   any other key: refresh"
+
+/* A node that is asked for what it counts. */
+struct source {
+        uint64_t node_id;
+        char *address, *state;
+        drmq_client *client; /* NULL: the view's, or not made yet */
+        struct meters traffic;
+        unsigned n_leads;
+        bool is_listed, is_up, is_fresh;
+};
+
+struct topic_traffic {
+        const char *name;
+        double rates[N_RATES];
+};
+
+/* A group in all partitions of a topic. */
+struct group_sum {
+        char group[TOPIC_NAME_MAX + 1], topic[TOPIC_NAME_MAX + 1];
+        bool is_single; /* it reads alone: of it there is n_left alone */
+        uint64_t n_members, n_left, n_leased, n_delayed, n_acked, n_redelivered, n_dead;
+        uint64_t n_committed; /* standalone: the sum of its committed offsets */
+        double acked;         /* a second */
+        double activity;      /* METER_HANDLED per second */
+        bool is_paused;
+        bool is_known; /* all shards of the topic have responded */
+};
+
+struct group_sums {
+        struct group_sum *all; /* grow(): mem_free() */
+        size_t n, n_allocated;
+};
+
+/* So many rows are wanted of each list. */
+struct room {
+        size_t n_nodes, n_replicas, n_topics, n_groups;
+};
+
+struct top {
+        const struct view *view;
+        struct source *sources;
+        size_t n_sources, n_sources_allocated;
+        struct meters groups;
+        usec_t timeout_usec; /* of the view's client */
+        bool has_quorum, has_all_groups, by_name;
+        char state[STATE_MAX];
+        char trouble[STATE_MAX]; /* what was logged last */
+        char footer[FOOTER_MAX];
+};
+
+/* ---- Nodes ---- */
+
+static struct source *source_get(struct top *t, uint64_t node_id) {
+        struct source *s;
+
+        for (size_t i = 0; i < t->n_sources; i++)
+                if (t->sources[i].node_id == node_id)
+                        return &t->sources[i];
+        if (!grow(t->sources, t->n_sources_allocated, t->n_sources + 1))
+                return NULL;
+        s = &t->sources[t->n_sources++];
+        *s = (struct source){ .node_id = node_id };
+        meters_init(&s->traffic);
+        return s;
+}
+
+static void source_done(struct source *s) {
+        drmq_client_free(s->client);
+        meters_done(&s->traffic);
+        mem_free(s->address);
+        mem_free(s->state);
+}
+
+/* Where it is now; another address needs another client. */
+static int source_update(struct source *s, const struct gathered_node *n) {
+        if (!s->address || !streq(s->address, n->address)) {
+                s->client = drmq_client_free(s->client);
+                mem_free(s->address);
+                s->address = mem_strdup(n->address);
+        }
+        mem_free(s->state);
+        s->state = mem_strdup(n->state);
+        s->is_listed = !streq(n->state, "removed");
+        s->is_up = n->is_up;
+        return s->address && s->state ? 0 : log_oom();
+}
+
+/* @ret: returns new: the rows of all replicas. */
+static int look_at_cluster(struct top *t, struct output **ret) {
+        _cleanup_(gathering_freep) struct gathering *g = NULL;
+        static const char *const names[] = {
+                [CLUSTER_HEALTHY] = "healthy",
+                [CLUSTER_DEGRADED] = "degraded: ",
+                [CLUSTER_NO_QUORUM] = "no quorum: ",
+        };
+        char why[STATE_MAX - 16];
+        enum cluster_health health;
+        int r;
+
+        r = gathering_new(t->view->client, /* only_shard= */ NULL, &g);
+        if (r < 0)
+                return r;
+
+        for (size_t i = 0; i < t->n_sources; i++)
+                t->sources[i].is_listed = t->sources[i].is_fresh = false;
+        for (size_t i = 0; i < g->n_nodes; i++) {
+                struct source *s = source_get(t, g->nodes[i].node_id);
+
+                if (!s)
+                        return log_oom();
+                r = source_update(s, &g->nodes[i]);
+                if (r < 0)
+                        return r;
+                s->n_leads = 0;
+                for (size_t k = 0; k < g->n_shards; k++)
+                        s->n_leads += g->shards[k].leader_node_id == s->node_id;
+        }
+
+        health = members_judge(g, /* but= */ 0, why, sizeof(why));
+        (void) snprintf(t->state, sizeof(t->state), "%s%s", names[health], why);
+        t->has_quorum = health != CLUSTER_NO_QUORUM;
+        *ret = members_rows(g);
+        return *ret ? 0 : log_oom();
+}
+
+/* ---- Traffic ---- */
+
+/* Return: 0; -ENOMEM, logged. A node that does not answer is left out. */
+static int read_node(struct top *t, drmq_client *c) {
+        struct source *s;
+        const char *text;
+        uint64_t id;
+
+        if (drmq_metrics(c, &text) < 0)
+                return 0;
+        id = metrics_node_id(text);
+        s = id > 0 ? source_get(t, id) : NULL;
+        if (!s || s->is_fresh) /* a client may have gone to another node */
+                return 0;
+        s->is_fresh = true;
+        return meters_read(&s->traffic, text, now_monotonic_usec()) < 0 ? log_oom() : 0;
+}
+
+static int look_at_traffic(struct top *t) {
+        int r;
+
+        r = read_node(t, t->view->client);
+        for (size_t i = 0; i < t->n_sources && r >= 0; i++) {
+                struct source *s = &t->sources[i];
+
+                if (s->is_fresh || !s->is_listed || !s->is_up || !s->address[0])
+                        continue;
+                if (!s->client && (connect_other(s->address, &s->client) < 0 ||
+                                   drmq_client_set_timeout(s->client, OTHER_USEC) < 0))
+                        continue;
+                r = read_node(t, s->client);
+        }
+        return r;
+}
+
+static void put_rate(struct output *o, double rate, bool is_known) {
+        if (is_known)
+                output_number(o, (uint64_t) (rate + 0.5));
+        else
+                output_none(o);
+}
+
+static bool is_known(const struct source *s) {
+        return s->is_fresh && s->traffic.passed_usec > 0;
+}
+
+static int compare_nodes(const void *a, const void *b) {
+        const struct source *const *x = a, *const *y = b;
+
+        return CMP((*x)->node_id, (*y)->node_id);
+}
+
+static struct output *node_rows(struct top *t, size_t n_max) {
+        static const struct output_column columns[] = {
+                { "NODE", "node", OUTPUT_NUMBER },
+                { "ADDRESS", "address", OUTPUT_TEXT },
+                { "STATE", "state", OUTPUT_TEXT },
+                { "UP", "up", OUTPUT_YES_NO },
+                { "LEADS", "leads", OUTPUT_NUMBER },
+                { "IN/S", "messages_in_rate", OUTPUT_NUMBER },
+                { "BYTES", "bytes_in_rate", OUTPUT_BYTES },
+                { "OUT/S", "messages_out_rate", OUTPUT_NUMBER },
+                { "BYTES", "bytes_out_rate", OUTPUT_BYTES },
+        };
+        _cleanup_(mem_freep) const struct source **sorted =
+                new (const struct source *, t->n_sources + 1);
+        struct output *o;
+        size_t n = 0;
+
+        if (!sorted || output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+        for (size_t i = 0; i < t->n_sources; i++)
+                if (t->sources[i].is_listed)
+                        sorted[n++] = &t->sources[i];
+        qsort(sorted, n, sizeof(sorted[0]), compare_nodes);
+
+        for (size_t i = 0; i < MIN(n, n_max); i++) {
+                const struct source *s = sorted[i];
+
+                output_number(o, s->node_id);
+                output_text(o, s->address);
+                output_text(o, s->state[0] ? s->state : NULL);
+                output_number(o, s->is_up);
+                output_number(o, s->n_leads);
+                for (unsigned k = 0; k < N_RATES; k++) {
+                        double sum = 0;
+
+                        MAP_FOREACH(&s->traffic.by_name, m)
+                                sum += meter_rate(&s->traffic,
+                                                  CONTAINER_OF(m, struct meter, by_name),
+                                                  (enum meter_kind) k);
+                        put_rate(o, sum, is_known(s));
+                }
+        }
+        return o;
+}
+
+static int compare_topic_names(const void *a, const void *b) {
+        const struct topic_traffic *x = a, *y = b;
+
+        return strcmp(x->name, y->name);
+}
+
+static int compare_topics(const void *a, const void *b) {
+        const struct topic_traffic *x = a, *y = b;
+        double in_x = x->rates[METER_MESSAGES_IN] + x->rates[METER_MESSAGES_OUT];
+        double in_y = y->rates[METER_MESSAGES_IN] + y->rates[METER_MESSAGES_OUT];
+
+        return CMP(in_y, in_x) ?: compare_topic_names(a, b);
+}
+
+/* Of all nodes. Return: how many, in @ret, which is new; -ENOMEM. */
+static ssize_t sum_topics(const struct top *t, struct topic_traffic **ret) {
+        struct topic_traffic *all;
+        size_t n = 0, n_topics = 0;
+
+        for (size_t i = 0; i < t->n_sources; i++)
+                n += t->sources[i].traffic.by_name.n_nodes;
+        all = new0(struct topic_traffic, n + 1);
+        if (!all)
+                return -ENOMEM;
+
+        n = 0;
+        for (size_t i = 0; i < t->n_sources; i++) {
+                const struct source *s = &t->sources[i];
+
+                if (!s->is_fresh)
+                        continue;
+                MAP_FOREACH(&s->traffic.by_name, node) {
+                        const struct meter *m = CONTAINER_OF(node, struct meter, by_name);
+
+                        /* What has no name is of topics past those that are counted apart. */
+                        if (!m->name[0] && m->counts[METER_MESSAGES_IN] == 0 &&
+                            m->counts[METER_MESSAGES_OUT] == 0)
+                                continue;
+                        all[n].name = m->name;
+                        for (unsigned k = 0; k < N_RATES; k++)
+                                all[n].rates[k] = meter_rate(&s->traffic, m, (enum meter_kind) k);
+                        n++;
+                }
+        }
+        qsort(all, n, sizeof(all[0]), compare_topic_names);
+        for (size_t i = 0; i < n; i++)
+                if (n_topics > 0 && streq(all[n_topics - 1].name, all[i].name))
+                        for (unsigned k = 0; k < N_RATES; k++)
+                                all[n_topics - 1].rates[k] += all[i].rates[k];
+                else
+                        all[n_topics++] = all[i];
+        if (!t->by_name)
+                qsort(all, n_topics, sizeof(all[0]), compare_topics);
+        *ret = all;
+        return (ssize_t) n_topics;
+}
+
+static struct output *
+topic_rows(const struct top *t, const struct topic_traffic *topics, size_t n) {
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "IN/S", "messages_in_rate", OUTPUT_NUMBER },
+                { "BYTES", "bytes_in_rate", OUTPUT_BYTES },
+                { "OUT/S", "messages_out_rate", OUTPUT_NUMBER },
+                { "BYTES", "bytes_out_rate", OUTPUT_BYTES },
+        };
+        bool has_rates = false;
+        struct output *o;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+        for (size_t i = 0; i < t->n_sources; i++)
+                has_rates |= is_known(&t->sources[i]);
+
+        for (size_t i = 0; i < n; i++) {
+                output_text(o, topics[i].name[0] ? topics[i].name : NULL);
+                for (unsigned k = 0; k < N_RATES; k++)
+                        put_rate(o, topics[i].rates[k], has_rates);
+        }
+        return o;
+}
+
+/* ---- Groups ---- */
+
+static int compare_group_names(const void *a, const void *b) {
+        const struct group_sum *x = a, *y = b;
+
+        return strcmp(x->group, y->group) ?: strcmp(x->topic, y->topic);
+}
+
+static int compare_groups(const void *a, const void *b) {
+        const struct group_sum *x = a, *y = b;
+
+        return CMP(y->activity, x->activity) ?: CMP(y->n_leased, x->n_leased) ?: CMP(y->n_left, x->n_left) ?: compare_group_names(a, b);
+}
+
+static void group_sums_done(struct group_sums *sums) {
+        mem_free(sums->all);
+}
+
+/* Infos of a topic follow each other. NULL: no memory. */
+static struct group_sum *
+group_sum_get(struct group_sums *sums, const char *group, const char *topic, bool is_single) {
+        struct group_sum *s = sums->n > 0 ? &sums->all[sums->n - 1] : NULL;
+
+        if (s && s->is_single == is_single && streq(s->group, group) && streq(s->topic, topic))
+                return s;
+        if (!grow(sums->all, sums->n_allocated, sums->n + 1))
+                return NULL;
+        s = &sums->all[sums->n++];
+        *s = (struct group_sum){ .is_single = is_single };
+        (void) snprintf(s->group, sizeof(s->group), "%s", group);
+        (void) snprintf(s->topic, sizeof(s->topic), "%s", topic);
+        return s;
+}
+
+/* Return: 0; negative errno, logged. */
+static int sum_shared(const struct drmq_groups_survey *survey, struct group_sums *sums) {
+        for (size_t i = 0; i < survey->n_queues; i++) {
+                const struct drmq_group_info *g = &survey->queues[i];
+                struct group_sum *s =
+                        group_sum_get(sums, g->group, g->topic, /* is_single= */ false);
+
+                if (!s)
+                        return log_oom();
+                s->n_members = MAX(s->n_members, g->n_members_all); /* each is in each partition */
+                s->n_left += g->n_left;
+                s->n_leased += g->n_leased;
+                s->n_delayed += g->n_delayed;
+                s->n_acked += g->n_acked;
+                s->n_redelivered += g->n_redelivered;
+                s->n_dead += g->n_dead;
+                s->is_paused |= g->is_paused;
+                s->is_known = survey_knows_topic(survey, g->topic);
+        }
+        return 0;
+}
+
+static int sum_single(const struct drmq_groups_survey *survey, struct group_sums *sums) {
+        for (size_t i = 0; i < survey->n_positions; i++) {
+                const struct drmq_group_position *p = &survey->positions[i];
+                struct group_sum *s =
+                        group_sum_get(sums, p->group, p->topic, /* is_single= */ true);
+
+                if (!s)
+                        return log_oom();
+                s->is_known = survey_knows_topic(survey, p->topic);
+                s->n_left += survey->lags[i];
+                s->n_committed += p->offset;
+        }
+        return 0;
+}
+
+/* Computes the rates of all groups. Return: 0; -ENOMEM. */
+static int meter_groups(struct top *t, struct group_sums *sums) {
+        meters_begin(&t->groups, now_monotonic_usec());
+        for (size_t i = 0; i < sums->n; i++) {
+                char name[2 * TOPIC_NAME_MAX + 2];
+                struct group_sum *s = &sums->all[i];
+                const struct meter *m;
+
+                if (!s->is_known)
+                        continue;
+                /* A group can read a topic in both ways. */
+                (void) snprintf(
+                        name, sizeof(name), "%s%c%s", s->group, s->is_single ? ':' : '/', s->topic);
+                m = meters_count(&t->groups, name, strlen(name), METER_ACKED, s->n_acked);
+                if (m)
+                        m = meters_count(&t->groups,
+                                         name,
+                                         strlen(name),
+                                         METER_HANDLED,
+                                         s->n_acked + s->n_redelivered + s->n_dead +
+                                                 s->n_committed);
+                if (!m)
+                        return -ENOMEM;
+                /* Where it is seen for the first time, that may be of years. */
+                s->acked = m->is_new ? 0 : meter_rate(&t->groups, m, METER_ACKED);
+                s->activity = m->is_new ? 0 : meter_rate(&t->groups, m, METER_HANDLED);
+        }
+        meters_end(&t->groups);
+        return 0;
+}
+
+static struct output *group_rows(const struct top *t, const struct group_sum *sums, size_t n) {
+        static const struct output_column columns[] = {
+                { "GROUP", "group", OUTPUT_TEXT },
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "KIND", "kind", OUTPUT_TEXT },
+                { "MEMBERS", "members", OUTPUT_NUMBER },
+                { "LAG", "lag", OUTPUT_NUMBER },
+                { "LEASED", "leased", OUTPUT_NUMBER },
+                { NULL, "delayed", OUTPUT_NUMBER },
+                { "ACKED/S", "acknowledged_rate", OUTPUT_NUMBER },
+                { "REDELIVERED", "redelivered", OUTPUT_NUMBER },
+                { "DEAD", "dead", OUTPUT_NUMBER },
+                { "PAUSED", "paused", OUTPUT_YES_NO },
+        };
+        struct output *o;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+        for (size_t i = 0; i < n; i++) {
+                const struct group_sum *s = &sums[i];
+
+                output_text(o, s->group);
+                output_text(o, s->topic);
+                output_text(o, s->is_single ? "single" : "shared");
+                if (s->is_single) {
+                        output_none(o);
+                        output_number_if_known(o, s->is_known, s->n_left);
+                        for (unsigned k = 0; k < 6; k++) /* the rest is of who shares */
+                                output_none(o);
+                        continue;
+                }
+                output_number(o, s->n_members);
+                output_number_if_known(o, s->is_known, s->n_left);
+                output_number_if_known(o, s->is_known, s->n_leased);
+                output_number_if_known(o, s->is_known, s->n_delayed);
+                put_rate(o, s->acked, s->is_known && t->groups.passed_usec > 0);
+                output_number_if_known(o, s->is_known, s->n_redelivered);
+                output_number_if_known(o, s->is_known, s->n_dead);
+                output_number(o, s->is_paused);
+        }
+        return o;
+}
+
+/* Return: 0; negative errno, logged. */
+static int look_at_groups(struct top *t, struct group_sums *sums) {
+        const struct drmq_groups_survey *survey;
+        drmq_client *c = t->view->client;
+        int r;
+
+        if (!t->has_quorum)
+                (void) drmq_client_set_timeout(c, OTHER_USEC);
+        r = drmq_groups_survey(c, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
+        t->has_all_groups = r >= 0 && survey->n_unavailable_shards == 0;
+        if (r >= 0) {
+                r = sum_shared(survey, sums);
+                if (r >= 0)
+                        r = sum_single(survey, sums);
+        } else if (!t->has_quorum && error_is_unavailable(r))
+                r = 0;
+        else
+                r = connect_error(c, r, "Cannot list groups");
+        (void) drmq_client_set_timeout(c, t->timeout_usec);
+        if (r < 0)
+                return r;
+        if (meter_groups(t, sums) < 0)
+                return log_oom();
+        if (sums->n > 0)
+                qsort(sums->all,
+                      sums->n,
+                      sizeof(sums->all[0]),
+                      t->by_name ? compare_group_names : compare_groups);
+        return 0;
+}
+
+/* ---- A look at all of it ---- */
+
+/* Takes up to @n_wanted of the lines that are left. */
+static size_t take_lines(size_t *n_left, size_t n_wanted) {
+        size_t n = MIN(*n_left, n_wanted);
+
+        *n_left -= n;
+        return n;
+}
+
+/* Divides a screen among the lists. Nodes and replicas first get up to a quarter each, and topics and groups
+ * half of the rest each. Lines that a list does not need go to the others. */
+static struct room share_lines(const struct room *wanted, size_t n_lines) {
+        size_t n_left = n_lines, quarter;
+        struct room r;
+
+        (void) take_lines(&n_left, 2); /* time and state */
+        quarter = n_left / 4;
+        (void) take_lines(&n_left, 4 * 2); /* each list has an empty line and a header */
+
+        r.n_nodes = take_lines(&n_left, MIN(wanted->n_nodes, quarter));
+        r.n_replicas = take_lines(&n_left, MIN(wanted->n_replicas, quarter));
+        r.n_topics = take_lines(&n_left, MIN(wanted->n_topics, n_left / 2));
+        r.n_groups = take_lines(&n_left, wanted->n_groups);
+        r.n_topics += take_lines(&n_left, wanted->n_topics - r.n_topics);
+        r.n_nodes += take_lines(&n_left, wanted->n_nodes - r.n_nodes);
+        r.n_replicas += take_lines(&n_left, wanted->n_replicas - r.n_replicas);
+        return r;
+}
+
+/* The last line of the screen: the keys, after the number of rows that did not fit. */
+static void
+format_footer(char dest[static FOOTER_MAX], const struct room *wanted, const struct room *shown) {
+        const struct {
+                const char *noun;
+                size_t n;
+        } hidden[] = {
+                { "node", wanted->n_nodes - shown->n_nodes },
+                { "replica", wanted->n_replicas - shown->n_replicas },
+                { "topic", wanted->n_topics - shown->n_topics },
+                { "group", wanted->n_groups - shown->n_groups },
+        };
+        size_t at = 0;
+
+        for (size_t i = 0; i < ELEMENTSOF(hidden); i++)
+                if (hidden[i].n > 0)
+                        at += (size_t) snprintf(dest + at,
+                                                FOOTER_MAX - at,
+                                                "%s%zu %s%s",
+                                                at > 0 ? ", " : "Hidden: ",
+                                                hidden[i].n,
+                                                hidden[i].noun,
+                                                hidden[i].n > 1 ? "s" : "");
+        (void) snprintf(dest + at, FOOTER_MAX - at, "%s", at > 0 ? "   q: quit   s: sort" : KEYS);
+}
+
+/* @n_lines: of the screen that it is for; 0: all is wanted. Return: 0; negative errno, logged. */
+static int look(struct top *t, size_t n_lines, struct output **ret) {
+        static const struct output_column columns[] = {
+                { "Time", "time", OUTPUT_TIME },
+                { "State", "state", OUTPUT_TEXT },
+                { NULL, "groups_complete", OUTPUT_YES_NO },
+                { "Nodes", "nodes", OUTPUT_LIST },
+                { "Replicas", "replicas", OUTPUT_LIST },
+                { "Topics", "topics", OUTPUT_LIST },
+                { "Groups", "groups", OUTPUT_LIST },
+        };
+        _cleanup_(output_freep) struct output *replicas = NULL;
+        _cleanup_(mem_freep) struct topic_traffic *topics = NULL;
+        _cleanup_(group_sums_done) struct group_sums groups = {};
+        ssize_t n_topics;
+        int64_t time_ms;
+        struct room wanted, room;
+        struct output *o;
+        int r;
+
+        r = look_at_cluster(t, &replicas);
+        if (r < 0)
+                return r;
+        time_ms = now_wall_ms(); /* rates are of what is counted by now */
+        r = look_at_traffic(t);
+        if (r < 0)
+                return r;
+        n_topics = sum_topics(t, &topics);
+        if (n_topics < 0)
+                return log_oom();
+        r = look_at_groups(t, &groups);
+        if (r < 0)
+                return r;
+
+        wanted = (struct room){
+                .n_replicas = output_size(replicas),
+                .n_topics = (size_t) n_topics,
+                .n_groups = groups.n,
+        };
+        for (size_t i = 0; i < t->n_sources; i++)
+                wanted.n_nodes += t->sources[i].is_listed;
+        room = n_lines > 0 ? share_lines(&wanted, n_lines) : wanted;
+        format_footer(t->footer, &wanted, &room);
+        if (!t->has_all_groups)
+                (void) snprintf(t->footer,
+                                FOOTER_MAX,
+                                "The groups of shards without a leader are unknown   q: quit");
+        output_cut(replicas, room.n_replicas);
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
+                return log_oom();
+        output_time(o, time_ms);
+        output_text(o, t->state);
+        output_number(o, t->has_all_groups);
+        output_list(o, node_rows(t, room.n_nodes));
+        output_list(o, TAKE_PTR(replicas));
+        output_list(o, topic_rows(t, topics, room.n_topics));
+        output_list(o, group_rows(t, groups.all, room.n_groups));
+        *ret = o;
+        return 0;
+}
+
+/* Return: whether the time has come, or a key was pressed; false: a signal. */
+static bool wait_until(usec_t when, int fd) {
+        for (;;) {
+                usec_t now = now_monotonic_usec();
+                int r;
+
+                if (interrupt_count() > 0)
+                        return false;
+                if (now >= when)
+                        return true;
+                r = interrupt_wait(fd, /* other= */ -EBADF, when - now);
+                if (r != 0)
+                        return r > 0;
+        }
+}
+
+/* ---- On the screen ---- */
+
+/* Where a look fails the last one stays, with why. Return: 0; negative errno: also where there was none. */
+static int draw(struct top *t, const struct screen *s, struct writer *last) {
+        _cleanup_(output_freep) struct output *o = NULL;
+        int r;
+
+        t->trouble[0] = '\0';
+        r = look(t, MAX(s->n_lines - 1, 1u), &o);
+        if (interrupt_count() > 0 || (r < 0 && last->n == 0))
+                return r;
+        if (r >= 0) {
+                last->n = 0;
+                r = output_write(o, OUTPUT_TABLE, last);
+                writer_put_byte(last, '\0');
+                if (r < 0 || last->error < 0)
+                        return log_oom();
+        }
+        return screen_draw(s, last->data, t->trouble[0] ? t->trouble : t->footer);
+}
+
+static int show_live(struct top *t, usec_t interval_usec) {
+        struct screen s;
+        struct writer last;
+        int r;
+
+        r = screen_open(&s);
+        if (r < 0)
+                return r;
+        writer_init_memory(&last);
+        t->timeout_usec = ANSWER_USEC;
+        (void) drmq_client_set_timeout(t->view->client, ANSWER_USEC);
+        for (;;) {
+                usec_t began = now_monotonic_usec(), next = usec_add(began, interval_usec);
+
+                screen_measure(&s);
+                r = draw(t, &s, &last);
+                if (r < 0 || !wait_until(next, STDIN_FILENO))
+                        break;
+                if (now_monotonic_usec() >= next)
+                        continue;
+                r = screen_key(&s);
+                if (r < 0 || r == 'q')
+                        break;
+                if (r == 's')
+                        t->by_name = !t->by_name;
+                /* Of less than that there are no rates. */
+                if (!wait_until(usec_add(began, SHORTEST_USEC), /* fd= */ -EBADF))
+                        break;
+        }
+        writer_done(&last);
+        screen_close(&s);
+        return MIN(r, 0);
+}
+
+/* ---- In lines ---- */
+
+/* Return: 0, also where a signal or the reader ended it; negative errno, logged. */
+static int print_rounds(struct top *t, uint64_t n, usec_t interval_usec) {
+        struct writer w;
+        int r;
+
+        r = writer_init(&w, STDOUT_FILENO, OUTPUT_BYTES_MAX);
+        if (r < 0)
+                return log_oom();
+        for (uint64_t i = 0; i <= n; i++) { /* the first is what the next is compared with */
+                _cleanup_(output_freep) struct output *o = NULL;
+                usec_t next = usec_add(now_monotonic_usec(), interval_usec);
+
+                r = look(t, /* n_lines= */ 0, &o);
+                if (r < 0)
+                        break;
+                if (i > 0) {
+                        if (i > 1 && t->view->form != OUTPUT_JSON)
+                                writer_put_byte(&w, '\n');
+                        r = output_write(o, t->view->form, &w);
+                        if (r >= 0)
+                                r = writer_flush(&w);
+                        if (r < 0 && r != -EPIPE)
+                                (void) log_error_errno(r, "Cannot write to stdout: %m");
+                }
+                if (r < 0 || (i < n && !wait_until(next, /* fd= */ -EBADF)))
+                        break;
+        }
+        writer_done(&w);
+        return r == -EPIPE ? 0 : r;
+}
+
+/* What is said while the screen is ours is shown there; and that a call was interrupted is no news. */
+static void on_log(const struct log_record *record, void *userdata) {
+        struct top *t = userdata;
+
+        (void) snprintf(t->trouble, sizeof(t->trouble), "%s", record->text);
+}
+
+int top_show(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        struct top t = { .view = v, .timeout_usec = v->timeout_usec };
+        usec_t interval_usec = v->interval_usec > 0 ? v->interval_usec : USEC_PER_SEC;
+        int r;
+
+        (void) args;
+        (void) n_args;
+
+        meters_init(&t.groups);
+        log_set_sink(on_log, &t);
+        if (v->n_rounds == 0 && v->form != OUTPUT_JSON && isatty(STDIN_FILENO) &&
+            isatty(STDOUT_FILENO))
+                r = show_live(&t, interval_usec);
+        else
+                r = print_rounds(&t, MAX(v->n_rounds, (uint64_t) 1), interval_usec);
+        log_set_sink(/* sink= */ NULL, /* userdata= */ NULL);
+        if (interrupt_count() > 0)
+                r = 0;
+        if (r < 0)
+                log_error("%s", t.trouble[0] ? t.trouble : "The terminal was closed");
+
+        for (size_t i = 0; i < t.n_sources; i++)
+                source_done(&t.sources[i]);
+        meters_done(&t.groups);
+        mem_free(t.sources);
+        return r;
+}

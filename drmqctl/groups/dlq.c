@@ -1,0 +1,625 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* drmqctl dlq: lists, shows, redrives and purges dead letters. lib/dlq has the logic. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/text/plural.h"
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/compacted.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/interrupt.h"
+#include "cli/progress.h"
+#include "cli/writer.h"
+#include "dlq/redrive.h"
+#include "drmqctl/groups/dlq.h"
+
+/* Rows that are shown together. */
+#define SHOW_ROWS 1000u
+/* The warning of a redrive names this many groups, and counts the rest. */
+#define OTHER_GROUPS_NAMED_MAX 10u
+/* A redrive names this many of the letters that it skips. */
+#define SKIPPED_NAMED_MAX 20u
+
+/* ---- Their topics ---- */
+
+/* Return: 0; -EINVAL, logged; -ENOMEM, logged. */
+static int dead_topic_of(struct dead_topic *t, const char *group, const char *topic) {
+        *t = (struct dead_topic){};
+        if (!group_name_is_valid(group))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, group);
+        if (!topic_name_is_valid(topic))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, topic);
+        return dead_topic_init_for(t, group, topic) < 0 ? log_oom() : 0;
+}
+
+int none_there(const struct view *v, const char *group, const char *topic) {
+        const int r = group_has_consumed(v->client, group, topic);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot look for dead letters");
+        if (r > 0)
+                return EXIT_DONE;
+        if (topic && group_has_consumed(v->client, group, /* topic= */ NULL) != 0)
+                log_error("Group %s has never consumed topic %s", group, topic);
+        else
+                log_error("Group %s does not exist", group);
+        return EXIT_FAILED;
+}
+
+/* ---- List ---- */
+
+/* All of them, or those of a group, or of a topic of it. */
+static int find_topics(drmq_client *c,
+                       const char *group,
+                       const char *topic,
+                       struct dead_topic **ret,
+                       size_t *ret_n) {
+        const struct drmq_topic_info *topics;
+        struct dead_topic *found;
+        size_t n_topics, n = 0;
+        int r;
+
+        r = drmq_topics_list(c, &topics, &n_topics);
+        if (r < 0)
+                return connect_error(c, r, "Cannot list topics");
+        found = new (struct dead_topic, n_topics + 1);
+        if (!found)
+                return log_oom();
+        for (size_t i = 0; i < n_topics; i++) {
+                r = dead_topic_init(&found[n], topics[i].name);
+                if (r == -ENOMEM) {
+                        while (n > 0)
+                                dead_topic_done(&found[--n]);
+                        mem_free(found);
+                        return log_oom();
+                }
+                if (r < 0)
+                        continue;
+                if ((group && !streq(group, found[n].group)) ||
+                    (topic && !streq(topic, found[n].topic)))
+                        dead_topic_done(&found[n]);
+                else
+                        n++;
+        }
+        *ret = found;
+        *ret_n = n;
+        return 0;
+}
+
+int dlq_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "GROUP", "group", OUTPUT_TEXT },          { "TOPIC", "topic", OUTPUT_TEXT },
+                { "MESSAGES", "messages", OUTPUT_NUMBER },  { "LAST", "last_append", OUTPUT_TIME },
+                { NULL, "dead_letter_topic", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        struct dead_topic *topics = NULL;
+        size_t n = 0;
+        int r;
+
+        r = find_topics(
+                v->client, n_args > 0 ? args[0] : NULL, n_args > 1 ? args[1] : NULL, &topics, &n);
+        if (r >= 0 && n == 0 && n_args > 0)
+                r = none_there(v, args[0], n_args > 1 ? args[1] : NULL);
+        if (r != 0) {
+                mem_free(topics);
+                return r;
+        }
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                r = log_oom();
+        for (size_t i = 0; i < n; i++) {
+                if (r >= 0) {
+                        r = dead_topic_look(v->client, &topics[i]);
+                        if (r == -ENOENT) { /* purged meanwhile */
+                                r = 0;
+                        } else if (r < 0)
+                                (void) connect_error(
+                                        v->client, r, "Cannot describe %s", topics[i].name);
+                        else {
+                                output_text(o, topics[i].group);
+                                output_text(o, topics[i].topic);
+                                output_number(o, topics[i].n_left);
+                                output_time(o, topics[i].last_append_ms);
+                                output_text(o, topics[i].name);
+                        }
+                }
+                dead_topic_done(&topics[i]);
+        }
+        mem_free(topics);
+        return r < 0 ? r : view_show(v, o);
+}
+
+/* ---- Messages ---- */
+
+struct reading {
+        dead_letter_visitor_t each;
+        void *userdata;
+        int error; /* of each(), which has logged it */
+};
+
+static int visit_letter(const drmq_message *m, void *userdata) {
+        struct reading *reading = userdata;
+        const int r = interrupt_count() > 0 ? -ECANCELED : reading->each(m, reading->userdata);
+
+        if (r < 0 && interrupt_count() == 0)
+                reading->error = r;
+        return r;
+}
+
+/* Logs an error of dead_letters_read(). An interruption is not an error. */
+static int read_result(drmq_client *c, const struct dead_topic *t, int r) {
+        if (r >= 0)
+                return r;
+        return interrupt_count() > 0 ? 0 : connect_error(c, r, "Cannot read %s", t->name);
+}
+
+/* Like dead_letters_read(), but every error is logged. */
+static int read_letters(drmq_client *c,
+                        const struct dead_topic *t,
+                        dead_letter_visitor_t each,
+                        void *userdata) {
+        struct reading reading = { .each = each, .userdata = userdata };
+        const int r = dead_letters_read(c, t, visit_letter, &reading);
+
+        return reading.error < 0 ? reading.error : read_result(c, t, r);
+}
+
+int dead_letters_find(drmq_client *c,
+                      const char *group,
+                      const char *topic,
+                      uint32_t partition,
+                      uint64_t offset,
+                      struct dead_match *ret) {
+        _cleanup_(dead_topic_done) struct dead_topic t = {};
+        int r;
+
+        r = dead_topic_of(&t, group, topic);
+        if (r < 0)
+                return r;
+        r = dead_topic_look(c, &t);
+        *ret = (struct dead_match){};
+        if (r == -ENOENT)
+                return 0; /* there are none, or no more */
+        if (r < 0)
+                return connect_error(c, r, "Cannot search for the message in %s", t.name);
+        return read_result(c, &t, dead_letters_search(c, &t, partition, offset, UINT64_MAX, ret));
+}
+
+/* ---- Show ---- */
+
+static const struct output_column letter_columns[] = {
+        { NULL, "partition", OUTPUT_NUMBER },
+        { NULL, "offset", OUTPUT_NUMBER },
+        { "DEAD-LETTERED", "dead_time", OUTPUT_TIME },
+        { "REASON", "why", OUTPUT_TEXT },
+        { "PARTITION", "source_partition", OUTPUT_NUMBER },
+        { "OFFSET", "source_offset", OUTPUT_NUMBER },
+        { "DELIVERIES", "deliveries", OUTPUT_NUMBER },
+        { "FAILURES", "failures", OUTPUT_NUMBER },
+        { "KEY", "key", OUTPUT_TEXT },
+        { "VALUE", "value", OUTPUT_TEXT },
+        { NULL, "key_base64", OUTPUT_TEXT },
+        { NULL, "value_base64", OUTPUT_TEXT },
+        { "ERROR", "error", OUTPUT_TEXT },
+        { NULL, "error_base64", OUTPUT_TEXT },
+        { "EXIT", "exit_status", OUTPUT_NUMBER },
+        { "STDERR", "stderr", OUTPUT_TEXT },
+        { NULL, "stderr_base64", OUTPUT_TEXT },
+};
+
+/* The index of ERROR. Scripts read VALUE as the last column, so a pipe gets none from here on. */
+#define PIPED_COLUMNS 12u
+
+struct show {
+        const struct view *view;
+        const struct dead_topic *letters;
+        struct output_column columns[ELEMENTSOF(letter_columns)];
+        struct output *output; /* what is not shown yet; NULL: nothing */
+        size_t n_rows;
+};
+
+static int show_rows(struct show *s) {
+        int r = s->output ? view_show(s->view, s->output) : 0;
+
+        s->output = output_free(s->output);
+        s->n_rows = 0;
+        return r;
+}
+
+static void put_number(struct output *o, const drmq_message *m, const char *header) {
+        uint64_t v;
+
+        if (dead_header_number(m, header, &v))
+                output_number(o, v);
+        else
+                output_none(o);
+}
+
+/* What is not text, or has a NUL in it, has a column of its own. */
+static bool is_text(const void *p, size_t n) {
+        return p && utf8_is_valid(p, n) && !memchr(p, '\0', n);
+}
+
+bool put_bytes(struct output *o, const void *p, size_t n) {
+        _cleanup_(mem_freep) char *text = is_text(p, n) ? mem_strndup(p, n) : NULL;
+
+        output_text(o, text);
+        return text || !is_text(p, n);
+}
+
+bool put_base64(struct output *o, const void *p, size_t n) {
+        struct writer w;
+        bool is_complete;
+
+        if (!p || is_text(p, n)) {
+                output_none(o);
+                return true;
+        }
+        writer_init_memory(&w);
+        writer_put_base64(&w, p, n);
+        writer_put_byte(&w, '\0');
+        is_complete = w.error == 0;
+        output_text(o, is_complete ? (const char *) w.data : NULL);
+        writer_done(&w);
+        return is_complete;
+}
+
+/* Makes any bytes printable on one line. The output layer already replaces the control characters. */
+static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
+        const bool is_valid = is_text(p, n);
+        _cleanup_(mem_freep) uint8_t *text = NULL;
+
+        while (n > 0 && p[n - 1] == '\n')
+                n--;
+        text = n > 0 ? mem_alloc0(n + 1) : NULL;
+        for (size_t i = 0; text && i < n; i++)
+                text[i] = !is_valid && (p[i] == 0 || p[i] >= 0x80) ? '?' : p[i];
+        output_text(o, (const char *) text);
+        return text || n == 0;
+}
+
+/* Adds the cells for a header that can hold any bytes: as text, and as base64. */
+static bool put_header(const struct show *s, const drmq_message *m, const char *wanted) {
+        const void *text = NULL, *value;
+        size_t n_text = 0, n_name, n_value;
+        const char *name;
+
+        for (size_t i = dead_headers_start(m);
+             !text && drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0;
+             i++)
+                if (n_name == strlen(wanted) && memcmp(name, wanted, n_name) == 0) {
+                        text = value;
+                        n_text = n_value;
+                }
+        return (s->view->form == OUTPUT_JSON ? put_bytes(s->output, text, n_text)
+                                             : put_printable(s->output, text, n_text)) &&
+               put_base64(s->output, text, n_text);
+}
+
+struct raw_batch {
+        uint32_t partition;
+        uint64_t offset;
+        void *bytes;
+        size_t n_bytes;
+};
+
+static int take_raw_batch(const drmq_message *m, void *userdata) {
+        struct raw_batch *raw = userdata;
+        const void *value;
+
+        if (drmq_message_partition(m) != raw->partition)
+                return 0;
+        if (drmq_message_offset(m) != raw->offset)
+                return 1; /* retention has removed it */
+        value = drmq_message_value(m, &raw->n_bytes);
+        if (!value)
+                return 1;
+        raw->bytes = mem_dup(value, raw->n_bytes);
+        return raw->bytes ? 1 : log_oom();
+}
+
+/* Reads the value that @m refers to, if any. The caller frees ret->bytes. Return: >= 0; negative errno, logged. */
+static int read_raw_batch(const struct show *s, const drmq_message *m, struct raw_batch *ret) {
+        _cleanup_(mem_freep) uint64_t *first = NULL;
+        struct dead_topic t = *s->letters;
+
+        *ret = (struct raw_batch){ .partition = drmq_message_partition(m) };
+        if (!dead_header_number(m, DEAD_HEADER_RAW_OFFSET, &ret->offset) ||
+            ret->partition >= t.n_partitions || ret->offset >= drmq_message_offset(m))
+                return 0;
+        t.mixed_end = NULL; /* the letter with the bytes counts as redriven */
+        t.first = first = mem_dup(t.end, t.n_partitions * sizeof(*first));
+        if (!first)
+                return log_oom();
+        first[ret->partition] = ret->offset;
+        return read_letters(s->view->client, &t, take_raw_batch, ret);
+}
+
+static int show_letter(const drmq_message *m, void *userdata) {
+        _cleanup_(mem_freep) void *raw_bytes = NULL;
+        _cleanup_(mem_freep) char *why = dead_header_text(m, DEAD_HEADER_WHY);
+        struct show *s = userdata;
+        const void *key, *value;
+        size_t n_key, n_value;
+        uint64_t died_ms;
+        struct raw_batch raw;
+        struct output *o;
+        int r;
+
+        r = read_raw_batch(s, m, &raw);
+        raw_bytes = raw.bytes;
+        if (r < 0)
+                return r;
+        if (!s->output &&
+            output_new(s->columns, ELEMENTSOF(s->columns), OUTPUT_ROWS, &s->output) < 0)
+                return log_oom();
+        o = s->output;
+        key = drmq_message_key(m, &n_key);
+        n_value = raw.n_bytes;
+        value = raw_bytes ? raw_bytes : drmq_message_value(m, &n_value);
+        output_number(o, drmq_message_partition(m));
+        output_number(o, drmq_message_offset(m));
+        if (dead_header_number(m, DEAD_HEADER_TIME, &died_ms))
+                output_time(o, (int64_t) MIN(died_ms, (uint64_t) INT64_MAX));
+        else
+                output_none(o);
+        output_text(o, why);
+        put_number(o, m, DEAD_HEADER_PARTITION);
+        put_number(o, m, DEAD_HEADER_OFFSET);
+        put_number(o, m, DEAD_HEADER_DELIVERIES);
+        put_number(o, m, DEAD_HEADER_FAILURES);
+        if (!put_bytes(o, key, n_key) || !put_bytes(o, value, n_value) ||
+            !put_base64(o, key, n_key) || !put_base64(o, value, n_value) ||
+            !put_header(s, m, DEAD_HEADER_REASON))
+                return log_oom();
+        put_number(o, m, DEAD_HEADER_EXIT_STATUS);
+        if (!put_header(s, m, DEAD_HEADER_STDERR))
+                return log_oom();
+        return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
+}
+
+/* Its topic and how far it goes. Return: 0; -ENOENT there are none; negative errno; all but -ENOENT
+ * logged. */
+static int find_letters(const struct view *v, char **args, struct dead_topic *t) {
+        int r;
+
+        r = dead_topic_of(t, args[0], args[1]);
+        if (r < 0)
+                return r;
+        r = dead_topic_look(v->client, t);
+        return r < 0 && r != -ENOENT ? connect_error(v->client, r, "Cannot describe %s", t->name)
+                                     : r;
+}
+
+int dlq_show(char **args, size_t n_args, void *userdata) {
+        _cleanup_(dead_topic_done) struct dead_topic t = {};
+        struct show s = { .view = userdata, .letters = &t };
+        int r;
+
+        (void) n_args;
+
+        memcpy(s.columns, letter_columns, sizeof(s.columns));
+        if (s.view->form == OUTPUT_PLAIN || (s.view->form == OUTPUT_AUTO && !isatty(STDOUT_FILENO)))
+                for (size_t i = PIPED_COLUMNS; i < ELEMENTSOF(s.columns); i++)
+                        s.columns[i].title = NULL;
+
+        r = find_letters(s.view, args, &t);
+        if (r == -ENOENT)
+                return none_there(s.view, args[0], args[1]);
+        if (r >= 0)
+                r = read_letters(s.view->client, &t, show_letter, &s);
+        if (r >= 0)
+                r = show_rows(&s);
+        output_free(s.output);
+        return r;
+}
+
+/* ---- Redrive ---- */
+
+/* Waits until the next one may go; keeps the lease on it. */
+static int pace(const struct view *v, usec_t begun_usec, uint64_t n_sent) {
+        const double rate = v->rate;
+        usec_t due;
+
+        if (rate <= 0)
+                return 0;
+        due = usec_add(begun_usec, (usec_t) ((double) n_sent * (double) USEC_PER_SEC / rate));
+        for (;;) {
+                usec_t now = now_monotonic_usec();
+                int r;
+
+                if (now >= due || interrupt_count() > 0)
+                        return 0;
+                r = interrupt_wait(-EBADF, -EBADF, MIN(due - now, USEC_PER_SEC));
+                if (r >= 0)
+                        r = drmq_client_dispatch(v->client);
+                if (r < 0)
+                        return connect_error(v->client, r, "Cannot wait");
+        }
+}
+
+static int redrive_all(struct redrive *d, const struct view *v, struct progress *progress) {
+        const usec_t begun_usec = now_monotonic_usec();
+
+        while (interrupt_count() == 0) {
+                int r = redrive_next(d, USEC_INFINITY);
+
+                if (r <= 0)
+                        return read_result(v->client, d->letters, r);
+                r = pace(v, begun_usec, d->n_sent);
+                if (r < 0 || interrupt_count() > 0)
+                        return r;
+                r = redrive_send(d);
+                if (r < 0 && interrupt_count() == 0)
+                        return connect_error(v->client,
+                                             r,
+                                             "Cannot send offset %" PRIu64 " of %s back to %s",
+                                             d->lease.offset,
+                                             d->letters->name,
+                                             d->destination);
+                if (r > 0 && d->n_skipped <= SKIPPED_NAMED_MAX) {
+                        progress_clear(progress);
+                        log_warning("Skipping offset %" PRIu64 " of %s/%" PRIu32 ": %s",
+                                    d->lease.offset,
+                                    d->letters->name,
+                                    drmq_message_partition(drmq_member_message(d->member, 0)),
+                                    d->why_skipped);
+                }
+                progress_update(progress,
+                                &(struct progress_state){ .n = d->n_sent, .done = d->n_sent });
+        }
+        return 0;
+}
+
+struct other_groups {
+        char text[OTHER_GROUPS_NAMED_MAX * (TOPIC_NAME_MAX + sizeof(" (standalone), "))];
+        char last[TOPIC_NAME_MAX + 1];
+        size_t n;
+};
+
+/* The broker lists a group once for each partition, in order. */
+static void other_groups_add(struct other_groups *o, const char *group, const char *suffix) {
+        size_t at = strlen(o->text);
+
+        if (streq(group, o->last))
+                return;
+        (void) snprintf(o->last, sizeof(o->last), "%s", group);
+        if (o->n++ < OTHER_GROUPS_NAMED_MAX)
+                (void) snprintf(o->text + at,
+                                sizeof(o->text) - at,
+                                "%s%s%s",
+                                at > 0 ? ", " : "",
+                                o->last,
+                                suffix);
+}
+
+/* Redriven messages are new messages in the topic, so every reader gets them. Return: 0; negative errno, logged. */
+static int warn_of_other_groups(drmq_client *c, const struct dead_topic *t) {
+        const struct drmq_group_position *positions;
+        const struct drmq_group_info *groups;
+        struct other_groups others = {};
+        char more[40] = "";
+        size_t n;
+        int r;
+
+        r = drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &groups, &n);
+        if (r < 0)
+                return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
+        for (size_t i = 0; i < n; i++)
+                if (streq(groups[i].topic, t->topic) && !streq(groups[i].group, t->group))
+                        other_groups_add(&others, groups[i].group, "");
+
+        r = drmq_group_positions(c, /* group= */ NULL, &positions, &n);
+        if (r < 0)
+                return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
+        others.last[0] = '\0';
+        for (size_t i = 0; i < n; i++)
+                if (streq(positions[i].topic, t->topic) && !streq(positions[i].group, t->group))
+                        other_groups_add(&others, positions[i].group, " (standalone)");
+
+        if (others.n > OTHER_GROUPS_NAMED_MAX)
+                (void) snprintf(
+                        more, sizeof(more), " and %zu more", others.n - OTHER_GROUPS_NAMED_MAX);
+        if (others.n > 0)
+                log_warning(
+                        "Other groups that read %s also receive the redriven messages, even if they had already finished them: %s%s",
+                        t->topic,
+                        others.text,
+                        more);
+        if (others.n > 0)
+                log_notice("To send dead letters to group %s only, use: drmqctl dlq retry %s %s",
+                           t->group,
+                           t->group,
+                           t->topic);
+        return 0;
+}
+
+int dlq_redrive(char **args, size_t n_args, void *userdata) {
+        _cleanup_(dead_topic_done) struct dead_topic t = {};
+        const struct view *v = userdata;
+        struct progress progress;
+        struct redrive d;
+        int r;
+
+        (void) n_args;
+
+        r = find_letters(v, args, &t);
+        if (r == -ENOENT)
+                return none_there(v, args[0], args[1]);
+        if (r < 0 || t.n_left == 0)
+                return r;
+
+        r = warn_of_other_groups(v->client, &t);
+        if (r < 0)
+                return r;
+        if (topic_is_compacted(v->client, t.topic) > 0)
+                log_warning(
+                        "Topic %s is compacted, so a redriven message replaces any newer value of its key",
+                        t.topic);
+
+        progress_init(&progress, PROGRESS_ON_TERMINAL, "messages", t.n_left);
+        r = redrive_begin(&d, v->client, &t);
+        if (r < 0)
+                (void) connect_error(v->client, r, "Cannot read %s", t.name);
+        else
+                r = redrive_all(&d, v, &progress);
+        progress_finish(&progress, &(struct progress_state){ .n = d.n_sent, .done = d.n_sent });
+        drmq_client_resume(v->client); /* to say goodbye */
+        redrive_done(&d);
+        if (r < 0)
+                return r;
+        if (d.n_kept > 0)
+                log_warning("%" PRIu64
+                            " undecodable %s cannot be redriven. Get the raw bytes with: "
+                            "drmqctl dlq show %s %s --json",
+                            d.n_kept,
+                            d.n_kept == 1 ? "batch" : "batches",
+                            t.group,
+                            t.topic);
+        if (d.n_skipped > 0)
+                log_warning("%" PRIu64 " dead %s skipped",
+                            d.n_skipped,
+                            plural(d.n_skipped, "letter was", "letters were"));
+        if (interrupt_count() == 0 && d.n_kept == 0 && d.n_skipped == 0)
+                return EXIT_DONE;
+        log_error("%" PRIu64 " %s redriven; the rest remain in the dead-letter topic",
+                  d.n_sent,
+                  plural(d.n_sent, "message was", "messages were"));
+        return EXIT_PARTLY;
+}
+
+/* ---- Purge ---- */
+
+int dlq_purge(char **args, size_t n_args, void *userdata) {
+        _cleanup_(dead_topic_done) struct dead_topic t = {};
+        const struct view *v = userdata;
+        int r;
+
+        (void) n_args;
+
+        r = find_letters(v, args, &t);
+        if (r == -ENOENT)
+                return none_there(v, args[0], args[1]);
+        if (r < 0)
+                return r;
+        r = view_confirm(v,
+                         "Delete %" PRIu64 " dead %s of group %s for topic %s?",
+                         t.n_left,
+                         plural(t.n_left, "letter", "letters"),
+                         args[0],
+                         args[1]);
+        if (r != 0)
+                return r;
+        r = drmq_topic_delete(v->client, t.name);
+        return r < 0 && r != -ENOENT ? connect_error(v->client, r, "Cannot delete %s", t.name)
+                                     : EXIT_DONE;
+}

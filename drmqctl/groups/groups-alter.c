@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqctl/groups/groups-alter.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/group-settings.h"
+
+#define ERROR_TEXT_MAX 512u
+
+static struct drmq_group_setting arg_settings[DRMQ_GROUP_KEYS];
+static size_t arg_n_settings;
+
+int groups_alter_parse_option(const struct options *o, enum drmq_group_key key, const char *value) {
+        size_t i = 0;
+
+        while (i < arg_n_settings && arg_settings[i].key != key)
+                i++;
+        arg_n_settings = MAX(arg_n_settings, i + 1);
+        arg_settings[i] = (struct drmq_group_setting){ .key = key };
+        return word_is(value, "default") ? 0 : group_setting_parse(o, key, value, arg_settings + i);
+}
+
+/* Return: 0; negative errno, logged. */
+static int warn_of_limits(const struct view *v, const char *group) {
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
+        const struct drmq_groups_survey *survey;
+        int r;
+
+        r = drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
+        if (r >= 0)
+                r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe group %s", group);
+
+        if (survey->n_queues == 0 && survey->n_positions > 0)
+                log_warning("Group %s commits offsets and leases no messages, so the settings have "
+                            "no effect on it",
+                            group);
+        else if (survey->n_queues == 0)
+                log_info("Group %s does not exist yet; the settings apply when a worker joins it",
+                         group);
+        group_warn_of_shards(group,
+                             settings[DRMQ_GROUP_CONCURRENCY].value,
+                             group_n_shards(survey->queues, survey->n_queues));
+        return 0;
+}
+
+int groups_alter(char **args, _unused_ size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        int r;
+
+        if (arg_n_settings == 0) {
+                log_error("groups alter needs a setting, such as --rate or --tries; see drmqctl "
+                          "groups alter --help");
+                return EXIT_USAGE;
+        }
+        if (!group_name_is_valid(args[0]))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, args[0]);
+        r = drmq_group_alter(v->client, args[0], DRMQ_GROUP_BY_ADMIN, arg_settings, arg_n_settings);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot alter group %s", args[0]);
+        return warn_of_limits(v, args[0]);
+}
+
+int group_setting_rows(const struct view *v,
+                       const char *group,
+                       const struct drmq_group_info *infos,
+                       size_t n,
+                       struct output **ret) {
+        static const struct output_column columns[] = {
+                { "SETTING", "setting", OUTPUT_TEXT },
+                { "VALUE", "value", OUTPUT_TEXT },
+                { "SET BY", "set_by", OUTPUT_TEXT },
+                { "NOTE", "note", OUTPUT_TEXT },
+        };
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS] = {};
+        const uint32_t n_shards = group_n_shards(infos, n);
+        int r;
+
+        r = drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
+        if (r < 0 && r != -EOPNOTSUPP)
+                return connect_error(v->client, r, "Cannot get the settings of group %s", group);
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, ret) < 0)
+                return log_oom();
+
+        for (const struct drmq_group_setting *s = settings; s < settings + DRMQ_GROUP_KEYS; s++) {
+                const bool is_divided =
+                        s->key >= DRMQ_GROUP_RATE && s->value != DRMQ_GROUP_OFF && n_shards > 1;
+                char text[GROUP_SETTING_TEXT_MAX];
+
+                if (s->value == 0)
+                        continue;
+                output_text(*ret, group_setting_name(s->key));
+                output_text(*ret, group_setting_format(text, s));
+                output_text(*ret, group_source_name(s->source));
+                (void) snprintf(text,
+                                sizeof(text),
+                                "%s %" PRIu32 " shards",
+                                s->key == DRMQ_GROUP_CONCURRENCY && s->value < n_shards
+                                        ? "exceeded: 1 on each of"
+                                        : "divided among",
+                                n_shards);
+                output_text(*ret, is_divided ? text : NULL);
+        }
+        return 0;
+}
+
+int group_describe_unused(const struct view *v, const char *group) {
+        static const struct output_column columns[] = {
+                { "Group", "group", OUTPUT_TEXT },
+                { "Kind", "kind", OUTPUT_TEXT },
+                { "Settings", "settings", OUTPUT_LIST },
+        };
+        _cleanup_(output_freep) struct output *o = NULL, *rows = NULL;
+        char why[ERROR_TEXT_MAX];
+        int r;
+
+        (void) snprintf(why, sizeof(why), "%s", drmq_client_error(v->client));
+        r = group_setting_rows(v, group, /* infos= */ NULL, 0, &rows);
+        if (r < 0)
+                return r;
+        if (output_size(rows) == 0)
+                return log_error_errno(-ENOENT, "Cannot describe group %s: %s", group, why);
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
+                return log_oom();
+        output_text(o, group);
+        output_text(o, "unused");
+        output_list(o, TAKE_PTR(rows));
+        return view_show(v, o);
+}
+
+void group_note_kept_settings(const struct view *v, const char *group) {
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS] = {};
+        bool has_any = false;
+
+        (void) drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
+        for (size_t i = 0; i < ELEMENTSOF(settings); i++)
+                has_any = has_any || settings[i].value > 0;
+        if (has_any)
+                log_info("Group %s keeps its settings; see drmqctl groups describe %s",
+                         group,
+                         group);
+}

@@ -1,0 +1,950 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* drmqctl groups: how consumer groups are, where a message is, and what they are told to do. */
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/group-settings.h"
+#include "cli/lease.h"
+#include "cli/survey.h"
+#include "cli/where.h"
+#include "drmqctl/groups/groups-alter.h"
+#include "drmqctl/groups/groups-ordered.h"
+#include "dlq/job-text.h"
+#include "drmqctl/groups/dlq.h"
+#include "drmqctl/topics/transactions.h"
+#include "drmqctl/view.h"
+
+/* The oldest messages are read of so many partitions. */
+#define OLDEST_PARTITIONS_MAX 100u
+#define OLDEST_WAIT_USEC USEC_PER_SEC
+
+/* ---- Status ---- */
+
+/* What a group's partitions come to: of one topic, or of all. */
+struct sum {
+        uint64_t n_members, n_left, n_leased, n_waiting, n_delayed, n_dying;
+        uint64_t n_acked, n_redelivered, n_dead, n_expired, n_lost;
+        const char *why_paused; /* NULL: it is not */
+        const char *why_dying;  /* NULL: dead letters reach their topic */
+};
+
+static void sum_add(struct sum *s, const struct drmq_group_info *g) {
+        /* Each member is in each partition. */
+        s->n_members = MAX(s->n_members, g->n_members_all);
+        s->n_left += g->n_left;
+        s->n_leased += g->n_leased;
+        s->n_waiting += g->n_waiting;
+        s->n_delayed += g->n_delayed;
+        s->n_dying += g->n_dying;
+        s->n_acked += g->n_acked;
+        s->n_redelivered += g->n_redelivered;
+        s->n_dead += g->n_dead;
+        s->n_expired += g->n_expired;
+        s->n_lost += g->n_lost;
+        if (g->is_paused)
+                s->why_paused = g->why_paused;
+        if (g->why_dying[0])
+                s->why_dying = g->why_dying;
+}
+
+static void list_shared(const struct drmq_groups_survey *survey, struct output *o) {
+        const struct drmq_group_info *infos = survey->queues;
+        const size_t n = survey->n_queues;
+        size_t next;
+
+        for (size_t i = 0; i < n; i = next) {
+                const bool is_known = survey_knows_topic(survey, infos[i].topic);
+                struct sum s = { 0 };
+
+                for (next = i; next < n && streq(infos[next].group, infos[i].group) &&
+                               streq(infos[next].topic, infos[i].topic);
+                     next++)
+                        sum_add(&s, &infos[next]);
+                output_text(o, infos[i].group);
+                output_text(o, infos[i].topic);
+                output_text(o, "shared");
+                output_number(o, s.n_members);
+                output_number_if_known(o, is_known, s.n_left);
+                output_number_if_known(o, is_known, s.n_leased);
+                output_number_if_known(o, is_known, s.n_delayed);
+                output_number_if_known(o, is_known, s.n_redelivered);
+                output_number_if_known(o, is_known, s.n_dead);
+                output_number(o, s.why_paused != NULL);
+        }
+}
+
+int groups_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "GROUP", "group", OUTPUT_TEXT },
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "KIND", "kind", OUTPUT_TEXT },
+                { "MEMBERS", "members", OUTPUT_NUMBER },
+                { "LAG", "lag", OUTPUT_NUMBER },
+                { "LEASED", "leased", OUTPUT_NUMBER },
+                { "DELAYED", "delayed", OUTPUT_NUMBER },
+                { "REDELIVERED", "redelivered", OUTPUT_NUMBER },
+                { "DEAD", "dead", OUTPUT_NUMBER },
+                { "PAUSED", "paused", OUTPUT_YES_NO },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct drmq_groups_survey *survey;
+        const struct view *v = userdata;
+        bool is_partial;
+        int r;
+
+        (void) args;
+        (void) n_args;
+
+        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
+        if (r < 0)
+                return log_oom();
+        r = drmq_groups_survey(v->client, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list groups");
+        is_partial = survey->n_unavailable_shards > 0;
+        for (size_t i = 0; i < survey->n_unavailable_shards; i++)
+                log_warning(
+                        "The list is incomplete: shard %" PRIu64
+                        " has no leader or does not respond, so the groups of its topics are missing or have unknown figures",
+                        survey->unavailable_shards[i]);
+
+        list_shared(survey, o);
+        r = offset_groups_list(v, survey, o);
+        if (r < 0)
+                return r;
+        is_partial = is_partial || r > 0;
+        r = view_show(v, o);
+        return r >= 0 && is_partial ? EXIT_PARTLY : r;
+}
+
+/* When a message was sent. Return: 1; 0 it cannot be read; a negative errno. */
+static int read_time(const struct view *v,
+                     const char *topic,
+                     uint32_t partition,
+                     uint64_t offset,
+                     int64_t *ret_ms) {
+        const drmq_message *m;
+        drmq_consumer *k = NULL;
+        int r;
+
+        r = drmq_consumer_new(v->client, &k);
+        if (r >= 0)
+                r = drmq_consumer_set_stop_at_end(k, true);
+        if (r >= 0)
+                r = drmq_consumer_subscribe(
+                        k, topic, &partition, 1, DRMQ_FROM_OFFSET, (int64_t) offset);
+        if (r >= 0)
+                r = drmq_consumer_poll(k, 1, OLDEST_WAIT_USEC);
+        if (r > 0) {
+                m = drmq_consumer_message(k, 0);
+                *ret_ms = drmq_message_timestamp_ms(m);
+                r = drmq_message_offset(m) == offset; /* else it has expired */
+        }
+        drmq_consumer_free(k);
+        return r;
+}
+
+/* Of the oldest message that is not done; 0: it cannot be read, or there is none. */
+static int64_t oldest_ms(const struct view *v, const struct drmq_group_info *g) {
+        int64_t ms;
+
+        return g->n_left > 0 && read_time(v, g->topic, g->partition, g->first_offset, &ms) > 0 ? ms
+                                                                                               : 0;
+}
+
+static struct output *
+group_partition_rows(const struct view *v, const struct drmq_group_info *infos, size_t n) {
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "PARTITION", "partition", OUTPUT_NUMBER },
+                { "LAG", "lag", OUTPUT_NUMBER },
+                { "OLDEST", "oldest_offset", OUTPUT_NUMBER },
+                { "SENT", "oldest_time", OUTPUT_TIME },
+                { "NEXT", "next_offset", OUTPUT_NUMBER },
+                { "END", "end_offset", OUTPUT_NUMBER },
+                { "LEASED", "leased", OUTPUT_NUMBER },
+                { "WAITING", "waiting", OUTPUT_NUMBER },
+                { "DELAYED", "delayed", OUTPUT_NUMBER },
+                { "ACKED", "acknowledged", OUTPUT_NUMBER },
+                { "REDELIVERED", "redelivered", OUTPUT_NUMBER },
+                { "DEAD", "dead", OUTPUT_NUMBER },
+                { NULL, "dying", OUTPUT_NUMBER },
+                { NULL, "expired", OUTPUT_NUMBER },
+                { NULL, "lost", OUTPUT_NUMBER },
+                { NULL, "resets", OUTPUT_NUMBER },
+                { "PAUSED", "paused", OUTPUT_YES_NO },
+        };
+        struct output *o;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+
+        for (size_t i = 0; i < n; i++) {
+                const struct drmq_group_info *g = &infos[i];
+
+                output_text(o, g->topic);
+                output_number(o, g->partition);
+                output_number(o, g->n_left);
+                if (g->n_left > 0)
+                        output_number(o, g->first_offset);
+                else
+                        output_none(o);
+                output_time(o, i < OLDEST_PARTITIONS_MAX ? oldest_ms(v, g) : 0);
+                output_number(o, g->next_offset);
+                output_number(o, g->end_offset);
+                output_number(o, g->n_leased);
+                output_number(o, g->n_waiting);
+                output_number(o, g->n_delayed);
+                output_number(o, g->n_acked);
+                output_number(o, g->n_redelivered);
+                output_number(o, g->n_dead);
+                output_number(o, g->n_dying);
+                output_number(o, g->n_expired);
+                output_number(o, g->n_lost);
+                output_number(o, g->n_resets);
+                output_number(o, g->is_paused);
+        }
+        return o;
+}
+
+/* Who holds what, since when. */
+static struct output *group_member_rows(const struct drmq_group_info *infos, size_t n) {
+        static const struct output_column columns[] = {
+                { "MEMBER", "name", OUTPUT_TEXT },
+                { NULL, "member", OUTPUT_NUMBER },
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "PARTITION", "partition", OUTPUT_NUMBER },
+                { "CONNECTED", "connected", OUTPUT_YES_NO },
+                { "WINDOW", "window", OUTPUT_NUMBER },
+                { "LEASED", "leased", OUTPUT_NUMBER },
+                { "OLDEST", "oldest_offset", OUTPUT_NUMBER },
+                { "HELD FOR", "oldest_usec", OUTPUT_DURATION },
+        };
+        struct output *o;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+
+        for (size_t i = 0; i < n; i++)
+                for (size_t k = 0; k < infos[i].n_members; k++) {
+                        const struct drmq_group_member *m = &infos[i].members[k];
+
+                        output_text(o, m->name);
+                        output_number(o, m->member);
+                        output_text(o, infos[i].topic);
+                        output_number(o, infos[i].partition);
+                        output_number(o, m->is_connected);
+                        output_number(o, m->window);
+                        output_number(o, m->n_leased);
+                        if (m->n_leased > 0) {
+                                output_number(o, m->oldest_offset);
+                                output_number(o, m->oldest_usec);
+                        } else {
+                                output_none(o);
+                                output_none(o);
+                        }
+                }
+        return o;
+}
+
+/* Where it reads alone. Return: 0; negative errno, logged. */
+static int
+find_positions(const struct view *v, const char *group, struct output **ret, uint64_t *ret_n_left) {
+
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },      { "PARTITION", "partition", OUTPUT_NUMBER },
+                { "LAG", "lag", OUTPUT_NUMBER },        { "COMMITTED", "position", OUTPUT_NUMBER },
+                { "END", "end_offset", OUTPUT_NUMBER },
+        };
+        const struct drmq_groups_survey *survey;
+        struct output *o;
+        int r;
+
+        r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe group %s", group);
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+
+        *ret_n_left = 0;
+        for (size_t i = 0; i < survey->n_positions; i++) {
+                const struct drmq_group_position *p = survey->positions + i;
+
+                output_text(o, p->topic);
+                output_number(o, p->partition);
+                output_number(o, survey->lags[i]);
+                output_number(o, p->offset);
+                output_number(o, p->end_offset);
+                *ret_n_left += survey->lags[i];
+        }
+        *ret = o;
+        return 0;
+}
+
+static int
+describe_single(const struct view *v, const char *group, struct output **positions, uint64_t n) {
+        static const struct output_column columns[] = {
+                { "Group", "group", OUTPUT_TEXT },
+                { "Kind", "kind", OUTPUT_TEXT },
+                { "Lag", "lag", OUTPUT_NUMBER },
+                { "Positions", "positions", OUTPUT_LIST },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
+                return log_oom();
+        output_text(o, group);
+        output_text(o, "single");
+        output_number(o, n);
+        output_list(o, TAKE_PTR(*positions));
+        return view_show(v, o);
+}
+
+int groups_describe(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "Group", "group", OUTPUT_TEXT },
+                { "Kind", "kind", OUTPUT_TEXT },
+                { "Members", "members", OUTPUT_NUMBER },
+                { "Lag", "lag", OUTPUT_NUMBER },
+                { "In flight", "leased", OUTPUT_NUMBER, "Leased" },
+                { "Given back", "waiting", OUTPUT_NUMBER, "Awaiting redelivery" },
+                { "Delayed", "delayed", OUTPUT_NUMBER },
+                { "Acknowledged", "acknowledged", OUTPUT_NUMBER },
+                { "Redelivered", "redelivered", OUTPUT_NUMBER },
+                { "Dead letters", "dead", OUTPUT_NUMBER },
+                { "Expired", "expired", OUTPUT_NUMBER },
+                { "Lost", "lost", OUTPUT_NUMBER, "Lost to retention" },
+                { "Dying", "dying", OUTPUT_NUMBER, "Pending dead letters" },
+                { "Held up by", "why_dying", OUTPUT_TEXT, "Dead-letter error" },
+                { "Paused", "paused", OUTPUT_TEXT },
+                { "Lease", "lease_usec", OUTPUT_DURATION, "Lease timeout" },
+                { "Tries", "tries", OUTPUT_NUMBER, "Max attempts" },
+                { "Back-off", "backoff_min_usec", OUTPUT_DURATION, "Min back-off" },
+                { "Up to", "backoff_max_usec", OUTPUT_DURATION, "Max back-off" },
+                { "Partitions", "partitions", OUTPUT_LIST },
+                { "Members", "member_list", OUTPUT_LIST },
+                { "Positions", "positions", OUTPUT_LIST }, /* of topics that it reads alone */
+                { "Settings", "settings", OUTPUT_LIST },
+        };
+        _cleanup_(output_freep) struct output *o = NULL, *positions = NULL, *settings = NULL;
+        const struct drmq_group_info *infos;
+        const struct view *v = userdata;
+        struct sum s = { 0 };
+        uint64_t n_left = 0;
+        size_t n;
+        int r;
+
+        (void) n_args;
+
+        r = ordered_group_describe(v, args[0]);
+        if (r != 0)
+                return MIN(r, 0);
+        r = find_positions(v, args[0], &positions, &n_left);
+        if (r < 0)
+                return r;
+        r = drmq_groups(v->client, args[0], /* with_members= */ true, &infos, &n);
+        if ((r == -ENOENT || r == -EINVAL) && output_size(positions) > 0)
+                return describe_single(v, args[0], &positions, n_left);
+        if (r == -ENOENT)
+                return group_describe_unused(v, args[0]);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe group %s", args[0]);
+        r = group_setting_rows(v, args[0], infos, n, &settings);
+        if (r < 0)
+                return r;
+        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
+        if (r < 0)
+                return log_oom();
+
+        for (size_t i = 0; i < n; i++)
+                sum_add(&s, &infos[i]);
+        output_text(o, args[0]);
+        output_text(o, "shared");
+        output_number(o, s.n_members);
+        output_number(o, s.n_left);
+        output_number(o, s.n_leased);
+        output_number(o, s.n_waiting);
+        output_number(o, s.n_delayed);
+        output_number(o, s.n_acked);
+        output_number(o, s.n_redelivered);
+        output_number(o, s.n_dead);
+        output_number(o, s.n_expired);
+        output_number(o, s.n_lost);
+        output_number(o, s.n_dying);
+        output_text(o, s.why_dying);
+        output_text(o, s.why_paused);
+        output_number(o, infos[0].lease_usec);
+        output_number(o, infos[0].n_tries);
+        output_number(o, infos[0].backoff_min_usec);
+        output_number(o, infos[0].backoff_max_usec);
+        output_list(o, group_partition_rows(v, infos, n));
+        output_list(o, group_member_rows(infos, n));
+        output_list(o, TAKE_PTR(positions));
+        output_list(o, TAKE_PTR(settings));
+        return view_show(v, o);
+}
+
+/* ---- One message ---- */
+
+/* The only partition, or the one that was given. Return: 0; EXIT_USAGE; negative errno; both logged. */
+static int find_partition(const struct view *v, const char *topic, uint32_t *ret) {
+        const struct drmq_topic_info *t;
+        int r;
+
+        if (v->has_partition) {
+                *ret = v->partition;
+                return 0;
+        }
+        r = drmq_topic_describe(v->client, topic, &t);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", topic);
+        if (t->n_partitions != 1) {
+                log_error("Topic %s has %zu partitions: an offset needs --partition",
+                          topic,
+                          t->n_partitions);
+                return EXIT_USAGE;
+        }
+        *ret = 0;
+        return 0;
+}
+
+static int parse_offset(const char *s, uint64_t *ret) {
+        if (parse_uint64_range(s, 0, INT64_MAX, ret) >= 0)
+                return 0;
+        log_error("'%s' is not an offset; see drmqctl --help", s);
+        return EXIT_USAGE;
+}
+
+/* What has become of a message that the group is done with, and that is no dead letter. The group keeps
+ * sums, not a history: they tell where all that is done has come to one end, or to two of which this
+ * message can have come to one only. @n_dead: dead letters of the partition, as they are found. Return: 0; a
+ * negative errno, logged. */
+static int find_end_by_sums(const struct view *v,
+                            char **names,
+                            uint32_t partition,
+                            uint64_t offset,
+                            uint64_t n_dead,
+                            const char **ret) {
+
+        const struct drmq_group_info *infos;
+        uint64_t n_acked = 0, n_expired = 0;
+        bool is_counted = false;
+        int64_t ms;
+        size_t n;
+        int r;
+
+        *ret = "done";
+        r = drmq_groups(v->client, names[0], /* with_members= */ false, &infos, &n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe group %s", names[0]);
+        for (size_t i = 0; i < n; i++) {
+                const struct drmq_group_info *g = &infos[i];
+
+                if (!streq(g->topic, names[1]) || g->partition != partition)
+                        continue;
+                n_acked = g->n_acked;
+                n_expired = g->n_expired;
+                is_counted = g->n_lost == 0 && g->n_resets == 0 && g->n_dead <= n_dead &&
+                             n_acked + n_expired + g->n_dead == g->end_offset - g->n_left;
+        }
+        if (!is_counted)
+                return 0;
+
+        /* What can still be read has not expired. */
+        if (n_acked == 0)
+                *ret = "expired";
+        else if (n_expired == 0 || read_time(v, names[1], partition, offset, &ms) > 0)
+                *ret = "acknowledged";
+        return 0;
+}
+
+/* Where it is not known, "done". Return: 0; a negative errno, logged. */
+static int find_end(const struct view *v,
+                    char **names,
+                    uint32_t partition,
+                    uint64_t offset,
+                    struct drmq_group_why *why,
+                    struct dead_match *dead) {
+        const int r = dead_letters_find(v->client, names[0], names[1], partition, offset, dead);
+
+        *why = (struct drmq_group_why){ .state = "dead",
+                                        .n_deliveries = dead->n_deliveries,
+                                        .n_failures = dead->n_failures,
+                                        .member_name = "" };
+        if (r != 0)
+                return MIN(r, 0);
+        return find_end_by_sums(v, names, partition, offset, dead->n_seen, &why->state);
+}
+
+/* Only a listing reads the batch, so only it can tell a job from a marker or an aborted message. If the listing
+ * fails, the offset counts as a job. */
+static bool is_listed(const struct view *v, char **names, uint32_t partition, uint64_t offset) {
+        /* A job that becomes due between the two listings is in one of them. */
+        static const enum drmq_job_state states[] = { DRMQ_JOB_DELAYED, DRMQ_JOB_READY };
+
+        for (size_t i = 0; i < ELEMENTSOF(states); i++) {
+                struct drmq_job_cursor cursor = { .partition = partition, .offset = offset };
+                const struct drmq_job *jobs;
+                size_t n;
+
+                if (drmq_jobs_list(
+                            v->client, names[0], names[1], states[i], &cursor, 1, &jobs, &n) < 0 ||
+                    (n > 0 && jobs->id.partition == partition && jobs->id.offset == offset))
+                        return true;
+        }
+        return false;
+}
+
+/* Parses [PARTITION:]OFFSET. Return: 0; EXIT_USAGE or a negative errno, logged. */
+static int
+parse_job(const struct view *v, char **args, uint32_t *ret_partition, uint64_t *ret_offset) {
+        struct drmq_job_id id;
+
+        if (!strchr(args[2], ':'))
+                return parse_offset(args[2], ret_offset)
+                               ?: find_partition(v, args[1], ret_partition);
+        if (job_id_parse(args[2], &id) < 0) {
+                log_error("'%.64s' is not a job: expected OFFSET or PARTITION:OFFSET", args[2]);
+                return EXIT_USAGE;
+        }
+        if (v->has_partition && v->partition != id.partition) {
+                log_error("Job %s is not in the partition that --partition names", args[2]);
+                return EXIT_USAGE;
+        }
+        *ret_partition = id.partition;
+        *ret_offset = id.offset;
+        return 0;
+}
+
+/* For a group that reads alone. Return: 1; 0 it does not, there; a negative errno, logged. */
+static int find_by_position(const struct view *v,
+                            char **names,
+                            uint32_t partition,
+                            uint64_t offset,
+                            struct drmq_group_why *why) {
+
+        const struct drmq_group_position *infos;
+        size_t n;
+        int r;
+
+        r = drmq_group_positions(v->client, names[0], &infos, &n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe group %s", names[0]);
+        for (size_t i = 0; i < n; i++) {
+                if (!streq(infos[i].topic, names[1]) || infos[i].partition != partition)
+                        continue;
+                *why = (struct drmq_group_why){ .state = "new", .member_name = "" };
+                if (offset < infos[i].offset)
+                        why->state = "done";
+                else if (offset >= infos[i].end_offset)
+                        why->state = "not-there";
+                return 1;
+        }
+        return 0;
+}
+
+int groups_why(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "Group", "group", OUTPUT_TEXT },
+                { "Topic", "topic", OUTPUT_TEXT },
+                { "Partition", "partition", OUTPUT_NUMBER },
+                { "Offset", "offset", OUTPUT_NUMBER },
+                { "State", "state", OUTPUT_TEXT },
+                { "Meaning", "text", OUTPUT_TEXT, "Description" },
+                { "Deliveries", "deliveries", OUTPUT_NUMBER },
+                { "Failures", "failures", OUTPUT_NUMBER },
+                { "Member", "member_name", OUTPUT_TEXT },
+                { "For", "left_usec", OUTPUT_DURATION, "Time left" },
+                { "Limited by", "limited_by", OUTPUT_TEXT },
+                { "Priority", "priority", OUTPUT_NUMBER },
+                { "Blocked by", "blocking_offset", OUTPUT_NUMBER, "Blocking offset" },
+                { "Last error", "last_error", OUTPUT_TEXT },
+                { "Transaction", "transaction", OUTPUT_TEXT },
+        };
+        struct drmq_message_order order = {};
+        char text[MESSAGE_ORDER_TEXT_MAX];
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        char limit[GROUP_SETTING_TEXT_MAX] = "";
+        char transaction[BLOCKING_TEXT_MAX];
+        struct dead_match dead = {};
+        struct drmq_group_why why;
+        uint32_t partition = 0;
+        uint64_t offset = 0;
+        bool is_job = true;
+        int r;
+
+        (void) n_args;
+
+        if (!group_name_is_valid(args[0]))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, args[0]);
+        r = parse_job(v, args, &partition, &offset);
+        if (r == 0)
+                r = transactions_explain_blocking(
+                        v->client, args[1], partition, offset, transaction);
+        if (r != 0)
+                return r;
+        r = drmq_group_why_with_order(v->client, args[0], args[1], partition, offset, &why, &order);
+        if (r >= 0 && streq(why.state, "new") && !transaction[0]) {
+                is_job = is_listed(v, args, partition, offset);
+                r = drmq_group_why_with_order(
+                        v->client, args[0], args[1], partition, offset, &why, &order);
+        }
+        if (r == -ENOENT) {
+                r = find_by_position(v, args, partition, offset, &why);
+                if (r == 0)
+                        log_error("Group %s has never consumed topic %s", args[0], args[1]);
+                if (r <= 0)
+                        return r < 0 ? r : EXIT_FAILED;
+        } else if (r < 0)
+                return connect_error(
+                        v->client, r, "Cannot get the state of the message in group %s", args[0]);
+        else if (streq(why.state, "done")) {
+                r = find_end(v, args, partition, offset, &why, &dead);
+                if (r < 0)
+                        return r;
+        } else if (!is_job && streq(why.state, "new")) {
+                why.state = "no-job";
+                order = (struct drmq_message_order){};
+        } else {
+                r = group_explain_throttle(v->client, args[0], args[1], partition, &why, limit);
+                if (r < 0)
+                        return connect_error(
+                                v->client, r, "Cannot get the limits of group %s", args[0]);
+        }
+        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
+        if (r < 0)
+                return log_oom();
+
+        output_text(o, args[0]);
+        output_text(o, args[1]);
+        output_number(o, partition);
+        output_number(o, offset);
+        output_text(o, why.state);
+        output_text(o,
+                    dead.is_removed ? DEAD_REMOVED_TEXT
+                                    : message_order_text(why.state, &order, text));
+        if (why.n_deliveries > 0) {
+                output_number(o, why.n_deliveries);
+                output_number(o, why.n_failures);
+        } else {
+                output_none(o);
+                output_none(o);
+        }
+        output_text(o, why.member_name[0] ? why.member_name : NULL);
+        if (why.left_usec > 0)
+                output_number(o, why.left_usec);
+        else
+                output_none(o);
+        output_text(o, limit[0] ? limit : NULL);
+        output_number(o, order.priority);
+        if (order.is_blocked)
+                output_number(o, order.blocking_offset);
+        else
+                output_none(o);
+        output_text(o,
+                    dead.last_error[0]    ? dead.last_error
+                    : order.last_error[0] ? order.last_error
+                                          : NULL);
+        output_text(o, transaction[0] ? transaction : NULL);
+        return view_show(v, o);
+}
+
+/* ---- Changes ---- */
+
+static int parse_to(const struct view *v, enum drmq_from *ret, int64_t *ret_value) {
+        if (where_parse(v->to, ret, ret_value) >= 0)
+                return 0;
+        log_error("Option --to: '%s' is not one of: " WHERE_FORMS "; see drmqctl --help", v->to);
+        return EXIT_USAGE;
+}
+
+/* An offset that is not there stands for the nearest one that is: that is said, as it may be a slip. Return:
+ * 0; negative errno, logged. */
+static int warn_of_offset(const struct view *v,
+                          const char *group,
+                          const char *topic,
+                          uint32_t partition,
+                          uint64_t offset) {
+        const struct drmq_partition_info *p;
+        const struct drmq_topic_usage *usage;
+        const struct drmq_topic_info *t;
+        bool is_acked;
+        size_t n;
+        int r;
+
+        is_acked = drmq_topics_usage(v->client, topic, &usage, &n) >= 0 &&
+                   usage->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
+        r = drmq_topic_describe(v->client, topic, &t);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", topic);
+        if (partition >= t->n_partitions)
+                return 0; /* which is refused */
+
+        p = &t->partitions[partition];
+        if (offset > p->next_offset && !is_acked)
+                log_warning("Offset %" PRIu64 " is past the end of %s/%" PRIu32 ": group %s "
+                            "will resume at the end, offset %" PRIu64,
+                            offset,
+                            topic,
+                            partition,
+                            group,
+                            p->next_offset);
+        else if (offset < p->first_offset)
+                log_warning("Offset %" PRIu64 " of %s/%" PRIu32 " no longer exists: group %s "
+                            "will resume at the first available offset, %" PRIu64,
+                            offset,
+                            topic,
+                            partition,
+                            group,
+                            p->first_offset);
+        return 0;
+}
+
+int groups_reset(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        uint32_t partition = v->has_partition ? v->partition : DRMQ_PARTITION_ANY;
+        enum drmq_from from;
+        int64_t value;
+        int r;
+
+        (void) n_args;
+
+        if (!v->to) {
+                log_error("'groups reset' needs --to; see drmqctl --help");
+                return EXIT_USAGE;
+        }
+        r = parse_to(v, &from, &value);
+        if (r == 0 && from == DRMQ_FROM_OFFSET) {
+                r = find_partition(v, args[1], &partition);
+                if (r == 0)
+                        r = warn_of_offset(v, args[0], args[1], partition, (uint64_t) value);
+        }
+        if (r == 0)
+                r = ordered_group_check_empty(v, "reset", args[0], args[1]);
+        if (r != 0)
+                return r;
+        /* No message is lost by it: a script need not say --yes. */
+        if (!v->yes && isatty(STDIN_FILENO) &&
+            !view_ask("Discard the progress of group %s in %s and resume from %s?",
+                      args[0],
+                      args[1],
+                      v->to)) {
+                log_error("Group %s was not reset", args[0]);
+                return EXIT_FAILED;
+        }
+
+        r = drmq_group_reset(v->client, args[0], args[1], partition, from, value);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot reset group %s", args[0]);
+        return EXIT_DONE;
+}
+
+int groups_pause(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        int r;
+
+        r = ordered_group_check_empty(v, "pause", args[0], n_args > 1 ? args[1] : NULL);
+        if (r != 0)
+                return r;
+        r = drmq_group_pause(v->client, args[0], n_args > 1 ? args[1] : NULL, /* on= */ true);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot pause group %s", args[0]);
+        return EXIT_DONE;
+}
+
+int groups_resume(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        int r;
+
+        r = drmq_group_pause(v->client, args[0], n_args > 1 ? args[1] : NULL, /* on= */ false);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot resume group %s", args[0]);
+        return EXIT_DONE;
+}
+
+/* Members would make it again at once. Return: 0; EXIT_FAILED, logged; negative errno, logged. */
+static int check_deserted(const struct view *v, const char *group, const char *topic) {
+        const struct drmq_group_info *infos;
+        size_t n;
+        int r;
+
+        r = drmq_groups(v->client, group, /* with_members= */ true, &infos, &n);
+        if (r == -ENOENT ||
+            r == -EINVAL) /* perhaps it reads alone: nobody knows whether it does now */
+                return 0;
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot delete group %s", group);
+        for (size_t i = 0; i < n; i++)
+                for (size_t k = 0; k < infos[i].n_members; k++)
+                        if (infos[i].members[k].is_connected &&
+                            (!topic || streq(topic, infos[i].topic))) {
+                                log_error("Cannot delete group %s: it has members (%s); stop them "
+                                          "first",
+                                          group,
+                                          infos[i].members[k].name);
+                                return EXIT_FAILED;
+                        }
+        return 0;
+}
+
+int groups_delete(char **args, size_t n_args, void *userdata) {
+        const char *topic = n_args > 1 ? args[1] : NULL;
+        const struct view *v = userdata;
+        int r;
+
+        r = view_confirm(
+                v, "Delete group %s and its progress in %s?", args[0], topic ?: "all topics");
+        if (r == 0)
+                r = check_deserted(v, args[0], topic);
+        if (r == 0)
+                r = ordered_group_check_empty(v, "delete", args[0], topic);
+        if (r != 0)
+                return r;
+
+        r = drmq_group_delete(v->client, args[0], topic);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot delete group %s", args[0]);
+        if (!topic)
+                group_note_kept_settings(v, args[0]);
+        return EXIT_DONE;
+}
+
+/* ---- Messages that members have ---- */
+
+static bool
+find_shard(const struct drmq_topic_info *topics, size_t n, struct drmq_receipt *receipt) {
+        for (const struct drmq_topic_info *t = topics; t < topics + n; t++)
+                for (size_t i = 0; i < t->n_partitions; i++)
+                        if (t->partitions[i].id == receipt->lease.partition_id) {
+                                receipt->shard = t->partitions[i].shard;
+                                return true;
+                        }
+        return false;
+}
+
+/* Like drmq_leases_settle(), which takes no reason. */
+static int
+nack_with_reason(const struct view *v, const struct drmq_lease *leases, size_t n, int *results) {
+        const struct drmq_topic_info *topics;
+        _cleanup_(mem_freep) struct drmq_receipt *receipts = new (struct drmq_receipt, n);
+        size_t n_topics;
+        int r = receipts ? drmq_topics_list(v->client, &topics, &n_topics) : -ENOMEM;
+
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++) {
+                receipts[i].lease = leases[i];
+                results[i] = find_shard(topics, n_topics, receipts + i) ? 0 : -ENXIO;
+        }
+        for (size_t i = 0; i < n; i++) {
+                drmq_operation *op = NULL;
+
+                if (results[i] < 0)
+                        continue;
+                if (r >= 0)
+                        r = drmq_receipts_nack_with_reason(v->client,
+                                                           receipts + i,
+                                                           1,
+                                                           /* reject= */ false,
+                                                           v->delay_usec,
+                                                           v->reason,
+                                                           &op);
+                if (r >= 0)
+                        r = drmq_operation_wait(op);
+                results[i] = r < 0 ? r : drmq_operation_receipt_result(op, 0);
+                drmq_operation_free(op);
+        }
+        return r;
+}
+
+static int settle(const struct view *v, enum drmq_outcome outcome, char **args, size_t n) {
+        _cleanup_(mem_freep) struct drmq_lease *leases = new (struct drmq_lease, n);
+        _cleanup_(mem_freep) int *results = new (int, n);
+        size_t n_failed = 0;
+        int first = 0, r;
+
+        if (!leases || !results)
+                return log_oom();
+        for (size_t i = 0; i < n; i++)
+                if (lease_parse(args[i], &leases[i]) < 0) {
+                        log_error("'%s' is not a lease from drmq-recv --no-commit --json", args[i]);
+                        return EXIT_USAGE;
+                }
+
+        for (size_t i = 0; i < n; i++)
+                results[i] = 1;
+        r = v->reason ? nack_with_reason(v, leases, n, results)
+                      : drmq_leases_settle(v->client, outcome, leases, n, v->delay_usec, results);
+        if (r < 0 && results[0] == 1)
+                return connect_error(v->client, r, "Cannot acknowledge or nack the messages");
+        for (size_t i = 0; i < n; i++) {
+                if (results[i] >= 0)
+                        continue;
+                n_failed++;
+                if (first == 0)
+                        first = results[i];
+                if (results[i] == -ESTALE)
+                        log_error("Lease %s has ended: another member may have the message",
+                                  args[i]);
+                else if (results[i] == -ENOENT || results[i] == -ENXIO)
+                        log_error("Lease %s does not belong to an existing group", args[i]);
+                else
+                        (void) log_error_errno(results[i], "Lease %s: %m", args[i]);
+        }
+        if (n_failed == 0)
+                return EXIT_DONE;
+        if (n_failed == n)
+                return exit_code_of(first);
+        log_error("%zu of %zu messages were acknowledged or nacked", n - n_failed, n);
+        return EXIT_PARTLY;
+}
+
+int groups_ack(char **args, size_t n_args, void *userdata) {
+        return settle(userdata, DRMQ_OUTCOME_ACK, args, n_args);
+}
+
+int groups_nack(char **args, size_t n_args, void *userdata) {
+        return settle(userdata, DRMQ_OUTCOME_NACK, args, n_args);
+}
+
+/* ---- Single mode ---- */
+
+int groups_commit(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        drmq_consumer *k = NULL;
+        uint32_t partition;
+        uint64_t offset;
+        int r;
+
+        (void) n_args;
+
+        r = parse_offset(args[2], &offset);
+        if (r == 0)
+                r = find_partition(v, args[1], &partition);
+        if (r != 0)
+                return r;
+
+        r = drmq_consumer_new(v->client, &k);
+        if (r >= 0)
+                r = drmq_consumer_set_group(k, args[0]);
+        if (r >= 0)
+                r = drmq_consumer_set_wait_for_topic(k, false);
+        if (r >= 0)
+                r = drmq_consumer_subscribe(
+                        k, args[1], &partition, 1, DRMQ_FROM_OFFSET, (int64_t) offset);
+        if (r >= 0)
+                r = drmq_consumer_commit_offset(k, args[1], partition, offset);
+        if (r < 0)
+                (void) connect_error(v->client, r, "Cannot commit for group %s", args[0]);
+        drmq_consumer_free(k);
+        return r < 0 ? r : EXIT_DONE;
+}

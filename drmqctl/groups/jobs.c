@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* drmqctl jobs list, cancel and run, and dlq retry and delete. */
+
+#include "drmqctl/groups/jobs.h"
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/text.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/interrupt.h"
+#include "cli/writer.h"
+#include "dlq/job-text.h"
+#include "drmqctl/groups/dlq.h"
+
+/* Text output shows this many bytes of a key, a value or an error. JSON has all that the broker sends. */
+#define SHOWN_BYTES 60u
+/* Results that are printed together. */
+#define RESULT_ROWS 1000u
+
+/* ---- List ---- */
+
+static const struct output_column job_columns[] = {
+        { "JOB", "job", OUTPUT_TEXT },
+        { NULL, "partition", OUTPUT_NUMBER },
+        { NULL, "offset", OUTPUT_NUMBER },
+        { "STATE", "state", OUTPUT_TEXT },
+        { "PRIORITY", "priority", OUTPUT_NUMBER },
+        { "ATTEMPTS", "attempts", OUTPUT_NUMBER },
+        { NULL, "deliveries", OUTPUT_NUMBER },
+        { "DUE", "due_time", OUTPUT_TIME },
+        { NULL, "dead_time", OUTPUT_TIME },
+        { NULL, "member_name", OUTPUT_TEXT },
+        { "EXIT", "exit_status", OUTPUT_NUMBER },
+        { "ERROR", "error", OUTPUT_TEXT },
+        { NULL, "error_base64", OUTPUT_TEXT },
+        { "KEY", "key", OUTPUT_TEXT },
+        { NULL, "key_base64", OUTPUT_TEXT },
+        { "VALUE", "value", OUTPUT_TEXT },
+        { NULL, "value_base64", OUTPUT_TEXT },
+        { NULL, "value_bytes", OUTPUT_NUMBER },
+        { NULL, "truncated", OUTPUT_YES_NO },
+        { NULL, "unreadable", OUTPUT_YES_NO },
+};
+
+/* Writes the start of any bytes as one short line. The output layer replaces the control characters. */
+static void put_line(struct output *o, const uint8_t *p, size_t n, size_t n_whole) {
+        char text[SHOWN_BYTES + sizeof("1234...")];
+        size_t at = 0;
+
+        while (at < MIN(n, (size_t) SHOWN_BYTES)) {
+                const size_t length =
+                        p[at] < 0x80 ? p[at] != 0 : utf8_sequence_length(p + at, n - at);
+
+                if (length > 0)
+                        memcpy(text + at, p + at, length);
+                else
+                        text[at] = '?';
+                at += MAX(length, (size_t) 1);
+        }
+        memcpy(text + at, at < n_whole ? "..." : "\0\0\0", sizeof("..."));
+        output_text(o, p ? text : NULL);
+}
+
+/* Fills a text column and its base64 column. Returns false if memory ran out. */
+static bool
+put_preview(const struct view *v, struct output *o, const void *p, size_t n, size_t n_whole) {
+        if (v->form != OUTPUT_JSON) {
+                put_line(o, p, n, n_whole);
+                output_none(o);
+                return true;
+        }
+        n = job_preview_size(p, n, n_whole);
+        return put_bytes(o, p, n) && put_base64(o, p, n);
+}
+
+/* The last line of a command's output usually has the error. */
+static bool put_error(const struct view *v, struct output *o, const char *p, size_t n) {
+        size_t start = 0;
+
+        if (p && v->form != OUTPUT_JSON) {
+                while (n > 0 && p[n - 1] == '\n')
+                        n--;
+                for (start = n; start > 0 && p[start - 1] != '\n';)
+                        start--;
+                p += start;
+        }
+        return put_preview(v, o, p, n - start, n - start);
+}
+
+static bool put_job(const struct view *v,
+                    struct output *o,
+                    enum drmq_job_state state,
+                    const struct drmq_job *j) {
+        char id[JOB_ID_SIZE];
+        bool is_complete;
+
+        output_text(o, job_id_format(j->id, id));
+        output_number(o, j->id.partition);
+        output_number(o, j->id.offset);
+        output_text(o, v->job_state);
+        output_number(o, j->priority);
+        output_number(o, j->n_failures + (state == DRMQ_JOB_RUNNING));
+        output_number(o, j->n_deliveries);
+        output_time(o, state == DRMQ_JOB_DEAD ? 0 : j->time_ms);
+        output_time(o, state == DRMQ_JOB_DEAD ? j->time_ms : 0);
+        output_text(o, j->member_name[0] ? j->member_name : NULL);
+        if (j->exit_status >= 0)
+                output_number(o, (uint64_t) j->exit_status);
+        else
+                output_none(o);
+        is_complete = put_error(v, o, j->error, j->error_size) &&
+                      put_preview(v, o, j->key_preview, j->key_preview_size, j->key_size) &&
+                      put_preview(v, o, j->value_preview, j->value_preview_size, j->value_size);
+        output_number(o, j->value_size);
+        output_number(o,
+                      j->key_preview_size < j->key_size || j->value_preview_size < j->value_size);
+        output_number(o, j->is_unreadable);
+        if (j->is_unreadable)
+                log_warning("The message of job %s is corrupt or cannot be decoded", id);
+        return is_complete;
+}
+
+static int
+show_page(const struct view *v, enum drmq_job_state state, const struct drmq_job *jobs, size_t n) {
+        _cleanup_(output_freep) struct output *o = NULL;
+
+        if (output_new(job_columns, ELEMENTSOF(job_columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        for (size_t i = 0; i < n; i++)
+                if (!put_job(v, o, state, jobs + i))
+                        return log_oom();
+        return view_show(v, o);
+}
+
+int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        const uint64_t limit = v->limit ?: JOBS_LIMIT_DEFAULT;
+        struct drmq_job_cursor cursor = {};
+        char text[JOB_CURSOR_SIZE];
+        enum drmq_job_state state;
+        uint64_t n_shown = 0;
+        int has_more = 1;
+
+        if (!v->job_state || job_state_parse(v->job_state, &state) < 0) {
+                log_error("Option --state must be " JOB_STATES);
+                return EXIT_USAGE;
+        }
+        if (v->cursor && job_cursor_parse(v->cursor, &cursor) < 0) {
+                log_error("Option --cursor: '%.64s' is not from an earlier listing", v->cursor);
+                return EXIT_USAGE;
+        }
+
+        while (has_more && n_shown < limit) {
+                const size_t n_max = (size_t) MIN(limit - n_shown, (uint64_t) DRMQ_JOBS_PAGE_MAX);
+                const struct drmq_job *jobs;
+                size_t n;
+                int r;
+
+                has_more = drmq_jobs_list(
+                        v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n);
+                if (has_more < 0)
+                        return connect_error(v->client, has_more, "Cannot list jobs");
+                r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, n) : 0;
+                if (r < 0)
+                        return r;
+                n_shown += n;
+        }
+        if (has_more)
+                log_notice("There may be more jobs. Continue with --cursor %s",
+                           job_cursor_format(&cursor, text));
+        return n_shown == 0 && state == DRMQ_JOB_DEAD ? none_there(v, args[0], args[1]) : EXIT_DONE;
+}
+
+/* ---- Changes ---- */
+
+struct change {
+        const struct view *view;
+        const char *verb;
+        struct drmq_job_id *ids;
+        size_t n_ids;
+        struct output *output; /* what is not printed yet */
+        uint64_t n_done, n_failed, n_unaffected;
+        int error; /* logged */
+};
+
+static void change_done(struct change *x) {
+        mem_free(x->ids);
+        output_free(x->output);
+}
+
+/* Return: 0; EXIT_USAGE or -ENOMEM, logged. */
+static int
+change_init(struct change *x, const struct view *v, const char *verb, char **args, size_t n) {
+        *x = (struct change){ .view = v, .verb = verb, .n_ids = n };
+        if (n == 0)
+                return 0;
+        x->ids = new (struct drmq_job_id, n);
+        if (!x->ids)
+                return log_oom();
+        for (size_t i = 0; i < n; i++)
+                if (job_id_parse(args[i], x->ids + i) < 0) {
+                        log_error("'%.64s' is not a job: expected OFFSET or PARTITION:OFFSET",
+                                  args[i]);
+                        return EXIT_USAGE;
+                }
+        return 0;
+}
+
+static void change_print(struct change *x) {
+        if (x->output && x->error == 0)
+                x->error = view_show(x->view, x->output);
+        x->output = output_free(x->output);
+}
+
+static int on_result(const struct drmq_job_result *result, void *userdata) {
+        static const struct output_column columns[] = {
+                { "JOB", "job", OUTPUT_TEXT },          { NULL, "partition", OUTPUT_NUMBER },
+                { NULL, "offset", OUTPUT_NUMBER },      { "GROUP", "group", OUTPUT_TEXT },
+                { "RESULT", "result", OUTPUT_TEXT },    { "NEW-JOB", "new_job", OUTPUT_TEXT },
+                { "DESCRIPTION", "text", OUTPUT_TEXT },
+        };
+        struct change *x = userdata;
+        char id[JOB_ID_SIZE];
+
+        if (result->is_done)
+                x->n_done++;
+        else if (streq(result->outcome, "unaffected"))
+                x->n_unaffected++;
+        else
+                x->n_failed++;
+
+        if (!x->output && output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &x->output) < 0) {
+                x->error = log_oom();
+                return 1;
+        }
+        output_text(x->output, job_id_format(result->id, id));
+        output_number(x->output, result->id.partition);
+        output_number(x->output, result->id.offset);
+        output_text(x->output, result->group[0] ? result->group : NULL);
+        output_text(x->output, result->outcome);
+        output_text(x->output,
+                    streq(result->outcome, "retried") ? job_id_format(result->new_id, id) : NULL);
+        output_text(x->output, job_outcome_text(result->outcome));
+        if (output_size(x->output) >= RESULT_ROWS)
+                change_print(x);
+        return x->error < 0 || interrupt_count() > 0;
+}
+
+/* @r: the result of the library call. */
+static int change_finish(struct change *x, int r) {
+        change_print(x);
+        if (x->error < 0)
+                return x->error;
+        if (r < 0)
+                (void) connect_error(x->view->client, r, "Cannot %s jobs", x->verb);
+        if (x->n_unaffected > 0)
+                log_warning("Cancelling affects only lease groups. Ordered groups, Kafka consumer "
+                            "groups and standalone consumers still receive the message");
+        if (x->n_failed > 0)
+                log_error("Could not %s every job; the output says why", x->verb);
+        if (r > 0)
+                log_error("Interrupted; only the jobs in the output were changed");
+
+        if (x->n_done > 0)
+                return r != 0 || x->n_failed > 0 ? EXIT_PARTLY : EXIT_DONE;
+        if (r < 0)
+                return r == -EINVAL ? EXIT_USAGE : r;
+        return r > 0 || x->n_failed + x->n_unaffected > 0 ? EXIT_FAILED : EXIT_DONE;
+}
+
+int jobs_cancel(char **args, size_t n_args, void *userdata) {
+        _cleanup_(change_done) struct change x = {};
+        const struct view *v = userdata;
+        const int r = change_init(&x, v, "cancel", args + 1, n_args - 1);
+
+        if (r != 0)
+                return r;
+        return change_finish(&x,
+                             drmq_jobs_cancel(v->client, args[0], x.ids, x.n_ids, on_result, &x));
+}
+
+static int change_for_group(const struct view *v,
+                            const char *verb,
+                            typeof(drmq_jobs_run) *function,
+                            char **args,
+                            size_t n_args) {
+        _cleanup_(change_done) struct change x = {};
+        int r = change_init(&x, v, verb, args + 2, n_args - 2);
+
+        if (r != 0)
+                return r;
+        r = change_finish(&x, function(v->client, args[0], args[1], x.ids, x.n_ids, on_result, &x));
+        return r == EXIT_DONE && x.n_done == 0 ? none_there(v, args[0], args[1]) : r;
+}
+
+int jobs_run(char **args, size_t n_args, void *userdata) {
+        return change_for_group(userdata, "run", drmq_jobs_run, args, n_args);
+}
+
+int dlq_retry(char **args, size_t n_args, void *userdata) {
+        return change_for_group(userdata, "retry", drmq_jobs_retry_dead, args, n_args);
+}
+
+int dlq_delete(char **args, size_t n_args, void *userdata) {
+        return change_for_group(userdata, "delete", drmq_jobs_delete_dead, args, n_args);
+}

@@ -1,0 +1,186 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqctl/topics/mirrors.h"
+
+#include <fnmatch.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "state/groups/dead-letter.h"
+
+#define PROMOTE_WAIT_USEC (10 * USEC_PER_SEC)
+/* The limit of drmq_mirrors_promote(). */
+#define PROMOTE_TOPICS_MAX 1000u
+
+int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "SOURCE", "source", OUTPUT_TEXT },
+                { "STATE", "state", OUTPUT_TEXT },
+                { "LAG", "lag", OUTPUT_NUMBER },
+                { "BEHIND", "lag_usec", OUTPUT_DURATION },
+                { "REPORTED", "report_age_usec", OUTPUT_DURATION, "REPORT AGE" },
+                { "PROBLEM", "problem", OUTPUT_TEXT },
+                { NULL, "exited", OUTPUT_YES_NO },
+                { NULL, "since", OUTPUT_TIME },
+                { NULL, "source_cluster_id", OUTPUT_TEXT },
+                { NULL, "source_topic_id", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_mirror *all;
+        size_t n;
+        const int r = drmq_mirrors_list(v->client, &all, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the mirrors");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+
+        for (const struct drmq_mirror *m = all; m < all + n; m++) {
+                const uint64_t figures[] = { m->lag, m->lag_usec, m->report_age_usec };
+
+                output_text(o, m->topic);
+                output_text(o, m->source);
+                output_text(o, m->state);
+                for (size_t i = 0; i < ELEMENTSOF(figures); i++)
+                        if (m->has_report || streq(m->state, "promoted"))
+                                output_number_if_known(o, m->has_report, figures[i]);
+                        else
+                                output_unknown(o);
+                output_text(o, m->problem[0] ? m->problem : NULL);
+                output_number(o, m->has_exited);
+                output_time(o, m->changed_ms);
+                output_text(o, m->source_cluster_id);
+                output_text(o, m->source_topic_id);
+        }
+        return view_show(v, o);
+}
+
+struct names {
+        char **all;
+        size_t n, n_allocated;
+};
+
+static void names_done(struct names *names) {
+        for (size_t i = 0; i < names->n; i++)
+                mem_free(names->all[i]);
+        mem_free(names->all);
+}
+
+static bool names_have(const struct names *names, const char *name) {
+        for (size_t i = 0; i < names->n; i++)
+                if (streq(names->all[i], name))
+                        return true;
+        return false;
+}
+
+static int names_add(struct names *names, const char *name) {
+        if (names_have(names, name))
+                return 0;
+        if (!grow(names->all, names->n_allocated, names->n + 1))
+                return log_oom();
+        names->all[names->n] = mem_strdup(name);
+        return names->all[names->n++] ? 0 : log_oom();
+}
+
+static int
+add_matches(struct names *names, const char *pattern, const struct drmq_mirror *all, size_t n) {
+        bool has_match = false;
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                if (fnmatch(pattern, all[i].topic, 0) != 0)
+                        continue;
+                has_match = true;
+                r = names_add(names, all[i].topic);
+        }
+        return has_match ? r
+                         : log_error_errno(-ENOENT,
+                                           "No mirror matches \"%s\"; see drmqctl mirrors list",
+                                           pattern);
+}
+
+/* A promoted topic needs its dead-letter topics, so those that are mirrors are promoted with it. */
+static int select_topics(drmq_client *client, char **args, size_t n_args, struct names *ret) {
+        const struct drmq_mirror *all;
+        size_t n;
+        int r = drmq_mirrors_list(client, &all, &n);
+
+        if (r < 0)
+                return connect_error(client, r, "Cannot promote");
+        for (size_t i = 0; r >= 0 && i < n_args; i++)
+                r = strpbrk(args[i], "*?[") ? add_matches(ret, args[i], all, n)
+                                            : names_add(ret, args[i]);
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                char group[TOPIC_NAME_MAX + 1];
+                const char *origin = dead_letter_split(all[i].topic, group);
+
+                if (origin && names_have(ret, origin) && !streq(all[i].state, "promoted"))
+                        r = names_add(ret, all[i].topic);
+        }
+        return r;
+}
+
+/* Promotes @n topics, and adds their rows to @o. Return: 1 promoted; 0 refused; a negative errno. */
+static int promote_some(const struct view *v, char **topics, size_t n, struct output *o) {
+        const struct drmq_promotion *results;
+        const int r = drmq_mirrors_promote(
+                v->client, (const char *const *) topics, n, v->force, PROMOTE_WAIT_USEC, &results);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot promote");
+        for (const struct drmq_promotion *p = results; p < results + n; p++) {
+                output_text(o, p->topic);
+                output_number(o, p->is_promoted);
+                output_number(o, p->is_complete);
+                output_text(o, p->text[0] ? p->text : NULL);
+                if (p->text[0] && p->is_promoted)
+                        log_warning("Topic %s accepts writes. %s", p->topic, p->text);
+                else if (p->text[0])
+                        log_error("Cannot promote topic %s. %s", p->topic, p->text);
+        }
+        return r;
+}
+
+int mirrors_promote(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "PROMOTED", "promoted", OUTPUT_YES_NO },
+                { "CONFIRMED", "confirmed", OUTPUT_YES_NO },
+                { NULL, "message", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        _cleanup_(names_done) struct names names = {};
+        const struct view *v = userdata;
+        size_t n_done = 0;
+        int r;
+
+        r = select_topics(v->client, args, n_args, &names);
+        if (r < 0)
+                return r;
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+
+        while (n_done < names.n) {
+                const size_t n = MIN(names.n - n_done, (size_t) PROMOTE_TOPICS_MAX);
+
+                r = promote_some(v, names.all + n_done, n, o);
+                if (r <= 0)
+                        break;
+                n_done += n;
+        }
+        if (n_done == names.n)
+                return view_show(v, o);
+
+        if (n_done > 0)
+                log_error("Only %zu of %zu topics were promoted; see drmqctl mirrors list",
+                          n_done,
+                          names.n);
+        else if (r == 0 && names.n > 1)
+                log_error("No topic was promoted");
+        if (r == 0 && v->form == OUTPUT_JSON)
+                r = view_show(v, o);
+        return r < 0 ? r : EXIT_FAILED;
+}

@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqctl/topics/schedules.h"
+
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "base/text/format.h"
+#include "base/logging.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/schedule-state.h"
+#include "cli/writer.h"
+#include "drmqctl/view.h"
+#include "state/topics/schedules.h"
+
+#define HEADER_NAME_MAX 255u
+
+static struct drmq_header arg_headers[SCHEDULE_HEADERS_MAX];
+static char arg_header_names[SCHEDULE_HEADERS_MAX][HEADER_NAME_MAX + 1];
+static struct drmq_schedule arg_schedule = { .value = "", .headers = arg_headers };
+
+static int parse_header(const struct options *o, const char *value) {
+        const size_t n = strcspn(value, "="), i = arg_schedule.n_headers;
+
+        if (n == 0 || !value[n])
+                return options_error(o, "Option --header: '%s' is not NAME=VALUE", value);
+        if (n > HEADER_NAME_MAX || !utf8_is_valid(value, n))
+                return options_error(
+                        o, "Option --header: the name must be at most 255 bytes of UTF-8");
+        if (i == SCHEDULE_HEADERS_MAX)
+                return options_error(o, "Option --header: a schedule may have at most 32 headers");
+        arg_headers[arg_schedule.n_headers++] = (struct drmq_header){
+                .name = memcpy(arg_header_names[i], value, n),
+                .value = value + n + 1,
+                .value_size = strlen(value + n + 1),
+        };
+        return 0;
+}
+
+int schedules_parse_option(struct options *o, int id, const char *value) {
+        uint64_t priority = 0;
+        int r;
+
+        switch (id) {
+        case ARG_SCHEDULE_CRON:
+                arg_schedule.cron = value;
+                return value[0] ? 0 : options_error(o, "Option --cron: the expression is empty");
+        case ARG_SCHEDULE_ZONE:
+                arg_schedule.zone = value;
+                return value[0] ? 0 : options_error(o, "Option --zone: the name is empty");
+        case ARG_SCHEDULE_EVERY:
+                r = options_duration(o, value, &arg_schedule.every_usec);
+                if (r >= 0 && arg_schedule.every_usec < USEC_PER_SEC)
+                        return options_error(o, "Option --every: '%s' is less than 1s", value);
+                return r;
+        case ARG_SCHEDULE_KEY:
+                arg_schedule.key = value;
+                arg_schedule.key_size = strlen(value);
+                return 0;
+        case ARG_SCHEDULE_VALUE:
+                arg_schedule.value = value;
+                arg_schedule.value_size = strlen(value);
+                return 0;
+        case ARG_SCHEDULE_HEADER:
+                return parse_header(o, value);
+        default:
+                r = options_uint(o, value, 0, SCHEDULE_PRIORITY_MAX, &priority);
+                arg_schedule.priority = (uint32_t) priority;
+                return r;
+        }
+}
+
+static int fail(const struct view *v, int r, const char *verb) {
+        (void) connect_error(v->client, r, "Cannot %s the schedule", verb);
+        return r == -EINVAL ? EXIT_USAGE : r;
+}
+
+static bool bytes_differ(const void *a, size_t n_a, const void *b, size_t n_b) {
+        return a && b ? n_a != n_b || memcmp(a, b, n_a) != 0 : a != b;
+}
+
+static bool headers_differ(const struct drmq_schedule *a, const struct drmq_schedule *b) {
+        if (a->n_headers != b->n_headers)
+                return true;
+        for (size_t i = 0; i < a->n_headers; i++) {
+                const struct drmq_header *x = a->headers + i, *y = b->headers + i;
+
+                if (!streq(x->name, y->name) ||
+                    bytes_differ(x->value, x->value_size, y->value, y->value_size))
+                        return true;
+        }
+        return false;
+}
+
+/* Names the first part of @old that is not as @wanted, or returns NULL. */
+static const char *find_difference(const struct drmq_schedule *old,
+                                   const struct drmq_schedule *wanted) {
+        if (!streq(old->topic, wanted->topic))
+                return "topic";
+        if (wanted->partition != DRMQ_PARTITION_ANY && old->partition != wanted->partition)
+                return "partition";
+        if (!streq(old->cron ?: "", wanted->cron ?: "") ||
+            old->every_usec / USEC_PER_MSEC != wanted->every_usec / USEC_PER_MSEC)
+                return "cron expression or interval";
+        if (!streq(old->zone ?: "UTC", wanted->zone ?: "UTC"))
+                return "zone";
+        if (old->priority != wanted->priority)
+                return "priority";
+        if (bytes_differ(old->key, old->key_size, wanted->key, wanted->key_size))
+                return "key";
+        if (bytes_differ(old->value, old->value_size, wanted->value, wanted->value_size))
+                return "value";
+        return headers_differ(old, wanted) ? "list of headers" : NULL;
+}
+
+/* Return: 0 the existing schedule is the wanted one; negative errno, logged. */
+static int check_existing(const struct view *v, int64_t *ret_next_ms) {
+        const struct drmq_schedule_info *info;
+        const char *difference;
+        size_t n;
+        const int r = drmq_schedules_list(v->client, arg_schedule.name, &info, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot compare with the existing schedule");
+        if (info->is_message_hidden)
+                return log_error_errno(
+                        -EEXIST,
+                        "Schedule %s already exists and belongs to %s. Comparing its message needs the read right on topic %s",
+                        arg_schedule.name,
+                        info->owner,
+                        info->schedule.topic);
+        difference = find_difference(&info->schedule, &arg_schedule);
+        if (difference)
+                return log_error_errno(
+                        -EEXIST,
+                        "Schedule %s already exists with a different %s. To change it, remove it and add it again",
+                        arg_schedule.name,
+                        difference);
+        if (info->problem)
+                log_warning("Schedule %s is %s: %s",
+                            arg_schedule.name,
+                            schedule_state_name(info->state),
+                            info->problem);
+        *ret_next_ms = info->next_ms;
+        return 0;
+}
+
+int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "SCHEDULE", "name", OUTPUT_TEXT },
+                { "NEXT", "next", OUTPUT_TIME },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        int64_t next_ms = 0;
+        int r;
+
+        if (!arg_schedule.cron == (arg_schedule.every_usec == 0)) {
+                log_error("schedules add needs either --cron or --every");
+                return EXIT_USAGE;
+        }
+        arg_schedule.name = args[0];
+        arg_schedule.topic = args[1];
+        arg_schedule.partition = v->has_partition ? v->partition : DRMQ_PARTITION_ANY;
+        r = drmq_schedule_add(v->client, &arg_schedule, &next_ms);
+        if (r == -EEXIST && v->if_not_exists) {
+                r = check_existing(v, &next_ms);
+                if (r < 0)
+                        return r;
+        } else if (r < 0)
+                return fail(v, r, "add");
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        output_text(o, args[0]);
+        output_time(o, next_ms);
+        return view_show(v, o);
+}
+
+/* Fills two cells: the bytes as text, or else in base64. Return: 0; -ENOMEM. */
+static int add_bytes(struct output *o, const void *p, size_t n) {
+        const bool is_text = !p || (utf8_is_valid(p, n) && !memchr(p, 0, n));
+        _cleanup_(mem_freep) char *encoded = is_text ? NULL : base64_encode(p, n);
+
+        output_text(o, is_text ? p : NULL);
+        output_text(o, encoded);
+        return is_text || encoded ? 0 : -ENOMEM;
+}
+
+static int add_row(struct output *o, const struct drmq_schedule_info *i) {
+        const struct drmq_schedule *s = &i->schedule;
+        const bool is_known = i->state != DRMQ_SCHEDULE_UNKNOWN;
+        char every[FORMAT_MAX];
+        _cleanup_(mem_freep) char *when =
+                s->cron ? mem_asprintf("%s %s", s->cron, s->zone ?: "UTC")
+                        : mem_asprintf("every %s", format_duration(every, s->every_usec));
+
+        output_text(o, s->name);
+        output_text(o, s->topic);
+        output_text(o, when);
+        output_text(o, schedule_state_name(i->state));
+        output_time(o, i->next_ms);
+        output_time(o, i->last_ms);
+        output_number_if_known(o, is_known, i->n_fired);
+        output_number_if_known(o, is_known, i->n_missed);
+        output_text(o, i->problem);
+
+        output_text(o, s->cron);
+        output_text(o, s->cron ? s->zone ?: "UTC" : NULL);
+        output_number_if_known(o, !s->cron, s->every_usec);
+        output_number(o, s->partition);
+        output_number(o, s->priority);
+        output_text(o, i->owner);
+        output_time(o, i->created_ms);
+        output_number_if_known(o, i->n_fired > 0, i->last_offset);
+        output_time(o, i->missed_ms);
+        if (!when || add_bytes(o, s->key, s->key_size) < 0)
+                return -ENOMEM;
+        return add_bytes(o, s->value, s->value_size);
+}
+
+int schedules_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "SCHEDULE", "name", OUTPUT_TEXT },    { "TOPIC", "topic", OUTPUT_TEXT },
+                { "WHEN", "when", OUTPUT_TEXT },        { "STATE", "state", OUTPUT_TEXT },
+                { "NEXT", "next", OUTPUT_TIME },        { "LAST", "last", OUTPUT_TIME },
+                { "FIRED", "fired", OUTPUT_NUMBER },    { "MISSED", "missed", OUTPUT_NUMBER },
+                { "PROBLEM", "problem", OUTPUT_TEXT },  { NULL, "cron", OUTPUT_TEXT },
+                { NULL, "zone", OUTPUT_TEXT },          { NULL, "every_usec", OUTPUT_DURATION },
+                { NULL, "partition", OUTPUT_NUMBER },   { NULL, "priority", OUTPUT_NUMBER },
+                { NULL, "owner", OUTPUT_TEXT },         { NULL, "created", OUTPUT_TIME },
+                { NULL, "last_offset", OUTPUT_NUMBER }, { NULL, "missed_since", OUTPUT_TIME },
+                { NULL, "key", OUTPUT_TEXT },           { NULL, "key_base64", OUTPUT_TEXT },
+                { NULL, "value", OUTPUT_TEXT },         { NULL, "value_base64", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct drmq_schedule_info *infos;
+        const struct view *v = userdata;
+        size_t n, n_unknown = 0;
+        int r = drmq_schedules_list(v->client, n_args > 0 ? args[0] : NULL, &infos, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the schedules");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        for (size_t i = 0; i < n; i++) {
+                if (add_row(o, infos + i) < 0)
+                        return log_oom();
+                n_unknown += infos[i].state == DRMQ_SCHEDULE_UNKNOWN;
+        }
+        r = view_show(v, o);
+        if (r < 0 || n_unknown == 0)
+                return r;
+        log_error("The state of %zu of %zu schedules is unknown, because a leader did not respond",
+                  n_unknown,
+                  n);
+        return EXIT_PARTLY;
+}
+
+int schedules_run(char **args, _unused_ size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "PARTITION", "partition", OUTPUT_NUMBER },
+                { "OFFSET", "offset", OUTPUT_NUMBER },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        uint32_t partition;
+        uint64_t offset;
+        const int r = drmq_schedule_run(v->client, args[0], &partition, &offset);
+
+        if (r < 0)
+                return fail(v, r, "run");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        output_number(o, partition);
+        output_number(o, offset);
+        return view_show(v, o);
+}
+
+static int change(const struct view *v,
+                  const char *name,
+                  int (*call)(drmq_client *c, const char *name),
+                  const char *verb) {
+        const int r = call(v->client, name);
+
+        return r < 0 ? fail(v, r, verb) : EXIT_DONE;
+}
+
+int schedules_pause(char **args, _unused_ size_t n_args, void *userdata) {
+        return change(userdata, args[0], drmq_schedule_pause, "pause");
+}
+
+int schedules_resume(char **args, _unused_ size_t n_args, void *userdata) {
+        return change(userdata, args[0], drmq_schedule_resume, "resume");
+}
+
+int schedules_remove(char **args, _unused_ size_t n_args, void *userdata) {
+        return change(userdata, args[0], drmq_schedule_remove, "remove");
+}

@@ -1,0 +1,610 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* drmqctl topics: list, create, describe, alter, purge, delete. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/compacted.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/mirror-of.h"
+#include "cli/interrupt.h"
+#include "cli/progress.h"
+#include "cli/topic-list.h"
+#include "cli/where.h"
+#include "drmqctl/topics/replica-sets.h"
+#include "drmqctl/topics/transactions.h"
+#include "drmqctl/view.h"
+
+/* Names in one request. */
+#define CREATE_MAX 1000u
+
+/* Shows the output, with a note below a table that counts the messages of a compacted topic. */
+static int show_usage(const struct view *v,
+                      const struct output *o,
+                      const struct drmq_topic_usage *topics,
+                      size_t n) {
+        const int r = view_show(v, o);
+
+        if (v->form != OUTPUT_TABLE && (v->form != OUTPUT_AUTO || !isatty(STDOUT_FILENO)))
+                return r;
+        for (size_t i = 0; i < n && r >= 0; i++)
+                if (topics[i].settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT) {
+                        log_info(
+                                "For a compacted topic, count and size are an upper bound: they include superseded messages until the next compaction");
+                        break;
+                }
+        return r;
+}
+
+int topics_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "PARTITIONS", "partitions", OUTPUT_NUMBER },
+                { "CREATED", "created", OUTPUT_TIME },
+                { "MESSAGES", "live_messages", OUTPUT_NUMBER },
+                { "SIZE", "live_bytes", OUTPUT_BYTES },
+                TOPIC_SETTINGS_COLUMNS("POLICY"),
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_topic_usage *topics;
+        size_t n;
+        int r;
+
+        (void) args;
+        (void) n_args;
+
+        r = drmq_topics_usage(v->client, /* name= */ NULL, &topics, &n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list topics");
+        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
+        if (r < 0)
+                return log_oom();
+
+        for (size_t i = 0; i < n; i++) {
+                output_text(o, topics[i].topic->name);
+                output_number(o, topics[i].topic->n_partitions);
+                output_time(o, topics[i].topic->created_ms);
+                output_number_if_known(o, topics[i].is_complete, topics[i].n_messages);
+                output_number_if_known(o, topics[i].is_complete, topics[i].n_bytes);
+                topic_settings_output(o, topics[i].settings);
+        }
+        return show_usage(v, o, topics, n);
+}
+
+static struct output *partition_rows(const struct drmq_topic_usage *u,
+                                     const struct replica_sets *sets) {
+        static const struct output_column columns[] = {
+                { "PARTITION", "partition", OUTPUT_NUMBER },
+                { "ID", "id", OUTPUT_NUMBER },
+                { "SHARD", "shard", OUTPUT_NUMBER },
+                { "LEADER", "leader", OUTPUT_NUMBER },
+                { "FIRST", "first_offset", OUTPUT_NUMBER },
+                { "NEXT", "next_offset", OUTPUT_NUMBER },
+                { "BATCHES", "batches", OUTPUT_NUMBER },
+                { "BYTES", "bytes", OUTPUT_BYTES },
+                { NULL, "producers", OUTPUT_NUMBER },
+                { "APPENDED", "last_append", OUTPUT_TIME },
+                { "LIVE", "live_messages", OUTPUT_NUMBER },
+                { "SIZE", "live_bytes", OUTPUT_BYTES },
+                { NULL, "pinned_by", OUTPUT_TEXT },
+                { NULL, "pinned_offset", OUTPUT_NUMBER },
+                { NULL, "pinned_state", OUTPUT_TEXT },
+                { "REPLICAS", "replicas", OUTPUT_NUMBERS },
+                { "IN SYNC", "in_sync", OUTPUT_NUMBERS },
+        };
+        const struct drmq_topic_info *t = u->topic;
+        struct output *o;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+
+        for (size_t i = 0; i < t->n_partitions; i++) {
+                const struct drmq_partition_info *p = &t->partitions[i];
+
+                output_number(o, p->number);
+                output_number(o, p->id);
+                output_number(o, p->shard);
+                if (p->leader > 0)
+                        output_number(o, p->leader);
+                else
+                        output_none(o);
+                output_number(o, p->first_offset);
+                output_number(o, p->next_offset);
+                output_number(o, p->n_batches);
+                output_number(o, p->n_bytes);
+                output_number(o, p->n_producers);
+                output_time(o, p->last_append_ms);
+                output_number(o, u->partitions[i].n_messages);
+                output_number(o, u->partitions[i].n_bytes);
+                output_text(o, u->partitions[i].pinned_by);
+                if (u->partitions[i].pinned_state)
+                        output_number(o, u->partitions[i].pinned_offset);
+                else
+                        output_none(o);
+                output_text(o, u->partitions[i].pinned_state);
+                replica_sets_output(sets, p->shard, o);
+        }
+        return o;
+}
+
+/* Says what keeps the oldest message of the largest partition that something keeps. */
+static void output_pin(struct output *o, const struct drmq_topic_usage *u) {
+        const struct drmq_partition_usage *p = NULL;
+        char text[TOPIC_NAME_MAX + 150];
+
+        for (size_t i = 0; i < u->topic->n_partitions; i++)
+                if (u->partitions[i].pinned_state && (!p || u->partitions[i].n_bytes > p->n_bytes))
+                        p = u->partitions + i;
+        if (!p || !p->pinned_by) {
+                output_text(o, p ? "nothing is deleted until a group reads the topic" : NULL);
+                return;
+        }
+        (void) snprintf(text,
+                        sizeof(text),
+                        "group %s, partition %td, offset %" PRIu64 " (%s)",
+                        p->pinned_by,
+                        p - u->partitions,
+                        p->pinned_offset,
+                        p->pinned_state);
+        output_text(o, text);
+}
+
+int topics_describe(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "Topic", "topic", OUTPUT_TEXT },
+                { "Created", "created", OUTPUT_TIME },
+                { "Messages", "messages", OUTPUT_NUMBER },
+                { "Bytes", "bytes", OUTPUT_BYTES, "Appended" },
+                { NULL, "live_messages", OUTPUT_NUMBER },
+                { "Size", "live_bytes", OUTPUT_BYTES },
+                TOPIC_SETTINGS_COLUMNS("Policy"),
+                { "Pinned", "pinned", OUTPUT_TEXT, "Pinned by" },
+                { "Transaction", "transaction", OUTPUT_TEXT, "Open transaction" },
+                { "Mirror of", "mirror_source", OUTPUT_TEXT },
+                { "Mirror state", "mirror_state", OUTPUT_TEXT },
+                { "Partitions", "partitions", OUTPUT_LIST },
+        };
+        _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
+        _cleanup_(output_freep) struct output *o = NULL, *partitions = NULL;
+        const struct view *v = userdata;
+        char transaction[BLOCKING_TEXT_MAX] = "";
+        const struct drmq_mirror *mirror = NULL;
+        const struct drmq_topic_usage *u;
+        struct drmq_topic_usage copy; /* without what it points to */
+        uint64_t n_bytes = 0;
+        size_t n;
+        int r;
+
+        (void) n_args;
+
+        /* The replicas are read second, so that they include the shards of a topic that is new. */
+        r = drmq_topic_describe(v->client, args[0], &(const struct drmq_topic_info *){ NULL });
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", args[0]);
+        r = replica_sets_new(v->client, &sets);
+        if (r < 0)
+                return r;
+        r = drmq_topics_usage(v->client, args[0], &u, &n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", args[0]);
+        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
+        if (r < 0)
+                return log_oom();
+
+        for (size_t i = 0; i < u->topic->n_partitions; i++)
+                n_bytes += u->topic->partitions[i].n_bytes;
+        output_text(o, u->topic->name);
+        output_time(o, u->topic->created_ms);
+        output_number_if_known(o, u->is_complete, u->n_messages);
+        output_number_if_known(o, u->is_complete, n_bytes);
+        output_number_if_known(o, u->is_complete, u->n_messages);
+        output_number_if_known(o, u->is_complete, u->n_bytes);
+        topic_settings_output(o, u->settings);
+        output_pin(o, u);
+        partitions = partition_rows(u, sets);
+        copy = *u;
+
+        if (copy.is_complete)
+                r = transactions_explain_blocking(
+                        v->client, args[0], DRMQ_PARTITION_ANY, UINT64_MAX, transaction);
+        if (r < 0)
+                return r;
+        output_text(o, transaction[0] ? transaction : NULL);
+        r = copy.is_complete ? mirror_of(v->client, args[0], &mirror) : 0;
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", args[0]);
+        output_text(o, mirror ? mirror->source : NULL);
+        output_text(o, mirror ? mirror->state : NULL);
+        output_list(o, TAKE_PTR(partitions));
+        return show_usage(v, o, &copy, 1);
+}
+
+/* The account of what was to be done with several topics. */
+struct tally {
+        uint64_t n_done, n_failed;
+        int error; /* the first */
+};
+
+static void tally_add(struct tally *t, int r) {
+        if (r >= 0) {
+                t->n_done++;
+                return;
+        }
+        t->n_failed++;
+        if (t->error == 0)
+                t->error = r;
+}
+
+static int tally_status(const struct tally *t, const char *done) {
+        if (t->error == 0)
+                return EXIT_DONE;
+        if (t->n_done == 0)
+                return exit_code_of(t->error);
+        log_error("%" PRIu64 " of %" PRIu64 " topics were %s",
+                  t->n_done,
+                  t->n_done + t->n_failed,
+                  done);
+        return EXIT_PARTLY;
+}
+
+static void cannot_create(const struct view *v, const char *name, int r) {
+        const char *with = v->with;
+
+        if (r == -EEXIST)
+                log_error("Cannot create %s: it exists already", name);
+        else if (r == -EINVAL && v->settings.n == 0)
+                log_error(
+                        "Cannot create %s: the node rejected the name or the number of partitions",
+                        name);
+        else if (r == -ENOBUFS)
+                log_error("Cannot create %s: the node's partition limit is reached "
+                          "(limits.partitions)",
+                          name);
+        else if (r == -EMSGSIZE)
+                log_error("Cannot create %s: too many partitions for one request;"
+                          " create fewer topics at a time",
+                          name);
+        else if (r == -ENOENT && with)
+                log_error("Cannot create %s: the --with topic %s does not exist", name, with);
+        else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT || r == -ENODEV || r == -EPERM ||
+                 r == -EINVAL) /* of the whole request */
+                (void) connect_error(v->client, r, "Cannot create %s", name);
+        else
+                (void) log_error_errno(r, "Cannot create %s: %m", name);
+}
+
+/* Whether there is no answer to the request, rather than to some of its topics: the next one would
+ * wait as long for nothing. */
+static bool is_unanswered(const int *results, size_t n) {
+        const int r = results[0];
+
+        if (r != -EAGAIN && r != -ENOTCONN && r != -ETIMEDOUT && r != -ECANCELED)
+                return r == 1;
+        for (size_t i = 1; i < n; i++)
+                if (results[i] != r)
+                        return false;
+        return true;
+}
+
+/* Up to CREATE_MAX topics in one request. Return: 0, also where some failed: @t says; negative
+ * errno, logged: none of it is known to be done. */
+static int create(const struct view *v, const char *const *names, size_t n, struct tally *t) {
+        int results[CREATE_MAX], r;
+
+        assert(n > 0 && n <= CREATE_MAX);
+
+        for (size_t i = 0; i < n; i++)
+                results[i] = 1; /* not asked for */
+        if (v->with)
+                r = drmq_topics_create_configured(v->client,
+                                                  names,
+                                                  n,
+                                                  v->n_partitions,
+                                                  /* if_missing= */ v->if_not_exists,
+                                                  v->with,
+                                                  v->settings.items,
+                                                  v->settings.n,
+                                                  results);
+        else
+                r = drmq_topics_create_replicated(v->client,
+                                                  names,
+                                                  n,
+                                                  v->n_partitions,
+                                                  /* if_missing= */ v->if_not_exists,
+                                                  v->n_replicas,
+                                                  v->is_rack_aware,
+                                                  v->settings.items,
+                                                  v->settings.n,
+                                                  results);
+        if (r < 0 && is_unanswered(results, n)) {
+                for (size_t i = 0; i < n; i++)
+                        tally_add(t, r);
+                return n == 1 ? connect_error(v->client, r, "Cannot create %s", names[0])
+                              : connect_error(v->client,
+                                              r,
+                                              "Cannot create %s and %zu more",
+                                              names[0],
+                                              n - 1);
+        }
+        for (size_t i = 0; i < n; i++) {
+                tally_add(t, results[i]);
+                if (results[i] < 0)
+                        cannot_create(v, names[i], results[i]);
+        }
+        return 0;
+}
+
+static int create_arguments(const struct view *v, char **args, size_t n_args, struct tally *t) {
+        int r;
+
+        for (size_t i = 0; i < n_args; i += CREATE_MAX) {
+                r = create(
+                        v, (const char *const *) args + i, MIN(n_args - i, (size_t) CREATE_MAX), t);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
+/* Return: 1; 0 at the end of the input; negative errno, logged. */
+static int read_name(struct topic_list *list, char **ret) {
+        const char *name = NULL;
+        int r;
+
+        r = topic_list_next(list, &name);
+        if (interrupt_count() > 0)
+                return log_error_errno(
+                        -ECANCELED, "Interrupted at line %" PRIu64, list->line_number);
+        if (r == -EBADMSG)
+                return log_error_errno(-EINVAL,
+                                       "Line %" PRIu64
+                                       ": '%.80s%s' is not a valid topic name: " TOPIC_NAME_RULE,
+                                       list->line_number,
+                                       name,
+                                       strlen(name) > 80 ? "..." : "");
+        if (r < 0) {
+                (void) log_error_errno(
+                        r, "Cannot read line %" PRIu64 " of stdin: %m", list->line_number);
+                return -EIO; /* EAGAIN would give the exit status of an unreachable broker */
+        }
+        if (r == 0)
+                return 0;
+        *ret = mem_strdup(name);
+        return *ret ? 1 : log_oom();
+}
+
+/* Reads up to CREATE_MAX names. Return: how many; negative errno, logged. */
+static ssize_t read_names(char **names, struct topic_list *list) {
+        size_t n = 0;
+        int r = 0;
+
+        while (n < CREATE_MAX && (r = read_name(list, &names[n])) > 0)
+                n++;
+        if (r < 0)
+                while (n > 0)
+                        mem_free(names[--n]);
+        return r < 0 ? r : (ssize_t) n;
+}
+
+static int create_from_stdin(const struct view *v, struct tally *t) {
+        struct progress_state s = { 0 };
+        struct topic_list list = { .file = stdin };
+        char *names[CREATE_MAX];
+        struct progress p;
+        ssize_t n;
+        int r = 0;
+
+        progress_init(&p, PROGRESS_ON_TERMINAL, "topics", /* total= */ 0);
+        do {
+                n = read_names(names, &list);
+                if (n < 0)
+                        r = (int) n;
+                else if (n > 0)
+                        r = create(v, (const char *const *) names, (size_t) n, t);
+                for (ssize_t i = 0; i < n; i++)
+                        mem_free(names[i]);
+                s.n = t->n_done;
+                progress_update(&p, &s);
+        } while (r >= 0 && n == CREATE_MAX && interrupt_count() == 0);
+        progress_finish(&p, &s);
+        if (r >= 0 && n == CREATE_MAX)
+                r = log_error_errno(
+                        -ECANCELED, "Interrupted after line %" PRIu64, list.line_number);
+        return r;
+}
+
+/* Logs why the options cannot be used together, if so. */
+static bool settings_conflict(const struct view *v, bool is_new) {
+        const char *conflict = topic_settings_conflict(&v->settings, is_new);
+
+        if (conflict)
+                log_error("%s; see drmqctl --help", conflict);
+        return conflict;
+}
+
+int topics_create(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        struct tally t = { 0 };
+        int r;
+
+        if (settings_conflict(v, /* is_new= */ true))
+                return EXIT_USAGE;
+        if (v->with && (v->n_replicas > 0 || v->is_rack_aware)) {
+                log_error(
+                        "--with cannot be used with --replicas or --rack-aware: the new topic has the replicas of %.249s; see drmqctl --help",
+                        v->with);
+                return EXIT_USAGE;
+        }
+        if (n_args == 1 && streq(args[0], "-")) {
+                r = create_from_stdin(v, &t);
+                if (r >= 0 && t.n_done + t.n_failed == 0)
+                        log_warning("No topic was created: stdin contains no names");
+                if (r < 0 && t.n_done > 0) {
+                        log_error("%" PRIu64
+                                  " topics were created; the rest of the input was skipped",
+                                  t.n_done);
+                        return EXIT_PARTLY;
+                }
+        } else {
+                for (size_t i = 0; i < n_args; i++)
+                        if (!topic_name_is_valid(args[i])) {
+                                log_error("'%.249s' is not a valid topic name: " TOPIC_NAME_RULE
+                                          "; see drmqctl --help",
+                                          args[i]);
+                                return EXIT_USAGE;
+                        }
+                r = create_arguments(v, args, n_args, &t);
+        }
+
+        if (t.n_done > 0 && v->n_replicas == 1)
+                log_warning(
+                        "With 1 replica, a partition stops if its node fails, and its messages are lost with that node's disk. 3 replicas survive the failure of one node.");
+        else if (t.n_done > 0 && v->n_replicas == 2)
+                log_warning(
+                        "With 2 replicas, a partition stops if one of them fails, because a write needs a majority. 3 replicas survive the failure of one node.");
+        if (r < 0 && t.error == 0)
+                tally_add(&t, r);
+        return tally_status(&t, "created");
+}
+
+/* A limit per key counts each partition separately. */
+static void warn_of_moved_keys(drmq_client *c, const char *topic) {
+        const struct drmq_group_info *infos;
+        const char *previous = "";
+        size_t n = 0;
+        int r = drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &infos, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
+
+                if (!streq(infos[i].topic, topic) || streq(infos[i].group, previous))
+                        continue;
+                previous = infos[i].group;
+                r = drmq_group_settings(c, previous, settings, ELEMENTSOF(settings));
+                if (r >= 0 && settings[DRMQ_GROUP_PER_KEY].value > 0 &&
+                    settings[DRMQ_GROUP_PER_KEY].value != DRMQ_GROUP_OFF)
+                        log_warning(
+                                "Group %s has a limit per key, and most keys now map to another partition. New messages of a key can run before or beside its older ones until the group has finished those",
+                                previous);
+        }
+        /* A node that is too old for the request has no such limits. */
+        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM && r != -ENOENT)
+                log_warning("Cannot check whether a group relies on the order of keys: %s",
+                            drmq_client_error(c));
+}
+
+int topics_alter(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        const struct drmq_topic_info *t;
+        bool grows;
+        int r;
+
+        (void) n_args;
+
+        if (settings_conflict(v, /* is_new= */ false))
+                return EXIT_USAGE;
+        if (v->n_partitions == 0 && v->settings.n == 0) {
+                log_error(
+                        "'topics alter' needs --partitions, or a setting such as --retention; see drmqctl --help");
+                return EXIT_USAGE;
+        }
+        grows = v->n_partitions > 0 && (drmq_topic_describe(v->client, args[0], &t) < 0 ||
+                                        t->n_partitions < v->n_partitions);
+        r = drmq_topic_alter(v->client, args[0], v->n_partitions, v->settings.items, v->settings.n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot alter %s", args[0]);
+        if (grows && topic_is_compacted(v->client, args[0]) > 0)
+                log_warning(
+                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
+                        args[0]);
+        if (grows)
+                warn_of_moved_keys(v->client, args[0]);
+        return EXIT_DONE;
+}
+
+int topics_purge(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "Topic", "topic", OUTPUT_TEXT },
+                { "Purged", "purged", OUTPUT_NUMBER },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        enum drmq_from before = DRMQ_FROM_END;
+        char place[TOPIC_NAME_MAX + 40];
+        uint64_t n_messages;
+        int64_t value = 0;
+        int r;
+
+        (void) n_args;
+
+        if (v->before && (where_parse(v->before, &before, &value) < 0 ||
+                          before == DRMQ_FROM_BEGINNING || before == DRMQ_FROM_LAST)) {
+                log_error("Option --before: '%s' is not an offset or a time (such as -1h); see "
+                          "drmqctl --help",
+                          v->before);
+                return EXIT_USAGE;
+        }
+        if (v->has_partition)
+                (void) snprintf(place,
+                                sizeof(place),
+                                "partition %" PRIu32 " of %.249s",
+                                v->partition,
+                                args[0]);
+        else
+                (void) snprintf(place, sizeof(place), "topic %.249s", args[0]);
+        r = v->before ? view_confirm(v, "Delete the messages of %s before %s?", place, v->before)
+                      : view_confirm(v, "Delete all messages of %s?", place);
+        if (r != 0)
+                return r;
+
+        r = drmq_topic_purge(v->client,
+                             args[0],
+                             v->has_partition ? (int32_t) v->partition : -1,
+                             before,
+                             value,
+                             &n_messages);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot purge %s", args[0]);
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
+                return log_oom();
+
+        output_text(o, args[0]);
+        output_number(o, n_messages);
+        return view_show(v, o);
+}
+
+int topics_delete(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        struct tally t = { 0 };
+        int r;
+
+        if (!v->yes && !isatty(STDIN_FILENO)) {
+                log_error("Deleting a topic needs --yes when stdin is not a terminal");
+                return EXIT_USAGE;
+        }
+
+        for (size_t i = 0; i < n_args; i++) {
+                if (interrupt_count() > 0) {
+                        log_error("Interrupted: topic %s was not deleted", args[i]);
+                        tally_add(&t, -ECANCELED);
+                        continue;
+                }
+                if (!v->yes && !view_ask("Delete topic %s and all of its messages?", args[i])) {
+                        log_error("Topic %s was not deleted", args[i]);
+                        tally_add(&t, -ECANCELED);
+                        continue;
+                }
+                r = drmq_topic_delete(v->client, args[i]);
+                tally_add(&t, r);
+                if (r < 0)
+                        (void) connect_error(v->client, r, "Cannot delete %s", args[i]);
+        }
+        return tally_status(&t, "deleted");
+}
