@@ -161,8 +161,8 @@ struct broker {
         struct cold_cache *cold_cache;     /* cold/cache.h */
         struct cold_sampler *cold_sampler; /* cold/sample.h */
         struct ordered_coordinator *ordered;
-        struct mirror_reports *mirror_reports; /* service/mirrors.h */
-        struct zone_cache *zones;              /* service/schedule-times.h */
+        struct mirror_reports *mirror_reports; /* service/mirrors/mirrors.h */
+        struct zone_cache *zones;              /* service/schedules/schedule-times.h */
         struct transaction_service *transactions;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */

@@ -11,7 +11,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-transactions.h"
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 #include "raft/membership.h"
 #include "state/cluster/shortfall.h"
 

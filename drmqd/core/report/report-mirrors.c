@@ -2,7 +2,7 @@
 /* The metrics of mirrored topics. Only the leader of shard 0 has samples, and a promoted topic has none. */
 #include "drmqd/core/report/report-mirrors.h"
 
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 
 void report_mirrors(struct exposition *e, const struct broker *b) {
         struct mirror_status status;

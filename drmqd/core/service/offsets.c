@@ -6,7 +6,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/timestamps.h"
 

@@ -23,7 +23,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "state/groups/dead-letter.h"

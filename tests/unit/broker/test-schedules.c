@@ -2,7 +2,7 @@
 /* Schedules on a simulated broker: what needs control of the clock or the disk. */
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/report/health.h"
-#include "drmqd/core/service/scheduler.h"
+#include "drmqd/core/service/schedules/scheduler.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/test.h"
 #include "tests/sim/disk.h"

@@ -7,7 +7,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"

@@ -5,7 +5,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/jobs-moved.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/schedule-check.h"
+#include "drmqd/core/service/schedules/schedule-check.h"
 
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/groups/delay-limits.h"

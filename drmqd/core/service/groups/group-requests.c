@@ -12,10 +12,10 @@
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/group-alter.h"
-#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/groups/group-alter.h"
+#include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
-#include "drmqd/core/service/settle-reports.h"
+#include "drmqd/core/service/groups/settle-reports.h"
 #include "proto/table.h"
 
 #define JOIN_PARTITIONS_MAX 65536u

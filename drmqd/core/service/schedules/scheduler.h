@@ -13,7 +13,7 @@
  */
 
 #include "drmqd/core/conn/request.h"
-#include "drmqd/core/service/schedule-check.h"
+#include "drmqd/core/service/schedules/schedule-check.h"
 
 int scheduler_new(struct broker *b, struct shard *s, struct scheduler **ret);
 /* These two accept NULL. */

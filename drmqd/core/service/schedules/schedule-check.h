@@ -4,7 +4,7 @@
 /* The reasons why a schedule cannot fire. */
 
 #include "drmqd/core/conn/principal.h"
-#include "drmqd/core/service/schedule-times.h"
+#include "drmqd/core/service/schedules/schedule-times.h"
 #include "proto/error.h"
 
 struct shard;

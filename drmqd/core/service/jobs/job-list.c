@@ -6,7 +6,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/job-call.h"
+#include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
 
 static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&

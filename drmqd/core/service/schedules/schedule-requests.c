@@ -6,7 +6,7 @@
 #include "base/text/parse.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/scheduler.h"
+#include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "state/topics/schedule-message.h"
 

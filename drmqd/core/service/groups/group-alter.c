@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/group-alter.h"
+#include "drmqd/core/service/groups/group-alter.h"
 
 #include <inttypes.h>
 

@@ -16,7 +16,7 @@
 #include "base/bug.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/position-metadata.h"
 

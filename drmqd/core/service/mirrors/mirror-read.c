@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 #include "state/groups/jobs-moved.h"
 
 /* A response is ended after the partition with which it reaches about this size. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/firing.h"
+#include "drmqd/core/service/schedules/firing.h"
 
 #include <inttypes.h>
 #include <stdio.h>

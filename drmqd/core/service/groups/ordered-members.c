@@ -7,7 +7,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/groups/ordered.h"
 
 /* A listing takes no further group once it has this many members, topics and partitions. */
 #define LISTING_ROWS 10000u

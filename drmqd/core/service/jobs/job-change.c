@@ -15,7 +15,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/job-call.h"
+#include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
 #include "state/groups/jobs-moved.h"
 

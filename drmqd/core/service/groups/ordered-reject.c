@@ -18,7 +18,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/ordered.h"
+#include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 
 /* Requests in progress on a node. Each may hold a decompressed batch. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/settle-reports.h"
+#include "drmqd/core/service/groups/settle-reports.h"
 
 #include <stdlib.h>
 

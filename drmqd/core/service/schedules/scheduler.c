@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The invariants are those of scheduler.h. */
-#include "drmqd/core/service/scheduler.h"
+#include "drmqd/core/service/schedules/scheduler.h"
 
 #include <inttypes.h>
 
@@ -10,7 +10,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/firing.h"
+#include "drmqd/core/service/schedules/firing.h"
 
 /* Schedules are reviewed in turn, for removals, new or solved problems, and jumps of the clock. */
 #define REVIEW_USEC (500 * USEC_PER_MSEC)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/job-call.h"
+#include "drmqd/core/service/jobs/job-call.h"
 
 #include <stdio.h>
 

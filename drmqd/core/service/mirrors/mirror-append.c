@@ -17,7 +17,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 

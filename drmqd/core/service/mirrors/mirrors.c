@@ -6,7 +6,7 @@
  *      so it has read the source after the promotion began.
  *  I2  The reports of one term are kept. A new leader starts without any.
  */
-#include "drmqd/core/service/mirrors.h"
+#include "drmqd/core/service/mirrors/mirrors.h"
 
 #include <stdio.h>
 

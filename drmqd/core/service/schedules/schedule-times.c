@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/schedule-times.h"
+#include "drmqd/core/service/schedules/schedule-times.h"
 
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
